@@ -14,8 +14,7 @@ use std::collections::BTreeMap;
 
 use bellwether_catalogue::alert::Level;
 use bellwether_catalogue::severity::severity_of;
-use bellwether_message::{Instance, InstanceError, Pattern, Severity, TopicError, named};
-use bellwether_work::{OrderKey, OrderKeyError};
+use bellwether_message::{Instance, InstanceError, OrderKey, OrderKeyError, Pattern, Severity, TopicError, named};
 use serde::{Deserialize, Serialize};
 
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};

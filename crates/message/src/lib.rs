@@ -7,10 +7,12 @@
 
 mod enumeration;
 mod epoch;
+mod group_name;
 mod instance;
 mod later;
 mod message_id;
 mod node_id;
+mod order_key;
 mod pattern;
 mod severity;
 mod timestamp;
@@ -59,6 +61,7 @@ pub use self::draft::{
 };
 pub use self::envelope::Envelope;
 pub use self::epoch::{Epoch, Place, Source};
+pub use self::group_name::{GroupName, GroupNameError, MAX_GROUP_NAME_BYTES};
 pub use self::head::{Head, MAX_HEAD_BYTES};
 pub use self::headers::{HeaderError, Headers, HeadersView, MAX_HEADERS_BYTES};
 pub use self::instance::{Instance, InstanceError};
@@ -68,6 +71,7 @@ pub use self::mac::TAG_BYTES;
 pub use self::message_id::{MessageId, MessageIdError};
 pub use self::node_id::{LabelEnd, MAX_NODE_ID_BYTES, MAX_NODE_LABEL_BYTES, NodeId, NodeIdError};
 pub use self::open::{MAX_BODY_BYTES, Opener, Verified, VerifyError};
+pub use self::order_key::{OrderKey, OrderKeyError};
 pub use self::pattern::Pattern;
 pub use self::publisher_headers::{EXPIRES_AT, IDEMPOTENCY_KEY};
 pub use self::seal::{Absorbed, FrameKind, SealError, Sealer};

@@ -1,10 +1,8 @@
 //! Dead letters: messages that no worker could finish.
 
 use bellwether_message::dead_letter::{DEAD_LETTERS, ORIGINAL_TOPIC};
-use bellwether_message::{Draft, Envelope, Headers, Topic};
+use bellwether_message::{Draft, Envelope, GroupName, Headers, Topic};
 use bellwether_text::shortened;
-
-use crate::name::GroupName;
 
 const ID: &str = "dead-letter-id";
 const REASON: &str = "dead-letter-reason";

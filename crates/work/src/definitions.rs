@@ -12,11 +12,10 @@ mod shared;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use bellwether_message::{NodeId, Timestamp};
+use bellwether_message::{GroupName, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::error::GroupError;
-use crate::name::GroupName;
 use crate::settings::{GroupBegin, GroupSettings};
 
 /// Maximum number of groups in a mesh.

@@ -1,9 +1,8 @@
 //! Why work groups refuse something.
 
-use bellwether_message::Instance;
+use bellwether_message::{GroupName, Instance};
 use bellwether_streams::StreamName;
 
-use crate::name::GroupName;
 use crate::settings::SettingsError;
 
 /// Why a group cannot be changed or used. Nothing has changed.

@@ -27,7 +27,6 @@ mod ahead;
 mod dead_letter;
 mod error;
 mod job;
-mod name;
 mod now;
 mod order;
 mod progress;
@@ -38,9 +37,7 @@ mod settings;
 pub use self::dead_letter::{dead_letter, original_topic};
 pub use self::error::{AnswerError, GroupError};
 pub use self::job::{Answer, JobId, JobIdError, place_of};
-pub use self::name::{GroupName, GroupNameError, MAX_GROUP_NAME_BYTES};
 pub use self::now::Now;
-pub use self::order::{OrderKey, OrderKeyError};
 pub use self::selection::Selection;
 pub use self::settings::{
     GroupBegin, GroupBeginError, GroupSettings, MAX_ACK_WAIT, MAX_GROUP_PATTERNS, MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED,
@@ -49,3 +46,5 @@ pub use self::settings::{
 pub use bellwether_message::dead_letter::DEAD_LETTERS;
 #[doc(inline)]
 pub use bellwether_message::views::GroupFigures;
+#[doc(inline)]
+pub use bellwether_message::{GroupName, GroupNameError, MAX_GROUP_NAME_BYTES, OrderKey, OrderKeyError};

@@ -4,12 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use bellwether_message::{Instance, Pattern, Timestamp, TimestampError, string_conversions};
+use bellwether_message::{Instance, OrderKey, OrderKeyError, Pattern, Timestamp, TimestampError, string_conversions};
 use bellwether_streams::{StreamId, StreamName};
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
-
-use crate::order::{OrderKey, OrderKeyError};
 
 /// Maximum number of patterns of a group.
 pub const MAX_GROUP_PATTERNS: usize = 256;

@@ -4,10 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use bellwether_message::{Instance, string_conversions};
+use bellwether_message::{GroupName, Instance, string_conversions};
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
-use bellwether_work::GroupName;
 use serde::{Deserialize, Serialize};
 
 /// Maximum length of an endpoint's name in bytes. With the instance, it must fit into the name of a work group.

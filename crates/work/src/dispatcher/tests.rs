@@ -1,12 +1,10 @@
-use bellwether_message::{Batch, Draft, Instance, Pattern, Sealer, Topic};
+use bellwether_message::{Batch, Draft, GroupName, Instance, OrderKey, Pattern, Sealer, Topic};
 
 use super::reading::MAX_WAITING;
 use super::*;
 use crate::dead_letter::dead_letter;
 use crate::job::Answer;
-use crate::name::GroupName;
 use crate::now::Now;
-use crate::order::OrderKey;
 use crate::record::Restored;
 
 const NOW: Now = Now {

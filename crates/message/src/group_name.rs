@@ -4,8 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use bellwether_message::string_conversions;
 use serde::{Deserialize, Serialize};
+
+use crate::string_conversions;
 
 /// Maximum length of a group's name in bytes.
 pub const MAX_GROUP_NAME_BYTES: usize = 64;
