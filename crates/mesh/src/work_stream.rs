@@ -1,4 +1,4 @@
-//! Streams of work groups: the connections for the rules of `bellwether_work`.
+//! Streams of work groups: the connections for the tasks of `bellwether_work`.
 //!
 //! A node with workers opens one on its link to each origin, by a request that only nodes with [`Feature::Work`] know.
 //! The caller determines the rest of its content, in both directions.

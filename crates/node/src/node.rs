@@ -16,6 +16,7 @@ use bellwether_lock::Mutex;
 use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, Supervisor};
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
+use bellwether_work::Groups;
 
 pub use self::starting::StartError;
 pub use self::stopping::Stopped;
@@ -27,7 +28,6 @@ use crate::spans::Spans;
 use crate::storage::Feeds;
 use crate::streams::Home;
 use crate::witness::Witness;
-use crate::work::Groups;
 
 /// A running node. Cheap to clone. It runs until [`shutdown`](Self::shutdown) or [`leave`](Self::leave), even when
 /// every handle has been dropped.

@@ -57,7 +57,7 @@ pub use bellwether_streams::{
 };
 
 pub use self::error::{AppendError, PurgeError, SetStreamError, StreamError};
-pub(crate) use self::feed::{StreamFeed, StreamPart};
+pub(crate) use self::feed::StreamFeed;
 pub(crate) use self::home::Home;
 use self::home::info;
 use self::questions::{Question, Refused};

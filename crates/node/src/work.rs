@@ -19,44 +19,29 @@
 //! A group can also work on a [stream](crate::streams), whose home hands out the messages. Then `max_unacknowledged` and
 //! `order_by` hold for the whole mesh.
 
-mod disk;
-mod feed;
-mod group;
-mod groups;
-mod origins;
-mod questions;
-mod sharing;
-mod source;
-mod takers;
-mod task;
-mod worker;
+mod streams;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
 
-use bellwether_mesh::{Member, MemberState};
-use bellwether_message::{MessageId, NodeId, Place, Timestamp};
-use bellwether_work::dispatcher::JobRef;
-use bellwether_work::frame::Refusal;
-use tokio::time::{Instant, timeout, timeout_at};
+use bellwether_message::{MessageId, NodeId, Timestamp};
+use bellwether_work::Messages;
+use bellwether_work::rules::Selection;
 
-pub use bellwether_work::definitions::MAX_GROUPS;
+pub use bellwether_work::rules::definitions::MAX_GROUPS;
 #[doc(inline)]
-pub use bellwether_work::{
+pub use bellwether_work::rules::{
     Answer, AnswerError, DEAD_LETTERS, GroupBegin, GroupBeginError, GroupError, GroupFigures, GroupName,
     GroupNameError, GroupSettings, JobId, JobIdError, MAX_ACK_WAIT, MAX_GROUP_NAME_BYTES, MAX_GROUP_PATTERNS,
     MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED, OrderKey, OrderKeyError, SettingsError,
 };
+#[doc(inline)]
+pub use bellwether_work::{Job, SendAgainError, Worker};
 
-pub(crate) use self::groups::Groups;
-use self::origins::Request;
-pub use self::worker::{Job, Worker};
+use self::streams::HomeStreams;
 use crate::node::Node;
-
-/// Longest wait for the counters of other nodes. Nodes that exceed it are named as missing.
-const METRICS_WITHIN: Duration = Duration::from_secs(1);
-/// Longest wait for another node to hand out a dead letter again.
-const SEND_AGAIN_WITHIN: Duration = Duration::from_secs(5);
+use crate::selection::select;
+use crate::streams::Home;
 
 impl Node {
     /// Creates a group, or changes its settings, except its instance. Returns whether it is new. Messages wait for the
@@ -89,9 +74,7 @@ impl Node {
 
     /// The settings of a group, if there is one with this name.
     pub fn group(&self, name: &GroupName) -> Option<GroupSettings> {
-        let groups = self.groups_state();
-        let settings = groups.get(name).ok()?.selection();
-        groups.complete(&settings)
+        self.groups_state().settings_of(name)
     }
 
     /// The nodes that have created or rewound a group, and that have made the last change to its definition.
@@ -116,8 +99,7 @@ impl Node {
     /// The state of the messages that this node has published, by group. The state of the mesh is the sum over its
     /// nodes, see [`mesh_group_figures`](Self::mesh_group_figures).
     pub fn group_figures(&self) -> BTreeMap<GroupName, GroupFigures> {
-        let all = self.groups_state().all().into_iter();
-        all.map(|group| (group.name.clone(), group.metrics())).collect()
+        self.groups_state().figures()
     }
 
     /// The sum of the counters of all nodes that answer within a second, and the names of those that do not. For a group
@@ -126,34 +108,7 @@ impl Node {
     /// # Errors
     /// [`GroupError::Unknown`].
     pub async fn mesh_group_figures(&self, name: &GroupName) -> Result<(GroupFigures, Vec<NodeId>), GroupError> {
-        let group = self.groups_state().get(name)?;
-        let (home, mut asked) = (group.home(), Vec::new());
-        for Member { node, state, .. } in self.members() {
-            if state != MemberState::Own && Some(&node) != home.as_ref() {
-                asked.push((group.ask(&node, Request::Metrics), node));
-            }
-        }
-        let deadline = Instant::now() + METRICS_WITHIN;
-        let (mut sum, mut silent) = (GroupFigures::default(), Vec::new());
-        if home.as_ref() != Some(self.id()) {
-            sum.add(&group.metrics());
-        }
-        if let Some(home) = home {
-            let figures = self.groups_state().figures_at_home(&group, &home);
-            match timeout_at(deadline, figures).await {
-                Ok(Some(figures)) => sum.add(&figures),
-                _ => silent.push(home),
-            }
-        }
-        for (replied, node) in asked {
-            match timeout_at(deadline, replied).await {
-                Ok(Ok(Ok(Some(metrics)))) => sum.add(&metrics),
-                // A new group has not reached the node yet, which has nothing to count.
-                Ok(Ok(Err(Refusal::UnknownGroup))) => {}
-                _ => silent.push(node),
-            }
-        }
-        Ok((sum, silent))
+        self.groups_state().mesh_figures(name).await
     }
 
     /// Starts a worker of a group on this node.
@@ -161,7 +116,7 @@ impl Node {
     /// # Errors
     /// [`GroupError`]: there is no such group, or the node is stopping.
     pub fn work(&self, name: &GroupName) -> Result<Worker, GroupError> {
-        Worker::new(self.groups_state().get(name)?).ok_or(GroupError::Stopping)
+        self.groups_state().work(name)
     }
 
     /// Answers a job that was [detached](Job::detach), on any node. Ready once the job's origin has the answer.
@@ -180,16 +135,7 @@ impl Node {
         group: &GroupName,
         answers: impl IntoIterator<Item = (JobId, Answer)>,
     ) -> Vec<Result<(), AnswerError>> {
-        let answered = match self.groups_state().get(group) {
-            // Collected first: to get the next answer may need the state of the group, for example to detach a job.
-            Ok(group) => group.answer(answers.into_iter().collect()),
-            Err(_) => return answers.into_iter().map(|_| Err(AnswerError::UnknownGroup)).collect(),
-        };
-        let mut outcomes = Vec::with_capacity(answered.len());
-        for answer in answered {
-            outcomes.push(answer.outcome().await);
-        }
-        outcomes
+        self.groups_state().answer(group, answers).await
     }
 
     /// Reports a job of a stream as done, with all before it that the group has handed out. They must be
@@ -198,19 +144,13 @@ impl Node {
     /// # Errors
     /// [`AnswerError`].
     pub async fn answer_jobs_through(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
-        match self.groups_state().get(group) {
-            Ok(group) => group.answer_through(job).outcome().await,
-            Err(_) => Err(AnswerError::UnknownGroup),
-        }
+        self.groups_state().answer_through(group, job).await
     }
 
     /// Gives no more jobs to the worker of this node that has `job`. Call it before the last answer of a worker that is
     /// about to end. Otherwise the worker gets a further job, which counts as delivered although it is not worked on.
     pub fn end_worker_of(&self, group: &GroupName, job: &JobId) {
-        if let Ok(group) = self.groups_state().get(group) {
-            let Some(origin) = group.origin_of(job) else { return };
-            group.change(|state, _| state.pool.end_worker_of(&origin, job_ref(job)));
-        }
+        self.groups_state().end_worker_of(group, job);
     }
 
     /// Hands a dead letter out again, to the group that it comes from. Ready once its origin does so.
@@ -218,43 +158,25 @@ impl Node {
     /// # Errors
     /// [`SendAgainError`].
     pub async fn send_dead_letter_again(&self, group: &GroupName, id: &MessageId) -> Result<(), SendAgainError> {
-        let group = self.groups_state().get(group);
-        let group = group.map_err(|_| SendAgainError::UnknownGroup)?;
-        let (epoch, seq) = (id.epoch, id.seq);
-        let place = Place { epoch, seq };
-        if id.instance != group.instance {
-            return Err(SendAgainError::NotFound);
-        }
-        if id.node == *self.id() {
-            return group.send_dead_letter_again(place).await;
-        }
-        match timeout(SEND_AGAIN_WITHIN, group.ask(&id.node, Request::SendAgain(place))).await {
-            Ok(Ok(Ok(_))) => Ok(()),
-            Ok(Ok(Err(Refusal::UnknownGroup))) => Err(SendAgainError::UnknownGroup),
-            Ok(Ok(Err(Refusal::NotThere))) => Err(SendAgainError::NotFound),
-            _ => Err(SendAgainError::Unreachable),
-        }
+        self.groups_state().send_dead_letter_again(group, id).await
     }
 }
 
-/// Why a dead letter was not handed out again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum SendAgainError {
-    /// The group does not exist.
-    #[error("there is no such work group")]
-    UnknownGroup,
-    /// The node that has published it cannot be reached.
-    #[error("the node that has published the dead letter cannot be reached")]
-    Unreachable,
-    /// The message no longer exists, or is not a dead letter of this group.
-    #[error("there is no such dead letter of this group: it may have been deleted by retention")]
-    NotFound,
+/// What groups need to know about the messages of a node with these streams.
+pub(crate) fn messages(streams: &Arc<Home>) -> Messages {
+    Messages {
+        streams: Arc::new(HomeStreams(streams.clone())),
+        select: selection_of,
+    }
 }
 
-fn job_ref(job: &JobId) -> JobRef {
-    JobRef {
-        place: job.place(),
-        delivery: job.delivery,
+/// The messages that a subscription with the patterns of a group receives. Pending messages are also checked when they
+/// are counted, so an event that was published on two topics may be worked on twice.
+fn selection_of(settings: &GroupSettings) -> Selection {
+    let (patterns, selection) = select(settings.instance, settings.patterns.iter().cloned(), None);
+    let matching = Selection::new(&patterns);
+    match selection {
+        Some(selection) => matching.by_content(move |envelope| selection.selects(envelope)),
+        None => matching,
     }
 }

@@ -3,48 +3,13 @@
 //! A message that matches a group becomes a **job**. Its origin hands it to one worker, anywhere in the mesh, and
 //! remembers the answer. So each message is worked on at least once, without any agreement between nodes.
 //!
-//! - [`dispatcher`]: the part of an origin. It hands out the messages that its node has published, and gets the
-//!   answers.
-//! - [`pool`]: the part of a node with workers. It takes as many jobs as they can hold.
-//! - [`demand`], [`calls`] and [`frame`]: the messages between both.
-//! - [`definitions`]: which groups there are.
-//! - [`record`]: the state of an origin on disk.
-//!
-//! Both are plain state: time is passed in, and they return the next steps.
+//! [`Groups`] runs the groups of a node: their tasks, their links to other nodes and their files. What these do next is
+//! decided by the [`rules`].
 
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
-pub mod calls;
-pub mod definitions;
-pub mod demand;
-pub mod dispatcher;
-pub mod frame;
-pub mod pool;
-pub mod record;
+pub mod rules;
+mod tasks;
 
-mod ahead;
-mod dead_letter;
-mod error;
-mod job;
-mod now;
-mod order;
-mod progress;
-mod ring_map;
-mod selection;
-mod settings;
-
-pub use self::dead_letter::{dead_letter, original_topic};
-pub use self::error::{AnswerError, GroupError};
-pub use self::job::{Answer, JobId, JobIdError, place_of};
-pub use self::now::Now;
-pub use self::selection::Selection;
-pub use self::settings::{
-    GroupBegin, GroupBeginError, GroupSettings, MAX_ACK_WAIT, MAX_GROUP_PATTERNS, MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED,
-    SettingsError,
-};
-pub use bellwether_message::dead_letter::DEAD_LETTERS;
-#[doc(inline)]
-pub use bellwether_message::views::GroupFigures;
-#[doc(inline)]
-pub use bellwether_message::{GroupName, GroupNameError, MAX_GROUP_NAME_BYTES, OrderKey, OrderKeyError};
+pub use self::tasks::{Groups, Job, Messages, SendAgainError, StreamFeed, StreamPart, Streams, Worker};

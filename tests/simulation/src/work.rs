@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bellwether_history::{Checker, Event, Kind, Report, Rules};
 use bellwether_message::{Instance, NodeId, Pattern, Place, Source, Timestamp};
-use bellwether_work::{GroupSettings, Now, OrderKey};
+use bellwether_work::rules::{GroupSettings, Now, OrderKey};
 
 use self::faults::Fault;
 use self::node::Node;

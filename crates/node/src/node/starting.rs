@@ -14,6 +14,7 @@ use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallCloc
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, OsDisk};
+use bellwether_work::Groups;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -29,7 +30,7 @@ use crate::storage::Feeds;
 use crate::stored_names;
 use crate::streams::Home;
 use crate::witness::{self, Witness};
-use crate::work::Groups;
+use crate::work;
 
 /// How often the broker is given the current time, by which it drops messages older than the backlog's age bound.
 const TICK: Duration = Duration::from_secs(1);
@@ -124,7 +125,8 @@ impl Node {
         let folder = StateFolder::groups(&data_dir, &config.name);
         let streams = Home::new(disk, &data_dir, &config.cluster, (&broker, mesh.as_ref()), &supervisor);
         streams.start();
-        let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, (folder, &streams));
+        let messages = work::messages(&streams);
+        let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
         let (witness, requests) = Witness::new();
         let node = Self {
             inner: Arc::new(Inner {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Purge, Ranges, StreamId, StreamName, StreamSettings, WhenDone};
+use bellwether_work::StreamPart;
 use tokio::sync::watch;
 
 use super::home::{Home, Place, on_disk};
@@ -22,15 +23,6 @@ pub(crate) struct StreamFeed {
     selected: Vec<Pattern>,
     /// Number of purges at the last check.
     purges: u64,
-}
-
-/// The next part of a stream.
-#[derive(Debug)]
-pub(crate) enum StreamPart {
-    /// All messages up to this number are removed.
-    Removed(u64),
-    /// The selected messages up to this number.
-    Messages(Vec<Envelope>, u64),
 }
 
 impl Home {

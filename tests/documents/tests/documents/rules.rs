@@ -4,7 +4,12 @@
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-const FOLDERS: [&str; 3] = ["mesh/src/records", "outside/src/rules", "reporting/src/rules"];
+const FOLDERS: [&str; 4] = [
+    "mesh/src/records",
+    "outside/src/rules",
+    "reporting/src/rules",
+    "work/src/rules",
+];
 const FORBIDDEN: [&str; 8] = [
     "tokio",
     "std::net::Tcp",

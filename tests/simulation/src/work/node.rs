@@ -6,10 +6,10 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bellwether_message::{Draft, Envelope, Epoch, NodeId, Place, Sealer, Source, Timestamp, Topic};
-use bellwether_work::dispatcher::{Dispatcher, JobRef, Start};
-use bellwether_work::pool::{Arrived, Pool, WorkerId};
-use bellwether_work::record::{Record, Restored};
-use bellwether_work::{Now, Selection};
+use bellwether_work::rules::dispatcher::{Dispatcher, JobRef, Start};
+use bellwether_work::rules::pool::{Arrived, Pool, WorkerId};
+use bellwether_work::rules::record::{Record, Restored};
+use bellwether_work::rules::{Now, Selection};
 
 use super::{INSTANCE, TOPICS, settings};
 

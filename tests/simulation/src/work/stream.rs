@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bellwether_work::Now;
-use bellwether_work::calls::Calls;
-use bellwether_work::demand::{Demand, Notice};
-use bellwether_work::dispatcher::{HandedOut, JobRef, Outcome};
+use bellwether_work::rules::Now;
+use bellwether_work::rules::calls::Calls;
+use bellwether_work::rules::demand::{Demand, Notice};
+use bellwether_work::rules::dispatcher::{HandedOut, JobRef, Outcome};
 
 use super::node::Node;
 use crate::random::Random;

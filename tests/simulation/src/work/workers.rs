@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bellwether_history::Kind;
-use bellwether_work::Answer;
-use bellwether_work::dispatcher::{JobRef, Outcome};
-use bellwether_work::pool::Arrived;
+use bellwether_work::rules::Answer;
+use bellwether_work::rules::dispatcher::{JobRef, Outcome};
+use bellwether_work::rules::pool::Arrived;
 
 use super::node::Work;
 use super::{GROUP, World};

@@ -1,0 +1,63 @@
+//! Settings as nodes exchange and store them.
+//!
+//! Nodes of the first releases know no streams, and ignore `stream`. For them, such a group works on a topic on which
+//! nothing is published.
+
+use bellwether_message::{Pattern, Topic};
+use bellwether_streams::StreamId;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::rules::settings::GroupSettings;
+
+/// Begins the topic that stands for a stream where streams are not known.
+const UNUSED: &str = "streams:";
+
+/// Whether a pattern stands for a stream.
+pub(super) fn is_unused(pattern: &Pattern) -> bool {
+    let topic = pattern.as_str().strip_prefix(Topic::MESH);
+    topic
+        .and_then(|rest| rest.strip_prefix(':')?.strip_prefix(UNUSED))
+        .is_some_and(|id| id.parse::<StreamId>().is_ok())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Shared {
+    #[serde(flatten)]
+    settings: GroupSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    of_stream: Option<OfStream>,
+}
+
+/// What a group of a stream has beside the settings.
+#[derive(Serialize, Deserialize)]
+struct OfStream {
+    id: StreamId,
+    patterns: Vec<Pattern>,
+}
+
+pub(super) fn serialize<S: Serializer>(settings: &Option<GroupSettings>, serializer: S) -> Result<S::Ok, S::Error> {
+    let shared = settings.clone().map(|mut settings| {
+        let of_stream = settings.stream_id.map(|id| {
+            let unused = Pattern::new(&format!("{}:{UNUSED}{id}", Topic::MESH)).expect("a valid pattern");
+            let patterns = std::mem::replace(&mut settings.patterns, vec![unused]);
+            OfStream { id, patterns }
+        });
+        Shared { settings, of_stream }
+    });
+    shared.serialize(serializer)
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<GroupSettings>, D::Error> {
+    let shared = Option::<Shared>::deserialize(deserializer)?;
+    Ok(shared.map(
+        |Shared {
+             mut settings,
+             of_stream,
+         }| {
+            if let Some(OfStream { id, patterns }) = of_stream {
+                (settings.stream_id, settings.patterns) = (Some(id), patterns);
+            }
+            settings
+        },
+    ))
+}

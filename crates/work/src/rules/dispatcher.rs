@@ -1,0 +1,251 @@
+//! The part of an origin in a group: hands out the messages that its node has published, and remembers the answers.
+//!
+//! The messages are read from the feeds of the node, in order, as they are needed. So however many messages are
+//! pending, memory has only the messages that are handed out, are about to be, or wait to be handed out again. When
+//! there are too many of them, [`capacity`](Dispatcher::capacity) is zero, and reading waits.
+
+mod beginning;
+mod dead_letters;
+mod handing_out;
+mod outcomes;
+mod reading;
+mod storing;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_message::views::{GroupFigures, GroupProgress};
+use bellwether_message::{Envelope, Place, Segment, Source, Timestamp};
+use bellwether_streams::Ranges;
+
+pub use self::beginning::{Since, Start};
+pub use self::dead_letters::Dead;
+pub use self::handing_out::{HandedOut, JobRef};
+pub use self::outcomes::Outcome;
+use crate::rules::ahead::Ahead;
+use crate::rules::order::Lines;
+use crate::rules::progress::Progress;
+use crate::rules::record::{Changes, Delivered};
+use crate::rules::ring_map::RingMap;
+use crate::rules::selection::Selection;
+use crate::rules::settings::{GroupBegin, GroupSettings};
+
+/// Hands out the messages of one node to the workers of one group.
+#[derive(Debug)]
+pub struct Dispatcher {
+    settings: GroupSettings,
+    selection: Selection,
+    progress: Progress,
+    /// Messages at the beginning that are left out.
+    since: Option<Since>,
+    /// Whether it has only left out messages so far. Nothing is stored then: the definition has the beginning of the
+    /// group, and after a restart, a stored state would not know which messages are left out.
+    is_beginning: bool,
+    /// Whether messages from before the beginning are missing that may come back. It is stored, because the node may
+    /// end after they are back, and before it begins earlier.
+    awaits_earlier: bool,
+    /// Whether any message was read. Messages that were deleted before were not missed.
+    has_begun: bool,
+    /// Everything in memory.
+    jobs: RingMap<Place, Job>,
+    /// Jobs that can be handed out. The oldest is next, so jobs that have failed come before new jobs.
+    ready: RingMap<Place, ()>,
+    /// Jobs that have a key, if the group has an order.
+    lines: Lines,
+    /// When something happens to which job if no answer comes. A job that is handed out may be missing: most are
+    /// answered before they are listed, and cost nothing here.
+    due: BTreeSet<(Duration, Place)>,
+    /// End of the time of the first job that was handed out since the last listing. All jobs that are handed out are
+    /// listed again then, which happens at most once in `ack_wait`.
+    unlisted: Option<Duration>,
+    /// Dead letters that are not published yet.
+    dead: VecDeque<Place>,
+    /// Number of jobs that are handed out, and number of jobs that wait for their time.
+    handed_out: usize,
+    delayed: usize,
+    /// Size in bytes of all messages in memory.
+    bytes: usize,
+    /// Memory for messages that were read from among many others.
+    own: Segment,
+    /// Matching messages that are not read yet.
+    ahead: Ahead,
+    counts: GroupFigures,
+    /// Numbers of the messages of a stream that are done since the last call. `None` if nobody asks for them.
+    finished: Option<Ranges>,
+    /// Highest number that was handed out of a stream, and the number of deliveries.
+    handed_out_last: u64,
+    deliveries: u64,
+    /// When the pause of the group ends. `None`: there is none, as far as known.
+    pause: Option<Duration>,
+    /// Changes that are not on disk yet; `None` if the group is kept in memory.
+    changes: Option<Changes>,
+    /// Deliveries before this node was restarted, of messages that were not read since.
+    restored: BTreeMap<Place, Delivered>,
+}
+
+#[derive(Debug)]
+struct Job {
+    envelope: Envelope,
+    /// How many times it was handed out.
+    deliveries: u32,
+    /// The last delivery that ended without an answer: its time was over, or its worker was gone. 0 if there was none.
+    late: u32,
+    /// Whether an earlier delivery was reported as done after its time. The answer to the present one no longer
+    /// matters, but jobs with the same key wait until it ends.
+    is_done: bool,
+    key: Option<Arc<str>>,
+    expires_at: Option<Timestamp>,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The job can be handed out.
+    Ready,
+    /// An earlier job with the same key is not done.
+    Behind,
+    /// A node has it for its workers.
+    HandedOut { to: Arc<Source>, until: Duration },
+    /// The job is handed out again at this time.
+    Delayed { until: Duration },
+    /// The message is to be published as a dead letter.
+    Dead { reason: String },
+}
+
+impl Dispatcher {
+    /// Creates the dispatcher of a group that begins with the oldest message. `selection` is what the patterns of the
+    /// settings stand for.
+    pub fn new(settings: GroupSettings, selection: Selection) -> Self {
+        Self {
+            selection,
+            settings,
+            progress: Progress::new(Place::FIRST),
+            since: None,
+            is_beginning: false,
+            awaits_earlier: false,
+            has_begun: false,
+            jobs: RingMap::default(),
+            ready: RingMap::default(),
+            lines: Lines::default(),
+            due: BTreeSet::new(),
+            unlisted: None,
+            dead: VecDeque::new(),
+            handed_out: 0,
+            delayed: 0,
+            bytes: 0,
+            own: Segment::default(),
+            ahead: Ahead::default(),
+            counts: GroupFigures::default(),
+            finished: None,
+            handed_out_last: 0,
+            deliveries: 0,
+            pause: None,
+            changes: None,
+            restored: BTreeMap::new(),
+        }
+    }
+
+    /// Applies new settings, to all later messages and answers.
+    pub fn change_settings(&mut self, settings: GroupSettings, selection: Selection) {
+        self.selection = selection;
+        self.settings = settings;
+        // The next request for jobs finds out.
+        self.pause = None;
+    }
+
+    /// The settings in force.
+    pub fn settings(&self) -> &GroupSettings {
+        &self.settings
+    }
+
+    /// Collects the numbers of messages that are done, for a stream that removes them. `begins`: the group may have ended
+    /// before the last ones were removed, and has had its settings from the beginning.
+    pub fn collect_finished(&mut self, begins: bool) {
+        let (begin, settled, _) = self.progress.parts();
+        let GroupSettings {
+            patterns,
+            after,
+            newest_through,
+            begin: first,
+            ..
+        } = &self.settings;
+        // Otherwise it has also passed messages that are not its own.
+        let is_all = patterns.is_empty() && after.unwrap_or_default() == 0 && newest_through.is_none();
+        let known = settled
+            .get(&begin.epoch)
+            .filter(|_| begins && is_all && *first == GroupBegin::Earliest);
+        let finished = self.finished.get_or_insert_default();
+        known
+            .into_iter()
+            .flat_map(Ranges::iter)
+            .for_each(|(first, last)| finished.insert(first, last));
+    }
+
+    /// Collects no more: the stream keeps what is done.
+    pub fn stop_collecting(&mut self) {
+        self.finished = None;
+    }
+
+    /// Whether messages are done that were not [taken](Self::take_finished).
+    pub fn has_finished(&self) -> bool {
+        self.finished.as_ref().is_some_and(|finished| !finished.is_empty())
+    }
+
+    /// Remembers that a message of a stream needs no more work.
+    fn note_finished(&mut self, place: Place) {
+        if let Some(finished) = self.finished.as_mut().filter(|_| place.epoch == Place::FIRST.epoch) {
+            finished.insert(place.seq, place.seq);
+        }
+    }
+
+    /// Takes the numbers of the messages that are done.
+    pub fn take_finished(&mut self) -> Ranges {
+        self.finished.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Time for an answer, the longest if it depends on the delivery.
+    pub fn ack_wait(&self) -> Duration {
+        let later = self.settings.later_ack_waits.iter().copied();
+        later.fold(self.settings.ack_wait, Duration::max)
+    }
+
+    /// Whether a message needs no more work.
+    pub fn is_done(&self, place: Place) -> bool {
+        self.progress.is_settled(place)
+    }
+
+    fn is_last_delivery(&self, deliveries: u32) -> bool {
+        self.settings.max_deliveries > 0 && deliveries >= self.settings.max_deliveries
+    }
+
+    /// The metrics of the group, without workers and those that depend on retention.
+    pub fn metrics(&self) -> GroupFigures {
+        let mut metrics = self.counts.clone();
+        metrics.pending = self.pending();
+        metrics.unacknowledged = self.handed_out as u64;
+        metrics.oldest = self.oldest().map(|oldest| oldest.timestamp());
+        if self.settings.stream.is_some() {
+            let mut progress = GroupProgress::default();
+            progress.done = self.progress.next_open(Place::FIRST).seq - 1;
+            progress.handed_out = self.handed_out_last.max(progress.done);
+            progress.deliveries = self.deliveries;
+            let waits = |job: &&Job| job.deliveries > 0 && !matches!(job.stage, Stage::HandedOut { .. });
+            progress.again = self.jobs.values().filter(waits).count() as u64;
+            metrics.progress = Some(progress);
+        }
+        metrics
+    }
+
+    /// The oldest message that is not done, among those that were read.
+    pub fn oldest(&self) -> Option<&Envelope> {
+        self.jobs.first().map(|(_, job)| &job.envelope)
+    }
+
+    fn pending(&self) -> u64 {
+        (self.jobs.len() - self.handed_out) as u64 + self.ahead.count()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,73 @@
+//! The messages that no worker could finish, until they are published as dead letters.
+
+use std::time::Duration;
+
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Envelope, Place};
+
+use super::{Dispatcher, Job, Stage};
+use crate::rules::now::Now;
+
+/// Pause before a dead letter is published again that was refused.
+const BURY_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// A message that has to be published as a dead letter.
+#[derive(Debug, Clone)]
+pub struct Dead {
+    /// Place of the message in the feeds of its node.
+    pub place: Place,
+    /// The message.
+    pub envelope: Envelope,
+    /// Why it could not be worked on.
+    pub reason: String,
+    /// How many times it was handed out.
+    pub deliveries: u32,
+}
+
+impl Dispatcher {
+    /// Whether there are dead letters to publish.
+    pub fn has_dead(&self) -> bool {
+        !self.dead.is_empty()
+    }
+
+    /// Takes the next message that has to be published as a dead letter. Then call [`on_buried`](Self::on_buried).
+    pub fn take_dead(&mut self) -> Option<Dead> {
+        let place = self.dead.pop_front()?;
+        let job = self.jobs.get(&place)?;
+        let Stage::Dead { reason } = &job.stage else {
+            return None;
+        };
+        Some(Dead {
+            place,
+            envelope: job.envelope.clone(),
+            reason: reason.clone(),
+            deliveries: job.deliveries,
+        })
+    }
+
+    /// Records that the dead letter of a message is published and stored; or that it could not be, and has to be
+    /// published again later.
+    pub fn on_buried(&mut self, place: Place, is_published: bool, now: Now) {
+        // Otherwise the group has been rewound since, and works on the message again.
+        let is_dead = |job: &Job| matches!(job.stage, Stage::Dead { .. });
+        if !self.jobs.get(&place).is_some_and(is_dead) {
+            return;
+        }
+        if is_published {
+            self.counts.dead += 1;
+            self.settle(place);
+        } else {
+            self.due.insert((now.elapsed.saturating_add(BURY_AGAIN_AFTER), place));
+        }
+    }
+
+    pub(super) fn set_dead(&mut self, place: Place, reason: String) {
+        if is_planted(Planted::DeadLetterSkipped) {
+            return self.settle(place);
+        }
+        if let Some(job) = self.jobs.get_mut(&place) {
+            job.stage = Stage::Dead { reason };
+            self.dead.push_back(place);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Hands jobs out to nodes with workers, and again if they have not arrived there or were lost with them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_message::codec::{Decode, Encode};
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Envelope, Place, Source};
+
+use super::{Dispatcher, Job, Outcome, Stage};
+use crate::rules::now::Now;
+use crate::rules::record::Delivered;
+
+/// One delivery of a message of this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[bincode(crate = "bellwether_message::codec::bincode")]
+pub struct JobRef {
+    /// The message.
+    pub place: Place,
+    /// Number of the delivery, from 1.
+    pub delivery: u32,
+}
+
+/// A message that is handed to a worker.
+#[derive(Debug, Clone)]
+pub struct HandedOut {
+    /// The delivery.
+    pub job: JobRef,
+    /// Number of messages that waited when it was handed out.
+    pub pending: u64,
+    /// The message.
+    pub envelope: Envelope,
+}
+
+impl Dispatcher {
+    /// Whether a job can be handed out now.
+    pub fn has_jobs(&self) -> bool {
+        self.pause.is_none() && !self.ready.is_empty() && self.handed_out < self.settings.max_unacknowledged as usize
+    }
+
+    /// Learns whether the group is paused.
+    pub(super) fn check_pause(&mut self, now: Now) {
+        let until = self.settings.paused_until.filter(|until| *until > now.time);
+        self.pause = until.map(|until| now.elapsed.saturating_add(until.since(now.time)));
+    }
+
+    /// Whether anything can be worked on before this time. Otherwise all that is left waits for a later retry.
+    pub fn has_work_before(&self, time: Duration) -> bool {
+        let can_go_on = |job: &Job| match &job.stage {
+            Stage::Ready | Stage::HandedOut { .. } | Stage::Dead { .. } => true,
+            Stage::Delayed { until } => *until < time,
+            // It depends on the job before it.
+            Stage::Behind => false,
+        };
+        if self.pause.is_some_and(|ends| ends >= time) {
+            return self.handed_out > 0 || self.has_dead();
+        }
+        let can_read = self.ahead.count() > 0 && self.capacity() > 0;
+        can_read || self.jobs.values().any(can_go_on)
+    }
+
+    /// Hands out up to `max` jobs to the workers of a node.
+    pub fn hand_out(&mut self, to: &Arc<Source>, max: usize, now: Now, out: &mut Vec<HandedOut>) {
+        self.check_pause(now);
+        let most = out.len().saturating_add(max);
+        while out.len() < most && self.has_jobs() {
+            let Some((place, ())) = self.ready.pop_first() else {
+                return;
+            };
+            let Some(job) = self.jobs.get_mut(&place) else { continue };
+            if job.expires_at.is_some_and(|at| at <= now.time) {
+                self.settle(place);
+                continue;
+            }
+            // A node with workers may have named any number, see `recall`.
+            job.deliveries = job.deliveries.saturating_add(1);
+            let (delivery, envelope) = (job.deliveries, job.envelope.clone());
+            self.counts.redelivered += u64::from(delivery > 1);
+            self.deliveries += 1;
+            if place.epoch == Place::FIRST.epoch {
+                self.handed_out_last = self.handed_out_last.max(place.seq);
+            }
+            self.set_handed_out(place, to, now);
+            out.push(HandedOut {
+                job: JobRef { place, delivery },
+                pending: self.pending(),
+                envelope,
+            });
+        }
+    }
+
+    /// The node whose workers have this delivery.
+    pub fn holder(&self, job: JobRef) -> Option<&Arc<Source>> {
+        let known = self.jobs.get(&job.place);
+        match &known.filter(|known| known.deliveries == job.delivery)?.stage {
+            Stage::HandedOut { to, .. } => Some(to),
+            _ => None,
+        }
+    }
+
+    /// Records that a node has the job for its workers.
+    pub(super) fn set_handed_out(&mut self, place: Place, to: &Arc<Source>, now: Now) {
+        let deliveries = self.jobs.get(&place).map_or(0, |job| job.deliveries);
+        let until = self.begin_ack_wait(deliveries, now);
+        if let Some(job) = self.jobs.get_mut(&place) {
+            job.stage = Stage::HandedOut { to: to.clone(), until };
+            self.handed_out += 1;
+            if let Some(changes) = &mut self.changes {
+                match is_planted(Planted::JobDoneWhenHandedOut) {
+                    true => changes.on_done(place.epoch, place.seq, place.seq),
+                    false => changes.on_delivered(place, job.deliveries, Some(to)),
+                }
+            }
+        }
+    }
+
+    /// Begins the time for an answer to this delivery, and returns its end.
+    pub(super) fn begin_ack_wait(&mut self, delivery: u32, now: Now) -> Duration {
+        let until = now.elapsed.saturating_add(self.settings.ack_wait_of(delivery));
+        self.unlisted = Some(self.unlisted.map_or(until, |first| first.min(until)));
+        until
+    }
+
+    /// Hands out the jobs of these nodes again, because they are gone.
+    pub fn hand_back_from(&mut self, is_gone: impl Fn(&Source) -> bool, now: Now) {
+        for delivered in self.restored.values_mut() {
+            delivered.to = delivered.to.take().filter(|to| !is_gone(to));
+        }
+        let lost = self.handed_out_jobs(|to, _| is_gone(to));
+        for job in lost {
+            self.on_outcome(job, Outcome::Dropped, now);
+        }
+    }
+
+    /// Compares the jobs that a node has with the jobs that it was sent. Missing jobs have not arrived.
+    pub fn on_held(&mut self, by: &Arc<Source>, held: &[JobRef], now: Now) {
+        let held: BTreeSet<JobRef> = held.iter().copied().collect();
+        for (place, delivered) in &mut self.restored {
+            let (place, delivery) = (*place, delivered.deliveries);
+            if delivered.to.as_ref() == Some(by) && !held.contains(&JobRef { place, delivery }) {
+                delivered.to = None;
+                delivered.deliveries = delivery.saturating_sub(1);
+            }
+        }
+        let missing = self.handed_out_jobs(|to, job| to == &**by && !held.contains(&job));
+        for job in missing {
+            self.on_outcome(job, Outcome::Unseen, now);
+        }
+        held.into_iter().for_each(|job| self.recall(job, by, now));
+    }
+
+    /// Remembers that a node has a job. After a crash, this origin may have forgotten its last deliveries.
+    fn recall(&mut self, JobRef { place, delivery }: JobRef, by: &Arc<Source>, now: Now) {
+        match self.jobs.get_mut(&place) {
+            Some(job) => {
+                if job.deliveries < delivery && matches!(job.stage, Stage::Ready) {
+                    job.deliveries = delivery;
+                    self.ready.remove(&place);
+                    self.set_handed_out(place, by, now);
+                }
+            }
+            None => {
+                let known = self.restored.get(&place).map_or(0, |known| known.deliveries);
+                if known < delivery && !self.is_done(place) {
+                    let (deliveries, to) = (delivery, Some(by.clone()));
+                    self.restored.insert(place, Delivered { deliveries, to });
+                    self.is_beginning = false;
+                }
+            }
+        }
+    }
+
+    fn handed_out_jobs(&self, is_meant: impl Fn(&Source, JobRef) -> bool) -> Vec<JobRef> {
+        let jobs = self.jobs.iter().filter_map(|(place, job)| {
+            let Stage::HandedOut { to, .. } = &job.stage else {
+                return None;
+            };
+            let delivery = job.deliveries;
+            let job = JobRef { place, delivery };
+            is_meant(to, job).then_some(job)
+        });
+        jobs.collect()
+    }
+}

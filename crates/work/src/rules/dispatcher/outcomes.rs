@@ -1,0 +1,299 @@
+//! Handles the answers to jobs, and jobs without an answer in time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Batch, Epoch, Place};
+
+use super::{Dispatcher, JobRef, Stage};
+use crate::rules::job::Answer;
+use crate::rules::now::Now;
+use crate::rules::settings::MAX_ACK_WAIT;
+
+/// The outcome of a job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// A worker has answered.
+    Answered(Answer),
+    /// A worker had it, and has gone without an answer.
+    Dropped,
+    /// The job has not reached a worker. The delivery does not count.
+    Unseen,
+    /// The job is done, and so are all before it that were handed out.
+    DoneThrough,
+}
+
+impl Dispatcher {
+    /// Records another node's report about a job, like [`on_outcome`](Self::on_outcome). If it repeats the report
+    /// because its link was lost, this node may know the outcome already.
+    pub fn on_call(&mut self, job: JobRef, outcome: Outcome, is_repeated: bool, now: Now) -> bool {
+        // A job that has not reached a worker is missing among the jobs that the node still has. By now, another node
+        // may have the same delivery.
+        let is_known = is_repeated && outcome == Outcome::Unseen;
+        is_known || self.on_outcome(job, outcome, now) || (is_repeated && self.is_done(job.place))
+    }
+
+    /// Records the outcome of a job. Returns false if it does not wait for an answer: it has one, or its time is over.
+    /// `done` counts after its time, too.
+    pub fn on_outcome(&mut self, job: JobRef, outcome: Outcome, now: Now) -> bool {
+        let place = job.place;
+        if outcome == Outcome::DoneThrough {
+            return self.on_done_through(place);
+        }
+        if self.restored.contains_key(&place) {
+            return self.on_early_outcome(job, &outcome);
+        }
+        let Some((until, is_done)) = self.answered_in_time(job) else {
+            return outcome == Outcome::Answered(Answer::Done) && self.on_late_done(job);
+        };
+        self.due.remove(&(until, place));
+        if outcome == Outcome::Answered(Answer::Working) {
+            self.extend(place, now);
+            return true;
+        }
+        self.handed_out -= 1;
+        match outcome {
+            _ if is_done => self.finish(place),
+            // The last two were handled above.
+            Outcome::Answered(Answer::Done | Answer::Working) | Outcome::DoneThrough => self.finish(place),
+            Outcome::Answered(Answer::Retry { after, reason }) => {
+                let after = after.min(MAX_ACK_WAIT).max(self.settings.retry_delay(job.delivery));
+                let reason = Some(reason.as_str()).filter(|reason| !reason.is_empty());
+                self.on_failure(place, reason.unwrap_or("the workers have failed"), after, now);
+            }
+            Outcome::Answered(Answer::GiveUp { reason }) => self.set_dead(place, reason),
+            Outcome::Dropped => {
+                // A program may go on after its connection was lost, and answer when it is done.
+                if let Some(job) = self.jobs.get_mut(&place) {
+                    job.late = job.deliveries;
+                }
+                self.on_failure(place, "the workers have gone without an answer", Duration::ZERO, now);
+            }
+            Outcome::Unseen => {
+                if let Some(job) = self.jobs.get_mut(&place) {
+                    job.deliveries = job.deliveries.saturating_sub(1);
+                }
+                self.deliveries = self.deliveries.saturating_sub(1);
+                self.hand_out_again(place, Duration::ZERO, now);
+            }
+        }
+        true
+    }
+
+    /// All jobs up to a place that were handed out are done, also if the time for an answer is over. Returns whether there
+    /// were any.
+    fn on_done_through(&mut self, last: Place) -> bool {
+        let jobs = self.jobs.iter().take_while(|(place, _)| *place <= last);
+        let done = jobs.filter(|(_, job)| job.deliveries > 0 && !matches!(job.stage, Stage::Dead { .. }));
+        let done: Vec<Place> = done.map(|(place, _)| place).collect();
+        for place in &done {
+            match self.jobs.get(place).map(|job| &job.stage) {
+                Some(Stage::HandedOut { .. }) => self.handed_out -= 1,
+                _ => self.withdraw(*place),
+            }
+            self.finish(*place);
+        }
+        !done.is_empty()
+    }
+
+    /// Lets the time for an answer to a job begin again.
+    fn extend(&mut self, place: Place, now: Now) {
+        let deliveries = self.jobs.get(&place).map_or(0, |job| job.deliveries);
+        let later = self.begin_ack_wait(deliveries, now);
+        if let Some(job) = self.jobs.get_mut(&place)
+            && let Stage::HandedOut { until, .. } = &mut job.stage
+        {
+            *until = later;
+        }
+    }
+
+    /// Handles the outcome of a job that was handed out before this node was restarted, and was not read since.
+    fn on_early_outcome(&mut self, job: JobRef, outcome: &Outcome) -> bool {
+        let place = job.place;
+        if *outcome == Outcome::Answered(Answer::Done) {
+            self.counts.acknowledged += 1;
+            self.settle_range(place.epoch, place.seq, place.seq);
+            self.note_finished(place);
+            return true;
+        }
+        let known = self.restored.get_mut(&place);
+        let Some(delivered) = known.filter(|known| known.deliveries == job.delivery && known.to.is_some()) else {
+            return false;
+        };
+        if *outcome == Outcome::Answered(Answer::Working) {
+            return true;
+        }
+        delivered.to = None;
+        let not_counted = u32::from(*outcome == Outcome::Unseen);
+        delivered.deliveries = delivered.deliveries.saturating_sub(not_counted);
+        // Without the message there can be no dead letter. Another worker will give up as well.
+        !matches!(outcome, Outcome::Answered(Answer::GiveUp { .. }))
+    }
+
+    /// A job is done whose time for an answer is over, whose worker is gone, or that was handed out before this node
+    /// was restarted. Returns false if an answer has ended this delivery, or if the message is about to be a dead
+    /// letter.
+    fn on_late_done(&mut self, JobRef { place, delivery }: JobRef) -> bool {
+        let Some(job) = self.jobs.get_mut(&place) else {
+            return false;
+        };
+        match job.stage {
+            Stage::Ready | Stage::Behind | Stage::Delayed { .. } => self.withdraw(place),
+            Stage::HandedOut { .. } if delivery <= job.late => {
+                job.is_done = true;
+                // At once, so that it is on disk if this node is restarted before the other worker is through.
+                self.settle_range(place.epoch, place.seq, place.seq);
+                return true;
+            }
+            Stage::HandedOut { .. } | Stage::Dead { .. } => return false,
+        }
+        self.finish(place);
+        true
+    }
+
+    /// Takes a job that waits out of the lists of what comes next.
+    pub(super) fn withdraw(&mut self, place: Place) {
+        match self.jobs.get(&place).map(|job| &job.stage) {
+            Some(Stage::Ready) => drop(self.ready.remove(&place)),
+            Some(Stage::Delayed { until }) => {
+                self.due.remove(&(*until, place));
+                self.delayed -= 1;
+            }
+            _ => {}
+        }
+    }
+
+    /// If the job is handed out and this is the present delivery: the time for an answer, and whether the job is done
+    /// already.
+    fn answered_in_time(&self, job: JobRef) -> Option<(Duration, bool)> {
+        let known = self.jobs.get(&job.place);
+        let known = known.filter(|known| known.deliveries == job.delivery)?;
+        match known.stage {
+            Stage::HandedOut { until, .. } => Some((until, known.is_done)),
+            _ => None,
+        }
+    }
+
+    /// Applies everything that is due. Call it at [`next_due`](Self::next_due).
+    pub fn tick(&mut self, now: Now) {
+        if self.pause.is_some_and(|ends| ends <= now.elapsed) {
+            self.check_pause(now);
+        }
+        if self.unlisted.is_some_and(|first| first <= now.elapsed) {
+            self.unlisted = None;
+            let handed_out = self.jobs.iter().filter_map(|(place, job)| match job.stage {
+                Stage::HandedOut { until, .. } => Some((until, place)),
+                _ => None,
+            });
+            self.due.extend(handed_out);
+        }
+        while let Some((_, place)) = self.due.first().copied().filter(|(at, _)| *at <= now.elapsed) {
+            self.due.pop_first();
+            let Some(job) = self.jobs.get_mut(&place) else { continue };
+            match job.stage {
+                Stage::HandedOut { .. } => {
+                    job.late = job.deliveries;
+                    let is_done = job.is_done;
+                    self.handed_out -= 1;
+                    match is_done {
+                        true => self.finish(place),
+                        false => self.on_failure(place, "the workers have not answered in time", Duration::ZERO, now),
+                    }
+                }
+                Stage::Delayed { .. } if is_planted(Planted::JobRetryForgotten) => {}
+                Stage::Delayed { .. } => {
+                    self.delayed -= 1;
+                    self.hand_out_again(place, Duration::ZERO, now);
+                }
+                Stage::Dead { .. } => self.dead.push_back(place),
+                Stage::Ready | Stage::Behind => {}
+            }
+        }
+    }
+
+    /// When [`tick`](Self::tick) has to be called, if nothing happens before.
+    pub fn next_due(&self) -> Option<Duration> {
+        let listed = self.due.first().map(|(at, _)| *at);
+        listed.into_iter().chain(self.unlisted).chain(self.pause).min()
+    }
+
+    fn on_failure(&mut self, place: Place, reason: &str, after: Duration, now: Now) {
+        let deliveries = self.jobs.get(&place).map_or(0, |job| job.deliveries);
+        match self.is_last_delivery(deliveries) {
+            true => self.set_dead(place, reason.to_owned()),
+            false => self.hand_out_again(place, after, now),
+        }
+    }
+
+    /// Lets a job be handed out again after a pause.
+    fn hand_out_again(&mut self, place: Place, after: Duration, now: Now) {
+        let Some(job) = self.jobs.get_mut(&place) else { return };
+        if let Some(changes) = &mut self.changes {
+            changes.on_delivered(place, job.deliveries, None);
+        }
+        if after.is_zero() {
+            job.stage = Stage::Ready;
+            self.ready.insert(place, ());
+            return;
+        }
+        let until = now.elapsed.saturating_add(after);
+        job.stage = Stage::Delayed { until };
+        // It may stay for days: it must not keep the memory that it shares with others.
+        if let Some(copy) =
+            Batch::copied(std::slice::from_ref(&job.envelope)).and_then(|batch| batch.envelopes().next())
+        {
+            job.envelope = copy;
+        }
+        self.delayed += 1;
+        self.due.insert((until, place));
+        if is_planted(Planted::JobKeyFreedByRetry)
+            && let Some(key) = job.key.clone()
+        {
+            self.hand_out_next(&key, place);
+        }
+    }
+
+    /// Removes a job that a worker is done with.
+    fn finish(&mut self, place: Place) {
+        self.counts.acknowledged += 1;
+        self.settle(place);
+    }
+
+    /// Removes a job for good, and lets the next one with its key be handed out.
+    pub(super) fn settle(&mut self, place: Place) {
+        self.settle_range(place.epoch, place.seq, place.seq);
+        let Some(job) = self.jobs.remove(&place) else { return };
+        self.note_finished(place);
+        self.bytes -= job.envelope.cost();
+        if let Some(key) = job.key {
+            self.hand_out_next(&key, place);
+        }
+    }
+
+    /// Records that messages need no more work.
+    pub(super) fn settle_range(&mut self, epoch: Epoch, first: u64, last: u64) {
+        if first > last {
+            return;
+        }
+        self.progress.settle(epoch, first, last);
+        let [begin, end] = [first, last].map(|seq| Place { epoch, seq });
+        while let Some((place, _)) = self.restored.range(begin..=end).next() {
+            let place = *place;
+            self.restored.remove(&place);
+        }
+        if let Some(changes) = &mut self.changes {
+            changes.on_done(epoch, first, last);
+        }
+    }
+
+    /// Lets the next job with a key be handed out, if the job at `place` was the first.
+    fn hand_out_next(&mut self, key: &Arc<str>, place: Place) {
+        if let Some(next) = self.lines.remove(key, place)
+            && let Some(job) = self.jobs.get_mut(&next)
+        {
+            job.stage = Stage::Ready;
+            self.ready.insert(next, ());
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The state of a dispatcher on disk: the changes to write there, and the state to continue after a restart.
+
+use bellwether_message::Place;
+
+use super::{Dispatcher, Stage};
+use crate::rules::progress::Progress;
+use crate::rules::record::{Changes, Record, Restored, records};
+
+impl Dispatcher {
+    /// Collects changes from now on, for the disk.
+    pub fn record_changes(&mut self) {
+        self.changes = Some(Changes::all());
+    }
+
+    /// Continues a state that was read from disk.
+    pub fn restore(&mut self, restored: Restored) {
+        let Some(begin) = restored.begin else { return };
+        (self.since, self.is_beginning) = (None, false);
+        self.awaits_earlier = restored.awaits_earlier;
+        self.progress = Progress::new(begin);
+        for (epoch, first, last) in restored.done {
+            self.progress.settle(epoch, first, last);
+        }
+        restored.again.iter().for_each(|place| self.progress.add_again(*place));
+        self.restored = restored.delivered;
+        self.restored.retain(|place, _| !self.progress.is_settled(*place));
+        self.has_begun = true;
+    }
+
+    /// Whether there are changes to store.
+    pub fn has_changes(&self) -> bool {
+        !self.is_beginning && self.changes.as_ref().is_some_and(|changes| !changes.is_empty())
+    }
+
+    /// Takes the records of all changes since the last call; `None` if the whole state has to be written.
+    pub fn take_changes(&mut self) -> Option<Vec<Record>> {
+        self.changes.as_mut().map_or(Some(Vec::new()), Changes::take)
+    }
+
+    /// The records of the whole state. `change` is the number of the change by which the group has begun.
+    pub fn all_records(&self, change: u64) -> Vec<Record> {
+        let (begin, done, again) = self.progress.parts();
+        let delivered = self.jobs.iter().filter(|(_, job)| job.deliveries > 0);
+        let jobs = delivered.map(|(place, job)| match &job.stage {
+            Stage::HandedOut { to, .. } => (place, job.deliveries, Some(&**to)),
+            _ => (place, job.deliveries, None),
+        });
+        let unread = self.restored.iter();
+        let unread = unread.map(|(place, known)| (*place, known.deliveries, known.to.as_deref()));
+        let mut all = vec![Record::Begin(change, begin)];
+        all.extend(self.awaits_earlier.then_some(Record::AwaitsEarlier));
+        all.extend(records(jobs.chain(unread), done, again.iter().copied()));
+        all
+    }
+
+    /// The dead letters of this node that are worked on again, and were not read since it was restarted.
+    pub fn unread_dead_letters(&self) -> Vec<Place> {
+        let (_, _, again) = self.progress.parts();
+        let unread = again.iter().copied().filter(|place| !self.jobs.contains_key(place));
+        unread.collect()
+    }
+}

@@ -1,0 +1,227 @@
+//! The records that an origin keeps on disk of a group: messages that are done, and messages that workers have.
+//!
+//! Records are added with each change, and replaced by the whole state from time to time. If some are lost or come
+//! twice, messages are only worked on again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bellwether_message::codec::{self, Decode, Encode};
+use bellwether_message::{Epoch, NodeId, Place, Source};
+use bellwether_streams::Ranges;
+
+use crate::rules::ring_map::RingMap;
+
+/// Maximum number of changes that are collected. If the disk is slower, the whole state is written instead.
+const MAX_CHANGES: usize = 16_384;
+
+/// One record. Later versions can add kinds and fields; a node skips unknown ones.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[bincode(crate = "bellwether_message::codec::bincode")]
+pub enum Record {
+    /// The first record: by the change of its definition with this number, the group has begun at this place.
+    Begin(u64, Place),
+    /// Messages that need no more work: epoch, first and last seq.
+    Done(Epoch, u64, u64),
+    /// Messages that were handed out this many times: epoch, first and last seq, deliveries. A node with this name and
+    /// epoch has them; without a name, they wait.
+    HandedOut(Epoch, u64, u64, u32, String, Epoch),
+    /// The dead letter at this place is worked on again.
+    Again(Place),
+    /// Messages from before the beginning were missing, and may have come back since.
+    AwaitsEarlier,
+}
+
+impl Record {
+    /// Encodes a record.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        codec::encode_into(self, &mut bytes).expect("numbers and short texts always encode");
+        bytes
+    }
+
+    /// The record with another epoch of its messages: the present epoch may have taken over the messages of an earlier
+    /// one.
+    #[must_use]
+    pub fn with_epoch(mut self, change: impl Fn(Epoch) -> Epoch) -> Self {
+        match &mut self {
+            Self::Begin(_, Place { epoch, .. })
+            | Self::Done(epoch, ..)
+            | Self::HandedOut(epoch, ..)
+            | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
+            Self::AwaitsEarlier => {}
+        }
+        self
+    }
+
+    /// Decodes a record; `None` if it is damaged or of a later version.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        codec::decode_known(bytes).ok().flatten()
+    }
+}
+
+/// The number of deliveries of a message, and the node that has it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Delivered {
+    pub(crate) deliveries: u32,
+    pub(crate) to: Option<Arc<Source>>,
+}
+
+/// Changes that are not on disk yet.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    done: BTreeMap<Epoch, Ranges>,
+    delivered: RingMap<Place, Delivered>,
+    again: Vec<Place>,
+    /// Whether the whole state has to be written, because there were too many changes, or the group began again.
+    needs_all: bool,
+}
+
+impl Changes {
+    pub(crate) fn all() -> Self {
+        Self {
+            needs_all: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.needs_all && self.done.is_empty() && self.delivered.is_empty() && self.again.is_empty()
+    }
+
+    pub(crate) fn on_done(&mut self, epoch: Epoch, first: u64, last: u64) {
+        self.done.entry(epoch).or_default().insert(first, last);
+        if first == last {
+            self.delivered.remove(&Place { epoch, seq: first });
+        }
+    }
+
+    pub(crate) fn on_delivered(&mut self, place: Place, deliveries: u32, to: Option<&Arc<Source>>) {
+        let to = to.cloned();
+        self.delivered.insert(place, Delivered { deliveries, to });
+        self.check_size();
+    }
+
+    pub(crate) fn on_again(&mut self, place: Place) {
+        self.again.push(place);
+        self.check_size();
+    }
+
+    fn check_size(&mut self) {
+        if self.delivered.len() + self.again.len() > MAX_CHANGES {
+            *self = Self::all();
+        }
+    }
+
+    /// Returns the records of all changes; `None` if the whole state has to be written.
+    pub(crate) fn take(&mut self) -> Option<Vec<Record>> {
+        let changes = std::mem::take(self);
+        let delivered = changes.delivered.iter();
+        let delivered = delivered.map(|(place, known)| (place, known.deliveries, known.to.as_deref()));
+        (!changes.needs_all).then(|| records(delivered, &changes.done, changes.again))
+    }
+}
+
+/// The records of a state. Of messages that follow each other and share the rest, there is one. `delivered` has the
+/// number of deliveries of each message, and the node that has it.
+pub(crate) fn records<'a>(
+    delivered: impl IntoIterator<Item = (Place, u32, Option<&'a Source>)>,
+    done: impl IntoIterator<Item = (&'a Epoch, &'a Ranges)>,
+    again: impl IntoIterator<Item = Place>,
+) -> Vec<Record> {
+    let mut records = Vec::new();
+    let mut before = None;
+    for (Place { epoch, seq }, deliveries, to) in delivered {
+        let shared = Some((epoch, deliveries, to));
+        match records.last_mut() {
+            Some(Record::HandedOut(_, _, last, ..)) if before == shared && *last + 1 == seq => *last = seq,
+            _ => {
+                let (node, its_epoch) = to.map_or((String::new(), Epoch(0)), |to| (to.node.to_string(), to.epoch));
+                records.push(Record::HandedOut(epoch, seq, seq, deliveries, node, its_epoch));
+            }
+        }
+        before = shared;
+    }
+    for (epoch, ranges) in done {
+        records.extend(ranges.iter().map(|(first, last)| Record::Done(*epoch, first, last)));
+    }
+    records.extend(again.into_iter().map(Record::Again));
+    records
+}
+
+/// A state that was read from disk.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    pub(crate) begin: Option<Place>,
+    pub(crate) done: Vec<(Epoch, u64, u64)>,
+    pub(crate) delivered: BTreeMap<Place, Delivered>,
+    pub(crate) again: Vec<Place>,
+    pub(crate) awaits_earlier: bool,
+}
+
+impl Restored {
+    /// Reads records, oldest first. `None` if the group has started again since, by the change with this number, or if
+    /// they have no beginning.
+    pub fn read(records: impl IntoIterator<Item = Record>, change: u64) -> Option<Self> {
+        let mut this = Self::default();
+        for record in records {
+            match record {
+                Record::Begin(number, place) => {
+                    let begin = (number == change).then_some(place);
+                    // Otherwise it is the second copy of the same state.
+                    if begin.is_none() || begin != this.begin {
+                        this = Self {
+                            begin,
+                            ..Self::default()
+                        };
+                    }
+                }
+                Record::Done(epoch, first, last) => {
+                    this.done.push((epoch, first, last));
+                    if !this.again.is_empty() {
+                        this.again
+                            .retain(|place| place.epoch != epoch || !(first..=last).contains(&place.seq));
+                    }
+                }
+                Record::HandedOut(epoch, first, last, deliveries, node, its_epoch) => {
+                    let source = |node| Source { node, epoch: its_epoch };
+                    let to = NodeId::new(&node).ok().map(source).map(Arc::new);
+                    // A record is about messages in memory, of which there are few.
+                    let last = last.min(first.saturating_add(MAX_CHANGES as u64));
+                    let delivered = Delivered { deliveries, to };
+                    let places = (first..=last).map(|seq| (Place { epoch, seq }, delivered.clone()));
+                    this.delivered.extend(places);
+                }
+                Record::Again(place) => this.again.push(place),
+                Record::AwaitsEarlier => this.awaits_earlier = true,
+            }
+        }
+        this.begin.is_some().then_some(this)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Later versions must read them.
+    #[test]
+    fn the_encodings_are_fixed() {
+        let (epoch, seq) = (Epoch(1), 2);
+        let place = Place { epoch, seq };
+        let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
+        let records: [(Record, &[u8]); 5] = [
+            (Record::Begin(3, place), b"\0\x03\x01\x02"),
+            (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
+            (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
+            (Record::Again(place), b"\x03\x01\x02"),
+            (Record::AwaitsEarlier, b"\x04"),
+        ];
+        for (record, bytes) in records {
+            assert_eq!(record.encode(), bytes);
+            assert_eq!(Record::decode(bytes), Some(record));
+        }
+        assert_eq!(Record::decode(b"\x05\x01"), None, "of a later version");
+        assert_eq!(Record::decode(b"\x03"), None, "damaged");
+    }
+}

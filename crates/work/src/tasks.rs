@@ -1,0 +1,175 @@
+//! The tasks of the work groups of a node, and what a program asks of them.
+
+mod disk;
+mod feed;
+mod group;
+mod groups;
+mod origins;
+mod questions;
+mod sharing;
+mod source;
+mod streams;
+mod takers;
+mod task;
+mod worker;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bellwether_mesh::{Member, MemberState};
+use bellwether_message::{MessageId, NodeId, Place};
+use tokio::time::{Instant, timeout, timeout_at};
+
+pub use self::groups::{Groups, Messages};
+use self::origins::Request;
+pub use self::streams::{StreamFeed, StreamPart, Streams};
+pub use self::worker::{Job, Worker};
+use crate::rules::dispatcher::JobRef;
+use crate::rules::frame::Refusal;
+use crate::rules::{Answer, AnswerError, GroupError, GroupFigures, GroupName, GroupSettings, JobId};
+
+/// Target of log records: the module in which programs find work groups. Log filters name it.
+const LOG_TARGET: &str = "bellwether::work";
+/// Longest wait for the counters of other nodes. Nodes that exceed it are named as missing.
+const METRICS_WITHIN: Duration = Duration::from_secs(1);
+/// Longest wait for another node to hand out a dead letter again.
+const SEND_AGAIN_WITHIN: Duration = Duration::from_secs(5);
+
+impl Groups {
+    /// The settings of a group, if there is one with this name.
+    pub fn settings_of(&self, name: &GroupName) -> Option<GroupSettings> {
+        self.complete(&self.get(name).ok()?.selection())
+    }
+
+    /// The state of the messages that this node has published, by group.
+    pub fn figures(&self) -> BTreeMap<GroupName, GroupFigures> {
+        let all = self.all().into_iter();
+        all.map(|group| (group.name.clone(), group.metrics())).collect()
+    }
+
+    /// The sum of the counters of all nodes that answer in time, and the names of the other nodes.
+    ///
+    /// # Errors
+    /// [`GroupError::Unknown`].
+    pub async fn mesh_figures(&self, name: &GroupName) -> Result<(GroupFigures, Vec<NodeId>), GroupError> {
+        let group = self.get(name)?;
+        let (home, mut asked) = (group.home(), Vec::new());
+        let members = self.origins().map(|origins| origins.mesh.members());
+        for Member { node, state, .. } in members.unwrap_or_default() {
+            if state != MemberState::Own && Some(&node) != home.as_ref() {
+                asked.push((group.ask(&node, Request::Metrics), node));
+            }
+        }
+        let deadline = Instant::now() + METRICS_WITHIN;
+        let (mut sum, mut silent) = (GroupFigures::default(), Vec::new());
+        if home.as_ref() != Some(&self.broker().source().node) {
+            sum.add(&group.metrics());
+        }
+        if let Some(home) = home {
+            let figures = self.figures_at_home(&group, &home);
+            match timeout_at(deadline, figures).await {
+                Ok(Some(figures)) => sum.add(&figures),
+                _ => silent.push(home),
+            }
+        }
+        for (replied, node) in asked {
+            match timeout_at(deadline, replied).await {
+                Ok(Ok(Ok(Some(metrics)))) => sum.add(&metrics),
+                // A new group has not reached the node yet, which has nothing to count.
+                Ok(Ok(Err(Refusal::UnknownGroup))) => {}
+                _ => silent.push(node),
+            }
+        }
+        Ok((sum, silent))
+    }
+
+    /// Starts a worker of a group on this node.
+    ///
+    /// # Errors
+    /// [`GroupError`]: there is no such group, or the node is stopping.
+    pub fn work(&self, name: &GroupName) -> Result<Worker, GroupError> {
+        Worker::new(self.get(name)?).ok_or(GroupError::Stopping)
+    }
+
+    /// Answers detached jobs. Returns the outcomes in the same order, once the origins of all jobs have the answers.
+    pub async fn answer(
+        &self,
+        group: &GroupName,
+        answers: impl IntoIterator<Item = (JobId, Answer)>,
+    ) -> Vec<Result<(), AnswerError>> {
+        let answered = match self.get(group) {
+            // Collected first: to get the next answer may need the state of the group, for example to detach a job.
+            Ok(group) => group.answer(answers.into_iter().collect()),
+            Err(_) => return answers.into_iter().map(|_| Err(AnswerError::UnknownGroup)).collect(),
+        };
+        let mut outcomes = Vec::with_capacity(answered.len());
+        for answer in answered {
+            outcomes.push(answer.outcome().await);
+        }
+        outcomes
+    }
+
+    /// Reports a detached job of a stream as done, with all earlier jobs.
+    ///
+    /// # Errors
+    /// [`AnswerError`].
+    pub async fn answer_through(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
+        match self.get(group) {
+            Ok(group) => group.answer_through(job).outcome().await,
+            Err(_) => Err(AnswerError::UnknownGroup),
+        }
+    }
+
+    /// Gives no more jobs to the worker of this node that has `job`.
+    pub fn end_worker_of(&self, group: &GroupName, job: &JobId) {
+        if let Ok(group) = self.get(group) {
+            let Some(origin) = group.origin_of(job) else { return };
+            group.change(|state, _| state.pool.end_worker_of(&origin, job_ref(job)));
+        }
+    }
+
+    /// Hands a dead letter out again. Ready once its origin does so.
+    ///
+    /// # Errors
+    /// [`SendAgainError`].
+    pub async fn send_dead_letter_again(&self, group: &GroupName, id: &MessageId) -> Result<(), SendAgainError> {
+        let group = self.get(group);
+        let group = group.map_err(|_| SendAgainError::UnknownGroup)?;
+        let (epoch, seq) = (id.epoch, id.seq);
+        let place = Place { epoch, seq };
+        if id.instance != group.instance {
+            return Err(SendAgainError::NotFound);
+        }
+        if id.node == self.broker().source().node {
+            return group.send_dead_letter_again(place).await;
+        }
+        match timeout(SEND_AGAIN_WITHIN, group.ask(&id.node, Request::SendAgain(place))).await {
+            Ok(Ok(Ok(_))) => Ok(()),
+            Ok(Ok(Err(Refusal::UnknownGroup))) => Err(SendAgainError::UnknownGroup),
+            Ok(Ok(Err(Refusal::NotThere))) => Err(SendAgainError::NotFound),
+            _ => Err(SendAgainError::Unreachable),
+        }
+    }
+}
+
+/// Why a dead letter was not handed out again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SendAgainError {
+    /// The group does not exist.
+    #[error("there is no such work group")]
+    UnknownGroup,
+    /// The node that has published it cannot be reached.
+    #[error("the node that has published the dead letter cannot be reached")]
+    Unreachable,
+    /// The message no longer exists, or is not a dead letter of this group.
+    #[error("there is no such dead letter of this group: it may have been deleted by retention")]
+    NotFound,
+}
+
+fn job_ref(job: &JobId) -> JobRef {
+    JobRef {
+        place: job.place(),
+        delivery: job.delivery,
+    }
+}

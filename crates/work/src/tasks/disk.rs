@@ -1,0 +1,262 @@
+//! The groups of a node on disk: their definitions, and the progress of those whose messages are on disk too.
+//!
+//! One thread writes changes, a moment after they were made. Nothing waits for that: jobs whose progress a crash has
+//! lost are done again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use std::{io, mem};
+
+use bellwether_lock::Mutex;
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, OsDisk};
+
+use super::LOG_TARGET;
+use super::group::Group;
+use super::groups::Groups;
+use crate::rules::GroupName;
+use crate::rules::definitions::Definition;
+use crate::rules::record::Record;
+
+/// Changes within this time are written together.
+const COLLECT_FOR: Duration = Duration::from_millis(2);
+/// Interval at which writes are synced, and a write that has failed is tried again.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The folder of a node's groups.
+#[derive(Debug)]
+pub(super) struct Disk {
+    folder: StateFolder,
+    journals: Mutex<Journals>,
+    /// Whether something has changed that is not written.
+    has_changes: AtomicBool,
+    /// Groups that have changed, each listed once until it is written.
+    changed: Mutex<Vec<GroupName>>,
+    /// Whether a definition has changed: groups may be new or gone.
+    checks_all: AtomicBool,
+    stops: AtomicBool,
+    /// Started with the first change.
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+#[derive(Debug, Default)]
+struct Journals {
+    /// `None` as long as they cannot be read: also if a later version has written them, whose files must not be
+    /// touched.
+    definitions: Option<Journal>,
+    states: BTreeMap<GroupName, Journal>,
+    has_failed: bool,
+}
+
+impl Disk {
+    /// Reads the definitions in a folder, if there is one.
+    pub(super) fn open(folder: StateFolder) -> (Self, Vec<Definition>) {
+        let (journal, definitions) = match open_definitions(&folder) {
+            Ok((journal, definitions)) => (Some(journal), definitions),
+            Err(err) => {
+                tracing::error!(target: LOG_TARGET, folder = %folder.path.display(), %err, "cannot read the work groups: those of other nodes are used, and nothing is stored until they can be read");
+                (None, Vec::new())
+            }
+        };
+        let this = Self {
+            folder,
+            journals: Mutex::new(Journals {
+                definitions: journal,
+                ..Journals::default()
+            }),
+            has_changes: AtomicBool::new(false),
+            changed: Mutex::default(),
+            checks_all: AtomicBool::new(false),
+            stops: AtomicBool::new(false),
+            thread: Mutex::default(),
+        };
+        (this, definitions)
+    }
+
+    /// Reads the state of a group.
+    pub(super) fn read_state(&self, name: &GroupName) -> Vec<Record> {
+        match self.open_state(name) {
+            Ok((journal, records)) => {
+                self.journals.lock().states.insert(name.clone(), journal);
+                records
+            }
+            Err(err) => {
+                tracing::error!(target: LOG_TARGET, group = %name, %err, "cannot read what is done of a work group: its messages are worked on again");
+                Vec::new()
+            }
+        }
+    }
+
+    /// Makes the thread write the definitions, and the changes of all groups.
+    pub(super) fn raise(&self, groups: &Groups) {
+        self.checks_all.store(true, Ordering::Release);
+        self.has_changes.store(true, Ordering::Release);
+        let mut thread = self.thread.lock();
+        match &*thread {
+            Some(thread) => thread.thread().unpark(),
+            None => {
+                let groups = groups.clone();
+                let run = move || groups.disk().run(&groups);
+                match thread::Builder::new().name("work groups".to_owned()).spawn(run) {
+                    Ok(started) => *thread = Some(started),
+                    Err(err) => tracing::error!(target: LOG_TARGET, %err, "cannot store work groups"),
+                }
+            }
+        }
+    }
+
+    /// Makes the thread write the changes of a group that is on disk.
+    pub(super) fn on_change(&self, group: &GroupName) {
+        self.changed.lock().push(group.clone());
+        if !self.has_changes.swap(true, Ordering::AcqRel) {
+            let thread = self.thread.lock();
+            thread.iter().for_each(|thread| thread.thread().unpark());
+        }
+    }
+
+    fn run(&self, groups: &Groups) {
+        let mut synced_at = Instant::now();
+        let mut is_synced = true;
+        loop {
+            let stops = self.stops.load(Ordering::Acquire);
+            if self.has_changes.swap(false, Ordering::AcqRel) {
+                self.write(groups);
+                is_synced = false;
+            }
+            if !is_synced && (stops || synced_at.elapsed() >= SYNC_INTERVAL) {
+                self.sync();
+                (synced_at, is_synced) = (Instant::now(), true);
+            }
+            if stops {
+                return;
+            }
+            let has_failed = self.journals.lock().has_failed;
+            thread::park_timeout(match is_synced && !has_failed {
+                true => Duration::MAX,
+                false => SYNC_INTERVAL,
+            });
+            if has_failed {
+                self.has_changes.store(true, Ordering::Release);
+            }
+            // More may come: one write for all of it.
+            thread::park_timeout(COLLECT_FOR);
+        }
+    }
+
+    fn write(&self, groups: &Groups) {
+        let mut journals = self.journals.lock();
+        let mut written = self.write_definitions(&mut journals, groups);
+        let changed = mem::take(&mut *self.changed.lock());
+        let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
+        let listed = match checks_all {
+            true => groups.all(),
+            false => changed.iter().filter_map(|name| groups.get(name).ok()).collect(),
+        };
+        // A file that cannot be written must not keep the others from being written.
+        if checks_all {
+            let names: BTreeSet<&GroupName> = listed.iter().map(|group| &group.name).collect();
+            for (_, journal) in journals.states.extract_if(.., |name, _| !names.contains(name)) {
+                written = written.and(journal.delete());
+            }
+        }
+        for group in &listed {
+            written = written.and(self.write_state(&mut journals, group));
+        }
+        let had_failed = mem::replace(&mut journals.has_failed, written.is_err());
+        match written {
+            Err(err) if !had_failed => {
+                tracing::error!(target: LOG_TARGET, folder = %self.folder.path.display(), %err, "cannot store work groups: after a restart, messages may be worked on again");
+            }
+            Ok(()) if had_failed => tracing::info!(target: LOG_TARGET, "work groups are stored again"),
+            _ => {}
+        }
+    }
+
+    fn write_definitions(&self, journals: &mut Journals, groups: &Groups) -> io::Result<()> {
+        let changed = groups.take_unstored();
+        let journal = match &mut journals.definitions {
+            Some(journal) => journal,
+            None => {
+                let (journal, unread) = open_definitions(&self.folder)?;
+                if !unread.is_empty() {
+                    // The first write would replace them.
+                    return Err(io::Error::other("the earlier ones can be read again: restart the node"));
+                }
+                journals.definitions.insert(journal)
+            }
+        };
+        let encode = |definition: &Definition| serde_json::to_vec(definition).ok();
+        match journal.wants_rewrite() {
+            true => journal.rewrite(groups.definitions().all().filter_map(encode)),
+            false if changed.is_empty() => Ok(()),
+            false => journal.append(changed.iter().filter_map(encode)),
+        }
+    }
+
+    fn write_state(&self, journals: &mut Journals, group: &Group) -> io::Result<()> {
+        let mut state = group.lock();
+        state.is_listed = false;
+        if !state.is_on_disk || !(state.dispatcher.has_changes() || journals.has_failed) {
+            return Ok(());
+        }
+        drop(state);
+        let journal = match journals.states.entry(group.name.clone()) {
+            std::collections::btree_map::Entry::Occupied(known) => known.into_mut(),
+            std::collections::btree_map::Entry::Vacant(new) => new.insert(self.open_state(&group.name)?.0),
+        };
+        let changes = group.lock().dispatcher.take_changes();
+        match changes {
+            Some(changes) if !journal.wants_rewrite() => journal.append(changes.iter().map(|record| record.encode())),
+            _ => {
+                // One damaged record could otherwise have all finished messages worked on again, so all are there twice.
+                let all = group.all_records();
+                journal.rewrite(all.iter().chain(&all).map(Record::encode))
+            }
+        }
+    }
+
+    fn open_state(&self, name: &GroupName) -> io::Result<(Journal, Vec<Record>)> {
+        let folder = StateFolder::progress(&self.folder.path);
+        Journal::open(Arc::new(OsDisk), folder, name.as_str(), Record::decode)
+    }
+
+    fn sync(&self) {
+        let mut journals = self.journals.lock();
+        let Journals {
+            definitions, states, ..
+        } = &mut *journals;
+        let synced = definitions
+            .iter_mut()
+            .chain(states.values_mut())
+            .try_for_each(Journal::sync);
+        if let Err(err) = synced {
+            tracing::error!(target: LOG_TARGET, folder = %self.folder.path.display(), %err, "cannot store work groups: after a restart, messages may be worked on again");
+            journals.has_failed = true;
+        }
+    }
+
+    /// Writes the rest, and ends the thread.
+    pub(super) async fn close(&self, groups: &Groups) {
+        self.stops.store(true, Ordering::Release);
+        let thread = self.thread.lock().take();
+        if let Some(thread) = thread {
+            thread.thread().unpark();
+            let groups = groups.clone();
+            let ended = tokio::task::spawn_blocking(move || {
+                // A panic was printed when it happened.
+                let _ = thread.join();
+                drop(groups);
+            });
+            let _ = ended.await;
+        }
+    }
+}
+
+/// Opens the journal with the definitions of all groups. The folder beside it has a journal for each group.
+fn open_definitions(folder: &StateFolder) -> io::Result<(Journal, Vec<Definition>)> {
+    let read = |record: &[u8]| serde_json::from_slice(record).ok();
+    Journal::open_if_there(Arc::new(OsDisk), folder.clone(), "definitions", read)
+}

@@ -1,0 +1,327 @@
+//! One group on this node: hands out this node's messages, and has the local workers.
+
+mod reading;
+mod takers;
+mod workers;
+
+use std::sync::{Arc, MutexGuard};
+use std::task::Waker;
+use std::time::Duration;
+
+use bellwether_broker::{Broker, TopicWatch};
+use bellwether_lock::Mutex;
+use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
+use bellwether_streams::StreamId;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use self::reading::Rest;
+pub(super) use self::reading::Task;
+use self::takers::TakerLink;
+pub(super) use self::takers::ToTaker;
+use super::disk::Disk;
+use super::origins::Origins;
+use super::streams::{StreamFeed, Streams};
+use crate::rules::dispatcher::{Dispatcher, HandedOut, Start};
+use crate::rules::pool::Pool;
+use crate::rules::record::{Record, Restored};
+use crate::rules::{GroupFigures, GroupName, GroupSettings, Now, Selection};
+
+/// A group on this node. Its [task](super::task::run) reads the feeds, and takes the steps that are due.
+#[derive(Debug)]
+pub(crate) struct Group {
+    pub(super) name: GroupName,
+    pub(super) instance: Instance,
+    /// The stream on which it works.
+    stream: Option<StreamId>,
+    node: Surroundings,
+    started: Instant,
+    /// Wakes the group's task for messages that match the patterns in force, and knows where they are.
+    pub(super) watch: TopicWatch,
+    /// Locked before the watch.
+    state: Mutex<State>,
+    /// Wakes the group's task.
+    pub(super) wake: Notify,
+    /// Notified when it has found the place from which it reads.
+    begun: Notify,
+}
+
+/// The parts of the node that a group uses.
+#[derive(Debug, Clone)]
+pub(super) struct Surroundings {
+    pub(super) broker: Broker,
+    /// The links to other nodes; `None` without a mesh.
+    pub(super) origins: Option<Arc<Origins>>,
+    /// Notified when a group is added or removed, gets its first worker or loses its last.
+    pub(super) changes: Arc<watch::Sender<()>>,
+    pub(super) disk: Arc<Disk>,
+    pub(super) streams: Arc<dyn Streams>,
+}
+
+impl Surroundings {
+    fn own(&self) -> &Arc<Source> {
+        self.broker.source()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) dispatcher: Dispatcher,
+    pub(super) pool: Pool,
+    /// The place from which the group's task has to read, and whether finished messages stay finished.
+    start: Option<(Start, bool)>,
+    /// The place from which the group's task reads on. [`Place::FIRST`] before it has begun to read.
+    next: Place,
+    /// Whether the group's task has found that place.
+    has_begun: bool,
+    /// Number of the change by which the group has begun.
+    change: u64,
+    /// Whether the group has worked on all messages that it has passed: it began with the first one, and has not changed
+    /// since.
+    pub(super) is_unchanged: bool,
+    pub(super) is_on_disk: bool,
+    /// Whether the disk's thread knows that there are changes.
+    pub(super) is_listed: bool,
+    is_deleted: bool,
+    /// The reason why the group's task waits; `None` while it runs.
+    resting: Option<Rest>,
+    scratch: Vec<HandedOut>,
+    /// From then on, deleted messages are logged again.
+    logs_at: Duration,
+    /// Nodes that take jobs.
+    takers: Vec<TakerLink>,
+}
+
+impl Group {
+    pub(super) fn new(
+        name: GroupName,
+        node: Surroundings,
+        settings: GroupSettings,
+        selection: Selection,
+        (start, change, is_unchanged): (Start, u64, bool),
+    ) -> Self {
+        let (instance, stream) = (settings.instance, settings.stream_id);
+        let watch = node.broker.watch_topics(instance, selection.patterns());
+        let mut dispatcher = Dispatcher::new(settings, selection);
+        dispatcher.rewind(start);
+        let state = State {
+            dispatcher,
+            pool: Pool::default(),
+            start: Some((start, false)),
+            next: Place::FIRST,
+            has_begun: false,
+            change,
+            is_unchanged,
+            is_on_disk: false,
+            is_listed: false,
+            is_deleted: false,
+            resting: None,
+            scratch: Vec::new(),
+            logs_at: Duration::ZERO,
+            takers: Vec::new(),
+        };
+        Self {
+            name,
+            instance,
+            stream,
+            node,
+            started: Instant::now(),
+            watch,
+            state: Mutex::new(state),
+            wake: Notify::new(),
+            begun: Notify::new(),
+        }
+    }
+
+    /// The stream on which it works, if it works on one.
+    pub(super) fn stream(&self) -> Option<(&Arc<dyn Streams>, StreamId)> {
+        Some((&self.node.streams, self.stream?))
+    }
+
+    /// The home of its stream. It hands out all jobs.
+    pub(super) fn home(&self) -> Option<NodeId> {
+        self.node.streams.home_of(self.stream?)
+    }
+
+    /// The settings, by which a stream selects messages.
+    pub(super) fn selection(&self) -> GroupSettings {
+        self.lock().dispatcher.settings().clone()
+    }
+
+    /// Changes the state, then gives jobs to workers and wakes waiting tasks.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State, Now) -> T) -> T {
+        let now = self.now();
+        let mut wakers: Vec<Waker> = Vec::new();
+        let (changed, wakes_task, has_begun_or_ended) = {
+            let mut state = self.lock();
+            let had_workers = state.pool.has_workers();
+            let changed = change(&mut state, now);
+            self.distribute(&mut state, now);
+            state.pool.take_wakers(&mut wakers);
+            state.signal_takers();
+            self.store_changes(&mut state);
+            (changed, state.wakes_task(), state.pool.has_workers() != had_workers)
+        };
+        wakers.into_iter().for_each(Waker::wake);
+        if has_begun_or_ended {
+            self.node.changes.send_replace(());
+        }
+        if wakes_task {
+            self.wake.notify_one();
+        }
+        changed
+    }
+
+    /// Has the changes written to disk, if there are any.
+    fn store_changes(&self, state: &mut State) {
+        if !state.is_listed && state.dispatcher.has_changes() {
+            state.is_listed = true;
+            self.node.disk.on_change(&self.name);
+        }
+    }
+
+    fn now(&self) -> Now {
+        Now {
+            elapsed: self.started.elapsed(),
+            time: self.node.broker.timestamp(),
+        }
+    }
+
+    /// The moment at which this much time has passed by the clock of the group.
+    pub(super) fn instant(&self, elapsed: Duration) -> Instant {
+        self.started + elapsed
+    }
+
+    /// Continues the state on disk, and keeps later changes there.
+    pub(super) fn keep_on_disk(&self, restored: Option<Restored>) {
+        let mut state = self.lock();
+        state.is_on_disk = true;
+        state.dispatcher.record_changes();
+        if let Some(restored) = restored {
+            state.dispatcher.restore(restored);
+            let store = self.node.broker.store(self.instance);
+            let may_get_earlier = store.is_some_and(|store| store.may_get_more());
+            state.start = match state.dispatcher.awaits_earlier() && !may_get_earlier {
+                // They are restored: the group begins at the place in its definition.
+                true => state.start.map(|(start, _)| (start, true)),
+                false => {
+                    let place = state.dispatcher.next_to_read(Place::FIRST);
+                    Some((Start { place, since: None }, true))
+                }
+            };
+        }
+    }
+
+    /// The records of the whole state, for the disk.
+    pub(super) fn all_records(&self) -> Vec<Record> {
+        let state = self.lock();
+        state.dispatcher.all_records(state.change)
+    }
+
+    /// Applies new settings, to all messages that were not read yet.
+    pub(super) fn change_settings(&self, settings: GroupSettings, selection: Selection) {
+        self.change(|state, _| {
+            // Messages that the earlier patterns have left out are not read, whatever the new ones match.
+            self.pass_others(state);
+            self.watch.set_patterns(selection.patterns());
+            state.dispatcher.change_settings(settings, selection);
+            state.is_unchanged = false;
+        });
+        // A message that was published meanwhile has woken nobody if only the new patterns match it.
+        self.wake.notify_one();
+    }
+
+    /// Ends the group on this node, because it is deleted.
+    pub(super) fn end(&self) {
+        self.lock().is_deleted = true;
+        // Programs may keep their workers.
+        self.watch.set_patterns(&[]);
+        self.end_workers();
+        self.wake.notify_one();
+    }
+
+    pub(super) fn metrics(&self) -> GroupFigures {
+        let state = self.lock();
+        let mut metrics = state.dispatcher.metrics();
+        metrics.workers = u32::try_from(state.pool.worker_count()).unwrap_or(u32::MAX);
+        let oldest = state.dispatcher.oldest();
+        metrics.retention_used = oldest.map(|oldest| match self.stream {
+            Some(stream) => self.node.streams.limit_used(stream, oldest),
+            None => retention_used(&self.node.broker, oldest),
+        });
+        metrics
+    }
+
+    /// Like [`metrics`](Self::metrics), with all messages that its stream has at present. `None` if another node keeps
+    /// the stream.
+    pub(super) async fn metrics_of_stream(&self) -> Option<GroupFigures> {
+        let (streams, stream) = self.stream()?;
+        let feed = streams.feed(stream).await.ok().flatten()?;
+        loop {
+            let begun = self.begun.notified();
+            if self.lock().has_begun {
+                break;
+            }
+            begun.await;
+        }
+        self.count_stream(feed.as_ref()).await;
+        Some(self.metrics())
+    }
+
+    /// Counts the messages of its stream that are not read yet.
+    pub(super) async fn count_stream(&self, feed: &dyn StreamFeed) {
+        let selection = self.selection();
+        loop {
+            let next = self.lock().next;
+            let from = next.seq.max(selection.after.unwrap_or_default() + 1);
+            let newest_through = selection.newest_through.unwrap_or_default();
+            // Without them, the last count stays.
+            let Ok((count, last)) = feed.count(from, &selection.patterns, newest_through).await else {
+                return;
+            };
+            let mut state = self.lock();
+            if state.next == next {
+                let last = Place { seq: last, ..next };
+                // After a restart, some of them may be done.
+                let done = state.dispatcher.count_done(next, last.seq);
+                return state.dispatcher.set_ahead(last, count.saturating_sub(done));
+            }
+        }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+}
+
+/// How close a message of this node is to its deletion: the used share of the limits in messages, bytes and time,
+/// whichever is largest. The size is estimated by the number of newer messages.
+fn retention_used(broker: &Broker, envelope: &Envelope) -> f64 {
+    let instance = envelope.instance();
+    let settings = broker.settings(instance);
+    let (messages, bytes) = broker.backlog_size(instance);
+    let newer = match envelope.source() == broker.source() {
+        true => broker.head(instance).saturating_sub(envelope.seq()) as f64,
+        // A message of an earlier epoch is among the oldest.
+        false => f64::INFINITY,
+    };
+    let age = broker.timestamp().since(envelope.timestamp()).as_secs_f64();
+    let share = |used: f64, limit: f64| if limit > 0.0 { used / limit } else { 0.0 };
+    let newer_bytes = newer * share(bytes as f64, messages as f64);
+    let used = match broker.store(instance) {
+        Some(store) => {
+            let stored = store.metrics().bytes as f64;
+            [
+                share(newer_bytes.min(stored), settings.retain_bytes as f64),
+                share(newer.min(u64::MAX as f64), settings.retain_messages as f64),
+                share(age, settings.retain_age.as_secs_f64()),
+            ]
+        }
+        None => [
+            share(newer_bytes, settings.backlog_bytes as f64),
+            share(newer, settings.backlog_messages as f64),
+            share(age, settings.backlog_age.as_secs_f64()),
+        ],
+    };
+    used.into_iter().fold(0.0, f64::max).min(1.0)
+}

@@ -1,0 +1,265 @@
+//! The steps of a group's [task](crate::tasks::task::run): read the feeds of this node, and publish dead letters.
+
+use std::time::Duration;
+
+use crate::tasks::LOG_TARGET;
+use bellwether_mesh::READ_AGAIN_AFTER;
+use bellwether_message::{Envelope, Place};
+use tokio::time::sleep;
+
+use super::{Group, State};
+use crate::rules::dispatcher::{Dead, Start};
+use crate::rules::{DEAD_LETTERS, original_topic};
+use crate::tasks::SendAgainError;
+use crate::tasks::feed::{OwnFeeds, Part};
+
+/// Shortest pause between two log records about deleted messages.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The condition for which a group's task waits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rest {
+    /// When it has to do something.
+    pub(crate) until: Option<Duration>,
+    /// Whether there are messages that it has not read.
+    is_behind: bool,
+}
+
+/// The next step of the group's task.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// The group is deleted.
+    End,
+    /// Read from this place. The flag is true if finished messages stay finished.
+    Start(Start, bool),
+    /// Publish these dead letters.
+    Bury(Vec<Dead>),
+    /// Read up to this many messages.
+    Read(usize),
+    /// Nothing to do but to count messages.
+    Rest,
+}
+
+impl Group {
+    /// Returns the next step of the group's task.
+    pub(crate) fn next_task(&self) -> Task {
+        self.change(|state, now| {
+            state.resting = None;
+            if state.is_deleted {
+                return Task::End;
+            }
+            if let Some((start, keeps_done)) = state.start.take() {
+                return Task::Start(start, keeps_done);
+            }
+            state.dispatcher.tick(now);
+            state.pool.tick(now);
+            let dead: Vec<Dead> = std::iter::from_fn(|| state.dispatcher.take_dead()).collect();
+            match state.dispatcher.wants_messages() {
+                _ if !dead.is_empty() => Task::Bury(dead),
+                true => Task::Read(state.dispatcher.capacity()),
+                false => Task::Rest,
+            }
+        })
+    }
+
+    /// Returns the first place from `place` on whose message may match, and how many messages to read there.
+    pub(crate) fn next_match(&self, place: Place) -> (Place, usize) {
+        if place.epoch != self.node.own().epoch {
+            return (place, usize::MAX);
+        }
+        let matching = self.watch.next_match(place.seq);
+        let count = usize::try_from(matching.end - matching.start);
+        let seq = matching.start;
+        (Place { seq, ..place }, count.unwrap_or(usize::MAX))
+    }
+
+    /// Returns the first place from `next` on that the group's task has to read, and how many messages to read there.
+    /// The task has read everything before `next`.
+    pub(crate) fn next_to_read(&self, next: Place) -> (Place, usize) {
+        let mut state = self.lock();
+        state.set_next(next);
+        let count = self.pass_others(&mut state);
+        (state.next, count)
+    }
+
+    /// Records that the unread messages before the first one that may match need no work.
+    pub(crate) fn pass_unread(&self) {
+        self.pass_others(&mut self.lock());
+    }
+
+    /// Passes unread messages that do not match, up to the first one that may. Returns how many messages to read there.
+    pub(super) fn pass_others(&self, state: &mut State) -> usize {
+        if state.start.is_some() {
+            return 0;
+        }
+        let next = state.dispatcher.next_to_read(state.next);
+        let (matching, count) = self.next_match(next);
+        if matching > next {
+            state.dispatcher.pass_others(next, matching.seq - 1);
+            self.store_changes(state);
+        }
+        state.next = matching;
+        count
+    }
+
+    /// Records that the group's task is about to wait, and will read on at `next`. Returns `None` if there is something
+    /// to do already.
+    pub(crate) fn rest(&self, next: Place, is_behind: bool) -> Option<Rest> {
+        let mut state = self.lock();
+        state.set_next(next);
+        let until = state.next_due();
+        state.resting = Some(Rest { until, is_behind });
+        let dispatcher = &state.dispatcher;
+        let has_work = state.is_deleted || state.start.is_some() || dispatcher.has_dead() || dispatcher.has_finished();
+        if has_work || (is_behind && state.dispatcher.wants_messages()) {
+            state.resting = None;
+        }
+        state.resting
+    }
+
+    /// Begins again elsewhere, by the change of the definition with this number. Unless finished messages stay
+    /// finished, everything is handed out again from there on.
+    pub(crate) fn restart(&self, start: Start, change: u64, keeps_done: bool) {
+        self.change(|state, _| {
+            if !keeps_done {
+                state.dispatcher.rewind(start);
+            }
+            state.start = Some((start, keeps_done));
+            (state.next, state.has_begun) = (Place::FIRST, false);
+            state.change = change;
+            state.is_unchanged = false;
+        });
+        self.wake.notify_one();
+    }
+
+    /// Begins at the place that was found for a start. `may_get_earlier`: whether messages were missing then that may
+    /// come back. Returns whether the group has to look for such messages later.
+    pub(crate) fn begin(&self, start: Start, keeps_done: bool, place: Place, may_get_earlier: bool) -> bool {
+        let mut state = self.lock();
+        // From the first place on, messages that have come back are considered, too.
+        let awaits_earlier = may_get_earlier || (state.dispatcher.awaits_earlier() && start.place != Place::FIRST);
+        // Otherwise it has to begin elsewhere again.
+        if state.start.is_none() {
+            let start = Start { place, ..start };
+            match keeps_done && !state.dispatcher.is_beginning() {
+                true => state.dispatcher.begin_earlier(start),
+                false => state.dispatcher.rewind(start),
+            }
+            state.dispatcher.set_awaits_earlier(awaits_earlier);
+            (state.next, state.has_begun) = (place, true);
+        }
+        drop(state);
+        self.begun.notify_waiters();
+        awaits_earlier
+    }
+
+    /// Takes a part of a feed, unless reading has to begin elsewhere.
+    pub(crate) fn on_read(&self, part: Part) {
+        self.change(|state, now| match part {
+            _ if state.start.is_some() => {}
+            Part::Messages(envelopes) => {
+                if let Some(last) = envelopes.last() {
+                    state.next = Place::after(last.source().epoch, last.seq());
+                }
+                state.dispatcher.on_read(&envelopes, now);
+            }
+            Part::Stream {
+                first,
+                messages,
+                through,
+            } => {
+                state.next = Place::after(Place::FIRST.epoch, through);
+                state.dispatcher.on_read_of_stream(first, &messages, through, now);
+            }
+            Part::Deleted { epoch, first, last } => {
+                state.next = Place::after(epoch, last);
+                let lost = self.on_deleted(state, Place { epoch, seq: first }, last);
+                if lost > 0 && state.logs_at <= now.elapsed {
+                    state.logs_at = now.elapsed + LOG_INTERVAL;
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        group = %self.name, messages = state.dispatcher.metrics().deleted,
+                        "messages were deleted before the group has worked on them: it has too few workers, or they are kept too shortly"
+                    );
+                }
+            }
+        });
+    }
+
+    /// Records that messages were deleted before they were read, from `next` to the seq `last`. Returns how many of them
+    /// may have matched.
+    fn on_deleted(&self, state: &mut State, mut next: Place, last: u64) -> u64 {
+        if !state.dispatcher.has_begun() {
+            // Nothing that was deleted before counts as lost, so it does not matter what matched.
+            return state.dispatcher.on_deleted(next.epoch, next.seq, last);
+        }
+        let mut lost = 0;
+        while next.seq <= last {
+            let (matching, count) = self.next_match(next);
+            if matching > next {
+                state.dispatcher.pass_others(next, last.min(matching.seq - 1));
+            }
+            next.seq = matching.seq.saturating_add(count as u64);
+            if matching.seq <= last {
+                let end = last.min(next.seq - 1);
+                lost += state.dispatcher.on_deleted(next.epoch, matching.seq, end);
+            }
+        }
+        lost
+    }
+
+    /// Hands out the dead letter at this place in the feeds of this node.
+    pub(crate) async fn send_dead_letter_again(&self, place: Place) -> Result<(), SendAgainError> {
+        let mut feeds = OwnFeeds::new(self.node.broker.clone(), self.instance, place);
+        let read = loop {
+            let read;
+            (feeds, read) = feeds.read(1).await;
+            match read {
+                Ok(read) => break read,
+                Err(_) => sleep(READ_AGAIN_AFTER).await,
+            }
+        };
+        let Some(Part::Messages(envelopes)) = read.into_iter().next() else {
+            return Err(SendAgainError::NotFound);
+        };
+        let is_meant = |envelope: &Envelope| {
+            let topic = envelope.topic().split_once(':');
+            Place::of(envelope) == place
+                && topic == Some((DEAD_LETTERS, self.name.as_str()))
+                && original_topic(envelope) != envelope.topic()
+        };
+        let found = envelopes.into_iter().find(is_meant).ok_or(SendAgainError::NotFound)?;
+        self.change(|state, now| state.dispatcher.send_again(found, now));
+        Ok(())
+    }
+}
+
+impl State {
+    /// Records the place from which the group's task reads on, unless it has to begin elsewhere.
+    fn set_next(&mut self, next: Place) {
+        if self.start.is_none() {
+            self.next = next;
+        }
+    }
+
+    /// When the group's task has to do something, if nothing happens before.
+    fn next_due(&self) -> Option<Duration> {
+        let due = [self.dispatcher.next_due(), self.pool.next_due()];
+        due.into_iter().flatten().min()
+    }
+
+    /// Whether the group's task has to be woken.
+    pub(super) fn wakes_task(&mut self) -> bool {
+        let Some(Rest { until, is_behind }) = self.resting else {
+            return false;
+        };
+        let due = self.next_due();
+        let is_earlier = due.is_some_and(|due| until.is_none_or(|until| due < until));
+        let has_results = self.dispatcher.has_dead() || self.dispatcher.has_finished();
+        let wakes = is_earlier || has_results || (is_behind && self.dispatcher.wants_messages());
+        if wakes {
+            self.resting = None;
+        }
+        wakes
+    }
+}

@@ -1,0 +1,246 @@
+//! All groups of a node, and their definitions.
+
+mod changes;
+mod running;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use bellwether_broker::Broker;
+use bellwether_lock::Mutex;
+use bellwether_mesh::{Feature, Lane, Mesh, Supervisor, WorkStream};
+use bellwether_message::{Instance, NodeId, Timestamp};
+use bellwether_store::states::StateFolder;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::Instant;
+
+use self::running::{ChangeFrom, Running};
+use super::LOG_TARGET;
+use super::disk::Disk;
+use super::group::{Group, Surroundings};
+use super::origins::Origins;
+use super::streams::Streams;
+use super::{origins, takers};
+use crate::rules::definitions::Definitions;
+use crate::rules::{GroupError, GroupName, GroupSettings, Selection};
+
+/// Interval at which a node that stops checks whether its groups are done.
+const DRAIN_POLL: Duration = Duration::from_millis(10);
+
+/// All groups of a node. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Groups(pub(super) Arc<Inner>);
+
+/// What the node knows about the messages of its groups.
+#[derive(Debug)]
+pub struct Messages {
+    /// The streams on which groups can work.
+    pub streams: Arc<dyn Streams>,
+    /// Selects the messages of a group that works on an instance.
+    pub select: fn(&GroupSettings) -> Selection,
+}
+
+#[derive(Debug)]
+pub(super) struct Inner {
+    node: Surroundings,
+    supervisor: Supervisor,
+    select: fn(&GroupSettings) -> Selection,
+    table: Mutex<Table>,
+    /// Notified when this node has changed a definition.
+    changed_here: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    definitions: Definitions,
+    running: BTreeMap<GroupName, Running>,
+    /// Groups that were created here before another node has sent all that it knows, with the time of the configuration
+    /// that defines them.
+    created: BTreeMap<GroupName, Option<Timestamp>>,
+    /// Groups whose definition was changed here, and is not published yet.
+    to_publish: BTreeSet<GroupName>,
+    /// Groups whose definition is not on disk yet.
+    to_store: BTreeSet<GroupName>,
+    is_stopping: bool,
+}
+
+impl Groups {
+    /// Starts the groups that are on disk, and the exchange with other nodes. `folder` is the one of this node's
+    /// groups.
+    pub fn start(
+        broker: &Broker,
+        mesh: Option<&Mesh>,
+        streams: mpsc::Receiver<WorkStream>,
+        supervisor: &Supervisor,
+        folder: StateFolder,
+        messages: Messages,
+    ) -> Self {
+        let (disk, definitions) = Disk::open(folder);
+        let node = Surroundings {
+            broker: broker.clone(),
+            origins: mesh.map(|mesh| Arc::new(Origins::new(mesh.clone()))),
+            changes: Arc::new(watch::Sender::new(())),
+            disk: Arc::new(disk),
+            streams: messages.streams,
+        };
+        let this = Self(Arc::new(Inner {
+            node,
+            supervisor: supervisor.clone(),
+            select: messages.select,
+            table: Mutex::default(),
+            changed_here: Notify::new(),
+        }));
+        {
+            let mut table = this.lock();
+            for definition in definitions {
+                let name = definition.name.clone();
+                table.definitions.learn(definition);
+                this.apply(&mut table, &name, ChangeFrom::Disk);
+            }
+        }
+        if this.all().iter().any(|group| group.lock().is_on_disk) {
+            this.disk().raise(&this);
+        }
+        if let Some(mesh) = mesh {
+            this.answer_nodes(mesh);
+        }
+        if let Some(origins) = &this.0.node.origins {
+            let links = origins::run(this.clone(), origins.clone(), supervisor.clone());
+            supervisor.spawn_forever("links of work groups", links);
+            let takers = takers::run(this.clone(), streams, supervisor.clone());
+            supervisor.spawn_forever("takers of work groups", takers);
+            let (groups, origins) = (this.clone(), origins.clone());
+            supervisor.spawn_forever("definitions of work groups", async move {
+                origins.mesh.share(&groups).await;
+            });
+            if let Some(mesh) = mesh.filter(|mesh| mesh.has_copies()) {
+                let returned = this.clone().begin_at_returned(mesh.clone());
+                supervisor.spawn_forever("restored messages of work groups", returned);
+            }
+        }
+        supervisor.spawn_forever("work groups of streams", this.clone().end_with_streams());
+        this
+    }
+
+    /// The group for a node that takes jobs, if it understands them: earlier versions know no streams.
+    pub(super) fn get_for(&self, name: &GroupName, taker: &NodeId) -> Option<Arc<Group>> {
+        let group = self.get(name).ok();
+        group.filter(|group| group.stream().is_none() || self.can_tell_answers(taker))
+    }
+
+    /// Whether a node can be told that its job was answered through another one. Earlier versions would end the stream;
+    /// their worker gets the next job once its time is over.
+    pub(super) fn can_tell_answers(&self, taker: &NodeId) -> bool {
+        let origins = self.0.node.origins.as_ref();
+        let features = origins.and_then(|origins| origins.mesh.features(taker));
+        // It came with the same version.
+        features.is_some_and(|features| features.has(Feature::Questions))
+    }
+
+    pub(super) fn broker(&self) -> &Broker {
+        &self.0.node.broker
+    }
+
+    pub(super) fn streams(&self) -> &Arc<dyn Streams> {
+        &self.0.node.streams
+    }
+
+    pub(super) fn disk(&self) -> &Disk {
+        &self.0.node.disk
+    }
+
+    pub(super) fn origins(&self) -> Option<&Arc<Origins>> {
+        self.0.node.origins.as_ref()
+    }
+
+    /// A receiver that is notified when a group is added or removed, gets its first worker or loses its last.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.0.node.changes.subscribe()
+    }
+
+    pub(super) fn get(&self, name: &GroupName) -> Result<Arc<Group>, GroupError> {
+        let unknown = || GroupError::Unknown { name: name.clone() };
+        let table = self.lock();
+        let running = table.running.get(name).ok_or_else(unknown)?;
+        Ok(running.group.clone())
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Group>> {
+        let table = self.lock();
+        table.running.values().map(|running| running.group.clone()).collect()
+    }
+
+    /// The groups on a lane for which this node has workers.
+    pub(super) fn with_workers(&self, lane: Lane) -> BTreeMap<GroupName, Arc<Group>> {
+        let all = self.all().into_iter();
+        let working = all.filter(|group| Lane::of(group.instance) == lane && group.lock().pool.has_workers());
+        working.map(|group| (group.name.clone(), group)).collect()
+    }
+
+    /// The groups of the mesh, with their settings.
+    pub fn settings(&self) -> BTreeMap<GroupName, GroupSettings> {
+        let table = self.lock();
+        let groups = table.definitions.groups();
+        let groups = groups.filter_map(|(group, settings)| Some((group.name.clone(), self.complete(settings)?)));
+        groups.collect()
+    }
+
+    /// The settings as others see them: a group without patterns of its own has those of its stream. `None` if there is
+    /// no such stream any more.
+    pub(super) fn complete(&self, settings: &GroupSettings) -> Option<GroupSettings> {
+        let mut settings = settings.clone();
+        if let Some(id) = settings.stream_id {
+            let stream = self.streams().settings_of(id)?;
+            settings.stream = Some(stream.0);
+            if settings.patterns.is_empty() {
+                settings.patterns = stream.1.patterns;
+            }
+        }
+        Some(settings)
+    }
+
+    /// Keeps the state of the groups of an instance on disk, where its messages are from now on.
+    pub fn keep_on_disk(&self, instance: Instance) {
+        let all = self.all().into_iter();
+        let groups = all.filter(|group| group.instance == instance && group.stream().is_none());
+        for group in groups.filter(|group| !group.lock().is_on_disk) {
+            group.keep_on_disk(None);
+        }
+        self.disk().raise(self);
+    }
+
+    /// Ends all workers of this node, because it stops. Then other nodes get the messages that are only in its memory,
+    /// and the last answers of its workers, as far as there is time.
+    pub async fn drain(&self, within: Duration) {
+        self.lock().is_stopping = true;
+        let groups = self.all();
+        groups.iter().for_each(|group| group.end_workers());
+        let deadline = Instant::now() + within;
+        let is_busy = || {
+            let has_answers = self.origins().is_some_and(|origins| origins.has_calls());
+            has_answers || groups.iter().any(|group| group.is_draining(deadline))
+        };
+        while is_busy() && Instant::now() < deadline {
+            tokio::time::sleep(DRAIN_POLL).await;
+        }
+        for group in groups.iter().filter(|group| !group.lock().is_on_disk) {
+            let metrics = group.metrics();
+            let messages = metrics.pending + metrics.unacknowledged;
+            if messages > 0 {
+                tracing::warn!(target: LOG_TARGET, group = %group.name, messages, "messages are lost with this node before the group has worked on them: their instance is kept in memory");
+            }
+        }
+    }
+
+    /// Writes the remaining changes to disk. Call it after all tasks have ended.
+    pub async fn close(&self) {
+        // Otherwise the next epoch would read them.
+        self.all().iter().for_each(|group| group.pass_unread());
+        self.0.node.disk.close(self).await;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.table.lock()
+    }
+}

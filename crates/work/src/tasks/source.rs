@@ -1,0 +1,275 @@
+//! The messages that a group works on at this node: those that it publishes, or a stream that it keeps.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_broker::Broker;
+use bellwether_message::{Place, Timestamp};
+use bellwether_streams::{Ranges, StreamId};
+use tokio::time::{Instant, sleep_until};
+
+use super::LOG_TARGET;
+use super::feed::{OwnFeeds, Part};
+use super::group::Group;
+use super::streams::{StreamFeed, StreamPart, Streams};
+
+/// Maximum number of messages that are counted at once.
+const COUNTED_MESSAGES: usize = 256;
+
+/// Time for which counting holds up nobody, and the pause after a longer one: this many times as long as it took.
+const QUICK_COUNT: Duration = Duration::from_millis(20);
+const COUNT_PAUSE: u32 = 20;
+/// Pause before messages are removed again that could not be removed.
+const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// The messages that the task of a group reads, in their order.
+#[derive(Debug)]
+pub(super) enum Source {
+    Own {
+        feeds: OwnFeeds,
+        /// Counts the messages behind those that were read.
+        counting: Option<OwnFeeds>,
+    },
+    Stream(Box<GroupStream>),
+}
+
+/// A stream, if this node is its home. Otherwise there is nothing to read.
+#[derive(Debug)]
+pub(super) struct GroupStream {
+    streams: Arc<dyn Streams>,
+    id: StreamId,
+    next: Place,
+    feed: Option<Box<dyn StreamFeed>>,
+    /// Whether what was done before the start is removed.
+    has_removed: bool,
+    /// Messages that are done and could not be removed yet, and when to try again.
+    left: Ranges,
+    remove_at: Option<Instant>,
+    /// When messages may be counted again, after a count that took long; and whether there is something to count.
+    count_at: Option<Instant>,
+    is_uncounted: bool,
+}
+
+impl Source {
+    /// Reads from a place on.
+    pub(super) fn new(group: &Group, broker: &Broker, next: Place) -> Self {
+        match group.stream() {
+            None => Self::Own {
+                feeds: OwnFeeds::new(broker.clone(), group.instance, next),
+                counting: None,
+            },
+            Some((streams, id)) => Self::Stream(Box::new(GroupStream {
+                streams: streams.clone(),
+                id,
+                next,
+                feed: None,
+                has_removed: false,
+                left: Ranges::default(),
+                remove_at: None,
+                count_at: None,
+                is_uncounted: false,
+            })),
+        }
+    }
+
+    /// The next place that is read.
+    pub(super) fn next(&self) -> Place {
+        match self {
+            Self::Own { feeds, .. } => feeds.next(),
+            Self::Stream(stream) => stream.next,
+        }
+    }
+
+    /// Continues at another place.
+    pub(super) fn skip_to(&mut self, place: Place) {
+        match self {
+            Self::Own { feeds, .. } => feeds.skip_to(place),
+            Self::Stream(stream) => stream.next = place,
+        }
+    }
+
+    /// Whether messages may be missing that were published before the first one that is there, and whether any others.
+    pub(super) fn may_get_more(&self) -> (bool, bool) {
+        match self {
+            Self::Own { feeds, .. } => (feeds.may_get_earlier(), feeds.may_get_later()),
+            Self::Stream(_) => (false, false),
+        }
+    }
+
+    /// Moves to a place before which nothing was published at this time or later.
+    pub(super) async fn seek(self, time: Timestamp) -> Self {
+        match self {
+            Self::Own { feeds, counting } => Self::Own {
+                feeds: feeds.seek(time).await,
+                counting,
+            },
+            Self::Stream(mut stream) => {
+                // Without the stream, the group begins with the first message, and leaves out the earlier ones.
+                if let Ok(Some(feed)) = stream.open().await {
+                    let number = feed.number_at(time).await;
+                    stream.next.seq = stream.next.seq.max(number);
+                }
+                Self::Stream(stream)
+            }
+        }
+    }
+
+    /// Reads on, up to `max` messages or some more. Nothing if there is nothing more at present.
+    pub(super) async fn read(self, group: &Group, max: usize) -> (Self, io::Result<Vec<Part>>) {
+        match self {
+            Self::Own { feeds, mut counting } => {
+                let (feeds, read) = feeds.read(max).await;
+                counting = counting.filter(|counting| counting.next() > feeds.next());
+                (Self::Own { feeds, counting }, read)
+            }
+            Self::Stream(mut stream) => {
+                let read = stream.read(group, max).await;
+                (Self::Stream(stream), read.map(|part| part.into_iter().collect()))
+            }
+        }
+    }
+
+    /// Counts some of the messages that are not read yet. Returns whether these were all.
+    pub(super) async fn count(self, group: &Group) -> (Self, bool) {
+        match self {
+            Self::Own { feeds, counting } => {
+                let mut counting = counting.unwrap_or_else(|| feeds.again());
+                let (next, matching) = group.next_match(counting.next());
+                counting.skip_to(next);
+                let (counting, read) = counting.read(matching.min(COUNTED_MESSAGES)).await;
+                let parts = read.unwrap_or_default();
+                for part in &parts {
+                    if let Part::Messages(envelopes) = part {
+                        group.lock().dispatcher.count_ahead(envelopes);
+                    }
+                }
+                let counting = Some(counting);
+                (Self::Own { feeds, counting }, parts.is_empty())
+            }
+            Self::Stream(mut stream) => {
+                let began = Instant::now();
+                stream.is_uncounted = stream.count_at.is_some_and(|at| at > began);
+                if let (Some(feed), false) = (&stream.feed, stream.is_uncounted) {
+                    group.count_stream(feed.as_ref()).await;
+                    // With a million topics it takes seconds, in which the group gets no messages.
+                    let took = Some(began.elapsed()).filter(|took| *took > QUICK_COUNT);
+                    stream.count_at = took.map(|took| Instant::now() + took * COUNT_PAUSE);
+                }
+                (Self::Stream(stream), true)
+            }
+        }
+    }
+
+    /// Drops the jobs of a group whose messages were removed since.
+    pub(super) fn drop_removed(&mut self, group: &Group) {
+        if let Self::Stream(stream) = self
+            && let Some(feed) = &mut stream.feed
+            && feed.has_removed()
+        {
+            group.change(|state, _| state.dispatcher.on_removed(|message| feed.is_removed(message)));
+        }
+    }
+
+    /// Removes what is done, if the stream is a queue.
+    pub(super) async fn remove_done(&mut self, group: &Group) {
+        let Self::Stream(stream) = self else { return };
+        let Some(feed) = &stream.feed else { return };
+        if !feed.removes_done() {
+            return group.lock().dispatcher.stop_collecting();
+        }
+        let finished = {
+            let mut state = group.lock();
+            let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
+            state.dispatcher.collect_finished(begins);
+            state.dispatcher.take_finished()
+        };
+        finished
+            .iter()
+            .for_each(|(first, last)| stream.left.insert(first, last));
+        if stream.left.is_empty() || stream.remove_at.is_some_and(|at| at > Instant::now()) {
+            return;
+        }
+        stream.remove_at = None;
+        match feed.remove(&stream.left).await {
+            Ok(()) => stream.left = Ranges::default(),
+            Err(err) => {
+                stream.remove_at = Some(Instant::now() + REMOVE_AGAIN_AFTER);
+                tracing::warn!(target: LOG_TARGET, group = %group.name, %err, "messages that are done cannot be removed from their stream: this is tried again");
+            }
+        }
+    }
+
+    /// Waits until something matching was published since the last read. Cancel safe.
+    pub(super) async fn changed(&mut self, group: &Group) {
+        match self {
+            Self::Own { .. } => group.watch.changed().await,
+            Self::Stream(stream) => {
+                let count_at = stream.count_at.filter(|_| stream.is_uncounted);
+                let due = stream.remove_at.into_iter().chain(count_at).min();
+                let is_due = async {
+                    match due {
+                        Some(at) => sleep_until(at).await,
+                        None => std::future::pending().await,
+                    }
+                };
+                // Without a feed, another node hands out the messages.
+                let Some(feed) = &mut stream.feed else {
+                    return std::future::pending().await;
+                };
+                tokio::select! {
+                    () = feed.changed() => {}
+                    () = is_due => {}
+                }
+            }
+        }
+    }
+}
+
+impl GroupStream {
+    async fn open(&mut self) -> io::Result<Option<&mut Box<dyn StreamFeed>>> {
+        if self.feed.is_none() {
+            self.feed = self.streams.feed(self.id).await?;
+        }
+        Ok(self.feed.as_mut())
+    }
+
+    async fn read(&mut self, group: &Group, max: usize) -> io::Result<Option<Part>> {
+        let next = self.next.seq;
+        let Some(feed) = self.open().await? else {
+            return Ok(None);
+        };
+        let selection = group.selection();
+        if let Some(through) = selection.after.filter(|after| next <= *after) {
+            self.next.seq = through + 1;
+            let messages = Vec::new();
+            return Ok(Some(Part::Stream {
+                first: next,
+                messages,
+                through,
+            }));
+        }
+        let newest_through = selection.newest_through.unwrap_or_default();
+        let read = feed.read(next, max, &selection.patterns, newest_through).await;
+        let Some(part) = read? else {
+            return Ok(None);
+        };
+        let part = match part {
+            StreamPart::Removed(last) => Part::Deleted {
+                epoch: self.next.epoch,
+                first: next,
+                last,
+            },
+            StreamPart::Messages(messages, through) => Part::Stream {
+                first: next,
+                messages,
+                through,
+            },
+        };
+        let (Part::Deleted { last, .. } | Part::Stream { through: last, .. }) = &part else {
+            return Ok(None);
+        };
+        self.next.seq = last + 1;
+        Ok(Some(part))
+    }
+}

@@ -1,0 +1,82 @@
+//! What groups need of streams with a home. The node, which keeps the streams, provides it.
+
+use std::fmt::Debug;
+use std::io;
+
+use async_trait::async_trait;
+use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
+use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
+use tokio::sync::watch;
+
+/// The streams that a node knows.
+#[async_trait]
+pub trait Streams: Debug + Send + Sync {
+    /// Reads a stream. `None` if this node is not its home.
+    async fn feed(&self, id: StreamId) -> io::Result<Option<Box<dyn StreamFeed>>>;
+
+    /// The node that keeps a stream; `None` if there is no such stream.
+    fn home_of(&self, id: StreamId) -> Option<NodeId>;
+
+    /// The node that has kept a stream, if the stream is deleted.
+    fn former_home_of(&self, id: StreamId) -> Option<NodeId>;
+
+    /// Notified when a stream was created, changed or deleted.
+    fn changes(&self) -> watch::Receiver<()>;
+
+    /// Id and settings of the stream with this name.
+    fn find_by_name(&self, name: &StreamName) -> Option<(StreamId, StreamSettings)>;
+
+    /// Name and settings of a stream; `None` if there is no such stream.
+    fn settings_of(&self, id: StreamId) -> Option<(StreamName, StreamSettings)>;
+
+    /// Number of the last message of a stream, if this node keeps it and has opened it.
+    fn last_number(&self, id: StreamId) -> Option<u64>;
+
+    /// How close a message is to its removal by a limit of its stream, from 0 to 1.
+    fn limit_used(&self, id: StreamId, message: &Envelope) -> f64;
+}
+
+/// Reads a stream for one group, at the home of the stream.
+///
+/// Of the messages up to `newest_through`, only the newest on each topic are selected. Without patterns, all topics are.
+#[async_trait]
+pub trait StreamFeed: Debug + Send + Sync {
+    /// Reads on from the number `next`, up to `max` messages. `None` if there is nothing more at present.
+    async fn read(
+        &mut self,
+        next: u64,
+        max: usize,
+        patterns: &[Pattern],
+        newest_through: u64,
+    ) -> io::Result<Option<StreamPart>>;
+
+    /// Counts the selected messages from the number `next` on. Also returns the last number of the stream.
+    async fn count(&self, next: u64, patterns: &[Pattern], newest_through: u64) -> io::Result<(u64, u64)>;
+
+    /// Returns a number before which no message was stored at this time or later.
+    async fn number_at(&self, time: Timestamp) -> u64;
+
+    /// Whether messages are removed once they are done.
+    fn removes_done(&self) -> bool;
+
+    /// Removes messages that are done.
+    async fn remove(&self, done: &Ranges) -> io::Result<()>;
+
+    /// Whether messages were removed since the last call.
+    fn has_removed(&mut self) -> bool;
+
+    /// Whether a message was removed from the stream.
+    fn is_removed(&self, message: &Envelope) -> bool;
+
+    /// Waits until something was appended or removed since the last read. Cancel safe.
+    async fn changed(&mut self);
+}
+
+/// The next part of a stream.
+#[derive(Debug)]
+pub enum StreamPart {
+    /// All messages up to this number are removed.
+    Removed(u64),
+    /// The selected messages up to this number.
+    Messages(Vec<Envelope>, u64),
+}

@@ -1,0 +1,135 @@
+//! The task of a group: reads its messages, publishes dead letters, and takes the steps that are due.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_broker::Broker;
+use bellwether_mesh::{READ_AGAIN_AFTER, Supervisor};
+use bellwether_message::Place;
+use tokio::time::sleep_until;
+
+use super::LOG_TARGET;
+use super::group::{Group, Task};
+use super::source::Source;
+use crate::rules::dead_letter;
+use crate::rules::dispatcher::{Dead, Start};
+
+/// Interval at which messages are counted that are not read yet.
+const COUNT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Serves a group until it is over.
+pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Supervisor) {
+    let begin = |start: Start| Source::new(&group, &broker, start.place);
+    let mut source = begin(Start::FIRST);
+    // While messages may come back, the group remembers all that is done. Once they are there, it starts again.
+    let mut may_get_more = false;
+    loop {
+        // Before anything is read, so that later messages wake this task.
+        group.watch.clear();
+        source.drop_removed(&group);
+        source.remove_done(&group).await;
+        let mut is_behind = true;
+        match group.next_task() {
+            Task::End => return,
+            Task::Start(start, keeps_done) => {
+                source = begin(start);
+                let (may_get_earlier, may_get_later) = source.may_get_more();
+                if let Some(since) = start.since {
+                    source = source.seek(since.time).await;
+                }
+                // Not earlier: after a restart, everything from there on is handed out that is not done.
+                may_get_more = group.begin(start, keeps_done, source.next(), may_get_earlier) || may_get_later;
+                let next = group.lock().dispatcher.next_to_read(Place::FIRST);
+                source.skip_to(next);
+                let unread = group.lock().dispatcher.unread_dead_letters();
+                for place in unread {
+                    // If it has been deleted, reading will find that too.
+                    let _ = group.send_dead_letter_again(place).await;
+                }
+                continue;
+            }
+            Task::Bury(dead) => {
+                supervisor.spawn("dead letters", bury(group.clone(), broker.clone(), dead));
+                continue;
+            }
+            Task::Read(count) => {
+                if !may_get_more {
+                    group.lock().dispatcher.forget_done(source.next());
+                }
+                let (next, matching) = group.next_to_read(source.next());
+                source.skip_to(next);
+                let read;
+                (source, read) = source.read(&group, count.min(matching)).await;
+                match read {
+                    Ok(parts) if parts.is_empty() => is_behind = false,
+                    Ok(parts) => {
+                        parts.into_iter().for_each(|part| group.on_read(part));
+                        tokio::task::yield_now().await;
+                        continue;
+                    }
+                    Err(_) => {
+                        tokio::time::sleep(READ_AGAIN_AFTER).await;
+                        continue;
+                    }
+                }
+            }
+            Task::Rest => {}
+        }
+        if is_behind {
+            let is_complete;
+            (source, is_complete) = source.count(&group).await;
+            if !is_complete {
+                tokio::task::yield_now().await;
+                continue;
+            }
+        }
+        let Some(rest) = group.rest(source.next(), is_behind) else {
+            continue;
+        };
+        let due = async {
+            match rest.until {
+                Some(until) => sleep_until(group.instant(until)).await,
+                None => std::future::pending().await,
+            }
+        };
+        let published = async {
+            source.changed(&group).await;
+            if is_behind {
+                tokio::time::sleep(COUNT_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = group.wake.notified() => {}
+            () = due => {}
+            () = published => {}
+        }
+    }
+}
+
+/// Publishes dead letters. Their messages are done once these are stored.
+async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
+    let (mut published, mut is_logged) = (Vec::new(), false);
+    for Dead {
+        place,
+        envelope,
+        reason,
+        deliveries,
+    } in dead
+    {
+        let draft = dead_letter(&group.name, &envelope, &reason, deliveries);
+        match broker.publish(envelope.instance(), &draft) {
+            Ok(id) => published.push((place, id)),
+            Err(err) => {
+                // Mostly the disk is full. All of them are tried again every second.
+                if !std::mem::replace(&mut is_logged, true) {
+                    tracing::warn!(target: LOG_TARGET, group = %group.name, message = %envelope.id(), err = &err as &dyn std::error::Error, "cannot publish dead letters: they are tried again");
+                }
+                group.change(|state, now| state.dispatcher.on_buried(place, false, now));
+            }
+        }
+    }
+    for (place, id) in published {
+        let is_stored = broker.stored(&id).await.is_ok();
+        group.change(|state, now| state.dispatcher.on_buried(place, is_stored, now));
+    }
+}
