@@ -3,22 +3,19 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use bellwether_transport::{DialError, Dialler, HttpConnection, connect_tcp};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue, USER_AGENT};
 use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::NodeAddress;
-use crate::address::{Endpoint, without_zone};
+use crate::address::Endpoint;
 use crate::error::{CallError, describe_loss, means_away};
 use crate::options::Settings;
 
@@ -36,18 +33,7 @@ pub(crate) struct Connection {
     host: HeaderValue,
     authorization: Option<HeaderValue>,
     user_agent: Option<HeaderValue>,
-    sender: SendRequest<Full<Bytes>>,
-    driver: Driver,
-}
-
-/// The task that does a connection's I/O. Dropping this ends the task.
-#[derive(Debug)]
-struct Driver(JoinHandle<()>);
-
-impl Drop for Driver {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+    http: HttpConnection,
 }
 
 /// Why a request has no answer.
@@ -70,7 +56,7 @@ impl Connection {
             |text: &str| HeaderValue::from_str(text).map_err(|source| CallError::Unsendable { source: source.into() });
         let host = header(&node.authority())?;
         let user_agent = options.user_agent.as_deref().map(header).transpose()?;
-        let (sender, driver) = match timeout(options.connect_timeout, Self::open(settings)).await {
+        let http = match timeout(options.connect_timeout, Self::open(settings)).await {
             Ok(opened) => opened?,
             Err(_) => {
                 let message = format!("no answer within {} s", options.connect_timeout.as_secs());
@@ -85,45 +71,52 @@ impl Connection {
             host,
             authorization,
             user_agent,
-            sender,
-            driver,
+            http,
         })
     }
 
-    async fn open(settings: &Settings) -> Result<(SendRequest<Full<Bytes>>, Driver), CallError> {
+    async fn open(settings: &Settings) -> Result<HttpConnection, CallError> {
         let node = &settings.node;
         let unreachable = |source| CallError::Unreachable {
             node: node.clone(),
             source,
         };
-        match &node.0 {
+        let dialler = Dialler::default().with_buffer(READ_BUFFER_BYTES);
+        let opened = match &node.0 {
             Endpoint::Tcp { host, port, tls } => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(unreachable)?;
-                configure_socket(&stream).map_err(unreachable)?;
-                match tls {
-                    false => handshake(node, stream).await,
+                let stream = connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
+                keep_alive(&stream).map_err(unreachable)?;
+                let dialler = match tls {
+                    false => dialler,
                     #[cfg(feature = "tls")]
-                    true => {
-                        let config = settings.tls.config().map_err(misconfigured)?;
-                        let stream = bellwether_tls::connect(config, without_zone(host), stream).await;
-                        handshake(node, stream.map_err(unreachable)?).await
-                    }
+                    true => dialler.with_tls(&settings.tls, crate::address::without_zone(host)),
                     #[cfg(not(feature = "tls"))]
-                    true => Err(CallError::Misconfigured {
-                        words: format!("{node} needs TLS, and this program was built without the feature `tls`"),
-                    }),
-                }
+                    true => {
+                        let words = format!("{node} needs TLS, and this program was built without the feature `tls`");
+                        return Err(CallError::Misconfigured { words });
+                    }
+                };
+                dialler.open(stream).await
             }
             #[cfg(unix)]
             Endpoint::Unix(path) => {
                 let stream = tokio::net::UnixStream::connect(path).await.map_err(unreachable)?;
-                handshake(node, stream).await
+                dialler.open(stream).await
             }
             #[cfg(not(unix))]
-            Endpoint::Unix(_) => Err(CallError::Misconfigured {
-                words: format!("{node} is a Unix socket, which this system does not support"),
-            }),
-        }
+            Endpoint::Unix(_) => {
+                let words = format!("{node} is a Unix socket, which this system does not support");
+                return Err(CallError::Misconfigured { words });
+            }
+        };
+        opened.map_err(|err| match err {
+            DialError::Authorities(err) => misconfigured(err),
+            DialError::Tls(err) => unreachable(err),
+            DialError::Http(err) => CallError::Lost {
+                node: node.clone(),
+                words: describe_loss(&err),
+            },
+        })
     }
 
     /// Sends a request and waits up to `longest` for the head of the answer.
@@ -133,7 +126,7 @@ impl Connection {
         longest: Duration,
     ) -> Result<Response<Incoming>, SendError> {
         let failed = |err| Err(SendError::Failed(err));
-        match timeout(longest, self.sender.try_send_request(request)).await {
+        match timeout(longest, self.http.send(request)).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(mut err)) => match err.take_message() {
                 Some(request) => Err(SendError::NotSent(Box::new(request))),
@@ -197,19 +190,17 @@ impl Connection {
 
     /// Waits until a request may be sent. False if the connection is closed.
     pub(crate) async fn ready(&mut self) -> bool {
-        self.sender.ready().await.is_ok()
+        self.http.ready().await.is_ok()
     }
 
     /// Waits until the connection is closed. Cancel safe.
     pub(crate) async fn closed(&mut self) {
-        if !self.driver.0.is_finished() {
-            let _ = (&mut self.driver.0).await;
-        }
+        self.http.closed().await;
     }
 
     /// Whether the connection is known to be closed.
     pub(crate) fn is_closed(&self) -> bool {
-        self.driver.0.is_finished() || self.sender.is_closed()
+        self.http.is_closed()
     }
 
     pub(crate) fn lost(&self, err: &hyper::Error) -> CallError {
@@ -234,29 +225,8 @@ impl Connection {
     }
 }
 
-/// Starts HTTP on a stream.
-async fn handshake<S>(node: &NodeAddress, stream: S) -> Result<(SendRequest<Full<Bytes>>, Driver), CallError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let begun = http1::Builder::new()
-        .max_buf_size(READ_BUFFER_BYTES)
-        .handshake(TokioIo::new(stream))
-        .await;
-    let (sender, connection) = begun.map_err(|err| CallError::Lost {
-        node: node.clone(),
-        words: describe_loss(&err),
-    })?;
-    let driver = tokio::spawn(async move {
-        // An error also reaches the request under way; an idle connection that breaks counts as closed.
-        let _ = connection.await;
-    });
-    Ok((sender, Driver(driver)))
-}
-
-/// Makes the kernel send small requests at once, and notice a host that has vanished.
-fn configure_socket(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
+/// Makes the kernel notice a host that has vanished.
+fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }

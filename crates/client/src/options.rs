@@ -46,7 +46,7 @@ pub(crate) struct Settings {
     pub(crate) node: NodeAddress,
     pub(crate) options: Options,
     #[cfg(feature = "tls")]
-    pub(crate) tls: bellwether_tls::TlsClient,
+    pub(crate) tls: bellwether_transport::TlsClient,
 }
 
 impl Default for Options {
@@ -159,7 +159,7 @@ impl Options {
         Ok(Client::new(Settings {
             node,
             #[cfg(feature = "tls")]
-            tls: bellwether_tls::TlsClient::new(self.ca_file.clone()),
+            tls: bellwether_transport::TlsClient::new(self.ca_file.clone()),
             options: self,
         }))
     }

@@ -8,17 +8,14 @@ use std::time::Duration;
 
 use bellwether::Timestamp;
 use bellwether_lock::Mutex;
-use bellwether_tls::TlsClient;
+use bellwether_transport::{DialError, Dialler, HttpConnection, TlsClient};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{HOST, HeaderMap, HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
-use tokio_util::task::AbortOnDropHandle;
 
-use crate::network::{Connection, Network};
+use crate::network::Network;
 use crate::rules::address::{self, AddressError, Reach};
 use crate::rules::{Endpoint, SecretError, Url};
 
@@ -52,7 +49,8 @@ pub(crate) struct Client {
     transport: Arc<Transport>,
     url: Url,
     reach: Reach,
-    idle: Mutex<Vec<HttpConnection>>,
+    /// Connections without a request, each with the time of its last response.
+    idle: Mutex<Vec<(HttpConnection, Instant)>>,
 }
 
 /// An HTTP answer.
@@ -62,14 +60,6 @@ pub(crate) struct Answer {
     pub(crate) retry_after: Option<Duration>,
     /// The beginning of the body.
     text: String,
-}
-
-#[derive(Debug)]
-struct HttpConnection {
-    sender: SendRequest<Full<Bytes>>,
-    used_at: Instant,
-    /// The task that does its I/O.
-    _driver: AbortOnDropHandle<()>,
 }
 
 impl Client {
@@ -104,11 +94,28 @@ impl Client {
 
     /// Sends a request over a connection, and keeps that for the next one, unless it is closed.
     async fn send(&self, mut connection: HttpConnection, request: Request<Full<Bytes>>) -> Result<Answer, PostError> {
-        let (answer, is_complete) = connection.send(request).await?;
-        if is_complete && !connection.sender.is_closed() {
-            self.idle.lock().push(connection);
+        connection.ready().await.map_err(PostError::lost)?;
+        let sent = connection.send(request).await;
+        let response = sent.map_err(|err| PostError::lost(err.into_error()))?;
+        let status = response.status().as_u16();
+        let header = response
+            .headers()
+            .get(RETRY_AFTER)
+            .and_then(|value| value.to_str().ok());
+        let retry_after = header.and_then(|text| retry_after(text, Timestamp::now()));
+        let body = Limited::new(response.into_body(), ANSWER_BYTES).collect();
+        let body = match timeout(BODY_TIMEOUT, body).await {
+            Ok(Ok(body)) => Some(body.to_bytes()),
+            _ => None,
+        };
+        if body.is_some() && !connection.is_closed() {
+            self.idle.lock().push((connection, Instant::now()));
         }
-        Ok(answer)
+        Ok(Answer {
+            status,
+            retry_after,
+            text: String::from_utf8_lossy(&body.unwrap_or_default()).into_owned(),
+        })
     }
 
     fn request(&self, headers: &HeaderMap, body: &Bytes) -> Result<Request<Full<Bytes>>, PostError> {
@@ -123,8 +130,8 @@ impl Client {
 
     fn take_idle(&self) -> Option<HttpConnection> {
         let mut idle = self.idle.lock();
-        idle.retain(|connection| connection.used_at.elapsed() < IDLE_FOR && !connection.sender.is_closed());
-        idle.pop()
+        idle.retain(|(connection, used_at)| used_at.elapsed() < IDLE_FOR && !connection.is_closed());
+        idle.pop().map(|(connection, _)| connection)
     }
 
     async fn connect(&self) -> Result<HttpConnection, PostError> {
@@ -170,17 +177,18 @@ impl Client {
         let stream = connecting
             .await
             .map_err(|source| PostError::Unreachable { address, source })?;
-        if !self.url.is_tls() {
-            return HttpConnection::open(stream).await;
-        }
         let host = self.url.host();
-        let broken = |source| PostError::Tls {
-            host: host.to_owned(),
-            source,
+        let dialler = match self.url.is_tls() {
+            true => Dialler::default().with_tls(&self.transport.tls, host),
+            false => Dialler::default(),
         };
-        let config = self.transport.tls.config().map_err(broken)?;
-        let stream = bellwether_tls::connect(config, host, stream).await.map_err(broken)?;
-        HttpConnection::open(Box::new(stream)).await
+        dialler.open(stream).await.map_err(|err| match err {
+            DialError::Authorities(source) | DialError::Tls(source) => PostError::Tls {
+                host: host.to_owned(),
+                source,
+            },
+            DialError::Http(source) => PostError::Lost { source },
+        })
     }
 }
 
@@ -190,47 +198,6 @@ impl Answer {
         // Shortened last, since a part of a secret is not recognised.
         let text = endpoint.redact(&self.text);
         text.trim().escape_debug().take(EXCERPT_CHARS).collect()
-    }
-}
-
-impl HttpConnection {
-    async fn open(stream: Connection) -> Result<Self, PostError> {
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(PostError::lost)?;
-        let driver = tokio::spawn(async move {
-            // An error also reaches the request under way.
-            let _ = connection.await;
-        });
-        Ok(Self {
-            sender,
-            used_at: Instant::now(),
-            _driver: AbortOnDropHandle::new(driver),
-        })
-    }
-
-    /// Sends a request. Returns the answer, and whether all of it was read.
-    async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<(Answer, bool), PostError> {
-        self.sender.ready().await.map_err(PostError::lost)?;
-        let response = self.sender.send_request(request).await.map_err(PostError::lost)?;
-        let status = response.status().as_u16();
-        let header = response
-            .headers()
-            .get(RETRY_AFTER)
-            .and_then(|value| value.to_str().ok());
-        let retry_after = header.and_then(|text| retry_after(text, Timestamp::now()));
-        let body = Limited::new(response.into_body(), ANSWER_BYTES).collect();
-        let body = match timeout(BODY_TIMEOUT, body).await {
-            Ok(Ok(body)) => Some(body.to_bytes()),
-            _ => None,
-        };
-        let is_complete = body.is_some();
-        let text = String::from_utf8_lossy(&body.unwrap_or_default()).into_owned();
-        self.used_at = Instant::now();
-        let answer = Answer {
-            status,
-            retry_after,
-            text,
-        };
-        Ok((answer, is_complete))
     }
 }
 

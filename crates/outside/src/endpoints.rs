@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bellwether::{Node, PublishTypedError, Timestamp};
 use bellwether_lock::Mutex;
-use bellwether_tls::TlsClient;
+use bellwether_transport::TlsClient;
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

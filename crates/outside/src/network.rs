@@ -1,12 +1,12 @@
 //! Names and connections of the host, for requests.
 
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::{fmt, io};
 
+use bellwether_transport::connect_tcp;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 
 /// A future in a box.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -39,10 +39,6 @@ impl Network for HostNetwork {
     }
 
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>> {
-        Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Connection)
-        })
+        Box::pin(async move { Ok(Box::new(connect_tcp(address).await?) as Connection) })
     }
 }

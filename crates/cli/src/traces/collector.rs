@@ -7,16 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bellwether_tls::TlsClient;
+use bellwether_transport::{Dialler, TlsClient, connect_tcp};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
+use hyper::client::conn::TrySendError;
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Request, Response, Uri};
-use hyper_util::rt::TokioIo;
 use opentelemetry_http::{HttpClient, HttpError};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 
 use super::queue::Totals;
@@ -56,22 +53,18 @@ impl Collector {
         let host = uri.host().ok_or_else(|| invalid("the endpoint has no host"))?;
         // An IPv6 address is in brackets there.
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let is_tls = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
+        let (dialler, default_port) = match uri.scheme_str() {
+            Some("https") => (Dialler::default().with_tls(&self.tls, host), 443),
+            Some("http") => (Dialler::default(), 80),
             _ => return Err(invalid("the endpoint must begin with http:// or https://").into()),
         };
-        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let request = to_origin_form(request, &uri)?;
-        let stream = TcpStream::connect((host, port)).await?;
-        stream.set_nodelay(true)?;
-        match is_tls {
-            false => exchange(stream, request).await,
-            true => {
-                let stream = bellwether_tls::connect(self.tls.config()?, host, stream).await?;
-                exchange(stream, request).await
-            }
-        }
+        let stream = connect_tcp((host, uri.port_u16().unwrap_or(default_port))).await?;
+        let mut connection = dialler.open(stream).await?;
+        let response = connection.send(request).await.map_err(TrySendError::into_error)?;
+        let (parts, body) = response.into_parts();
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+        Ok(Response::from_parts(parts, body))
     }
 }
 
@@ -79,10 +72,10 @@ impl Collector {
 impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let sending = async {
-            match tokio::time::timeout(self.timeout, self.send(request)).await {
-                Ok(result) => result,
-                Err(_) => Err(io::Error::new(ErrorKind::TimedOut, "no response in time").into()),
-            }
+            let sent = tokio::time::timeout(self.timeout, self.send(request)).await;
+            // Lets the task of the connection close its socket: the runtime stands still until the next request.
+            tokio::task::yield_now().await;
+            sent.unwrap_or_else(|_| Err(io::Error::new(ErrorKind::TimedOut, "no response in time").into()))
         };
         let result = self.runtime.block_on(sending);
         let failure = match &result {
@@ -107,24 +100,6 @@ fn to_origin_form(request: Request<Bytes>, uri: &Uri) -> Result<Request<Full<Byt
         None => Uri::from_static("/"),
     };
     Ok(Request::from_parts(parts, Full::new(body)))
-}
-
-async fn exchange<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, HttpError>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let responding = async {
-        let (parts, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
-        Ok(Response::from_parts(parts, body))
-    };
-    // If the connection ends first, `responding` returns its error.
-    tokio::pin!(responding);
-    tokio::select! {
-        result = &mut responding => result,
-        _ = connection => responding.await,
-    }
 }
 
 fn invalid(message: &'static str) -> io::Error {

@@ -8,7 +8,7 @@ use bellwether::Instance;
 use bellwether_access::{Access, Grant, Policy, Principal};
 use bellwether_gateway::Gateway;
 use bellwether_tests::Client;
-use bellwether_tls::CertifiedKey;
+use bellwether_transport::CertifiedKey;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};

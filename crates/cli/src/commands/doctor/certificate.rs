@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bellwether::config::TlsFiles;
 use bellwether_message::Timestamp;
-use bellwether_tls::CertifiedKey;
+use bellwether_transport::CertifiedKey;
 
 use super::finding::{Finding, Verdict};
 

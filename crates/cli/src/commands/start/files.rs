@@ -10,7 +10,7 @@ use bellwether::Config;
 use bellwether::config::EndpointSettings;
 use bellwether_access::{Revoked, TokenKeys};
 use bellwether_message::KeyRing;
-use bellwether_tls::CertifiedKey;
+use bellwether_transport::CertifiedKey;
 use rustls::ServerConfig;
 
 use super::revoked_file::RevokedFile;

@@ -37,7 +37,7 @@ impl TlsClient {
     ///
     /// # Errors
     /// If there are no authorities, or the file is invalid.
-    pub fn config(&self) -> io::Result<Arc<ClientConfig>> {
+    pub(crate) fn config(&self) -> io::Result<Arc<ClientConfig>> {
         let mut last = self.last.lock();
         let read = match &self.ca_file {
             Some(path) => Pem::read(path).map_err(|err| unusable(path, &err)),
@@ -74,7 +74,7 @@ impl TlsClient {
 ///
 /// # Errors
 /// If the server has no valid certificate for the name, or the connection is lost.
-pub async fn connect<S>(config: Arc<ClientConfig>, host: &str, stream: S) -> io::Result<TlsStream<S>>
+pub(crate) async fn connect<S>(config: Arc<ClientConfig>, host: &str, stream: S) -> io::Result<TlsStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
