@@ -7,19 +7,23 @@ pub mod address;
 mod name;
 mod reading;
 mod secret;
-mod selection;
 mod url;
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
 
 use bellwether_catalogue::alert::Level;
 use bellwether_catalogue::severity::severity_of;
-use bellwether_message::{Instance, InstanceError, OrderKey, OrderKeyError, Pattern, Severity, TopicError, named};
+use bellwether_message::{
+    Instance, InstanceError, OrderKey, OrderKeyError, Pattern, Severity, TopicError, named, string_conversions,
+};
+use bellwether_text::excerpt;
+use bellwether_text::value::trim;
 use serde::{Deserialize, Serialize};
 
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
 pub use self::secret::{Secret, SecretError};
-pub use self::selection::Selection;
 pub use self::url::{Url, UrlError};
 
 /// Maximum number of endpoints in a configuration, and of those made over the API.
@@ -314,6 +318,43 @@ pub enum EndpointError {
     #[error("this is not a valid endpoint: {0}")]
     Fields(String),
 }
+
+/// Topics of one instance, written `INSTANCE/PATTERN`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Selection {
+    /// The instance.
+    pub instance: Instance,
+    /// The pattern of the topics.
+    pub pattern: Pattern,
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.instance, self.pattern.as_str())
+    }
+}
+
+impl FromStr for Selection {
+    type Err = EndpointError;
+
+    fn from_str(text: &str) -> Result<Self, EndpointError> {
+        let given = || excerpt(text);
+        let Some((instance, pattern)) = trim(text).split_once('/') else {
+            return Err(EndpointError::NoInstance(given()));
+        };
+        let pattern = Pattern::new(pattern).map_err(|source| EndpointError::Pattern { given: given(), source })?;
+        match pattern.queue() {
+            None => Ok(Self {
+                instance: instance.parse()?,
+                pattern,
+            }),
+            Some(_) => Err(EndpointError::QueueGroup(given())),
+        }
+    }
+}
+
+string_conversions!(Selection);
 
 #[cfg(test)]
 mod tests;

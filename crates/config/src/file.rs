@@ -1,6 +1,5 @@
 //! The file layer: a TOML file.
 
-mod access;
 mod hints;
 mod source;
 
@@ -9,6 +8,7 @@ use std::path::Path;
 use toml::de::DeTable;
 
 use self::source::{Entry, Source, tables};
+use super::access::{AccessLayer, PrincipalLayer};
 use super::definition::{Definition, Form, Given, Value};
 use super::endpoints::ENDPOINT;
 use super::error::ConfigError;
@@ -22,6 +22,7 @@ use super::thresholds::THRESHOLD;
 const FILE_BYTES_MAX: usize = 1 << 20;
 
 const TEXTS: &str = "a list of strings, [\"…\", \"…\"]";
+const IDS: &str = "a list of numbers, [1000, 1001]";
 
 impl Layer {
     /// Reads and parses a configuration file. [`EXAMPLE`](super::EXAMPLE) documents its keys.
@@ -163,5 +164,48 @@ impl Layer {
         self.take_list(source, list, &tables(&list.path), |this, element| {
             this.take_table(source, element, definitions)
         })
+    }
+}
+
+impl Layer {
+    fn take_access(&mut self, source: &Source<'_>, table: &Entry<'_>) -> Result<(), ConfigError> {
+        let mut layer = AccessLayer::default();
+        for entry in source.entries(table.table()?, "access.") {
+            match entry.key {
+                "anonymous" => layer.anonymous = Some(self.take_texts(source, &entry)?),
+                "revoked_tokens" => layer.revoked_tokens = Some(entry.text()?.into()),
+                "principals" => {
+                    layer.principals = self.take_list(source, &entry, &tables(&entry.path), |this, element| {
+                        this.take_principal(source, element)
+                    })?;
+                }
+                _ => return Err(source.unknown_key(&entry, hints::in_access(entry.key))),
+            }
+            self.origins.insert(entry.path, entry.origin);
+        }
+        self.access = Some(layer);
+        Ok(())
+    }
+
+    fn take_principal(&mut self, source: &Source<'_>, table: &Entry<'_>) -> Result<PrincipalLayer, ConfigError> {
+        let mut layer = PrincipalLayer::default();
+        for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
+            match entry.key {
+                "name" => layer.name = Some(entry.text()?),
+                "uid" => layer.uid = self.take_list(source, &entry, IDS, |_, element| element.number())?,
+                "gid" => layer.gid = self.take_list(source, &entry, IDS, |_, element| element.number())?,
+                "look" => layer.look = Some(entry.flag()?),
+                "administer" => layer.administer = Some(entry.flag()?),
+                "administer_endpoints" => layer.administer_endpoints = Some(entry.flag()?),
+                "limits" => layer.limits = self.take_table(source, &entry, LIMITS)?,
+                "allow_publish" => layer.allow_publish = self.take_texts(source, &entry)?,
+                "allow_subscribe" => layer.allow_subscribe = self.take_texts(source, &entry)?,
+                "deny_publish" => layer.deny_publish = self.take_texts(source, &entry)?,
+                "deny_subscribe" => layer.deny_subscribe = self.take_texts(source, &entry)?,
+                key => return Err(source.unknown_key(&entry, hints::in_principal(key))),
+            }
+            self.origins.insert(entry.path, entry.origin);
+        }
+        Ok(layer)
     }
 }

@@ -11,7 +11,6 @@
 mod client_frame;
 mod protocol;
 mod server_frame;
-mod source;
 mod task;
 
 pub use self::protocol::check_socket_frames;

@@ -2,7 +2,6 @@
 
 mod hello;
 mod pending;
-mod requests;
 mod streams;
 
 use std::sync::Arc;
@@ -11,7 +10,8 @@ use std::time::Duration;
 use bellwether_message::{KeyId, Source};
 use bellwether_protocol::acks::Acks;
 use bellwether_protocol::address::canonical;
-use bellwether_protocol::control::{FromAcceptor, FromDialer, WIRE_VERSION, Welcome};
+use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
+use bellwether_protocol::copies::COPY_REQUEST;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::interest::InterestAnnouncer;
 use bellwether_protocol::lane::Lane;
@@ -19,21 +19,21 @@ use bellwether_protocol::roster::Direction;
 use bellwether_protocol::upstream::LinkRefused;
 use quinn::{Connection, Endpoint, Incoming, RecvStream, SendStream, VarInt};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::hello::{ValidHello, read_hello};
 use self::pending::{PendingHellos, PendingPermit};
-use self::requests::answer;
 use self::streams::receive;
 use crate::close::Close;
 use crate::control_stream::{self, ControlError};
-use crate::copies::MAX_COPY_STREAMS;
-use crate::questions::MAX_QUESTIONS;
+use crate::copies::{self, MAX_COPY_STREAMS};
+use crate::questions::{self, MAX_QUESTIONS, QUESTION};
 use crate::reader::StreamError;
-use crate::replay::MAX_REPLAYS;
+use crate::replay::{self, AnswerError, MAX_REPLAYS};
 use crate::shared::Shared;
 use crate::sources::Upstream;
+use crate::work_stream::{WORK_REQUEST, WorkStream};
 
 /// Time limit of a handshake: one round trip, and the work of a busy peer. A peer that exceeds it counts as
 /// unauthenticated.
@@ -43,6 +43,8 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 const HELLO_WITHIN: Duration = Duration::from_secs(2);
 /// Maximum number of unidirectional streams of a dialer: one per instance, gossip, and some that are being replaced.
 const MAX_UNI_STREAMS: u32 = 16;
+/// Time limit for the request to arrive.
+const REQUEST_WITHIN: Duration = Duration::from_secs(2);
 
 /// Accepts connections of one endpoint until the node stops.
 pub(crate) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, pending: Arc<PendingHellos>) {
@@ -76,7 +78,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, pending: Arc
 
 async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
     let address = canonical(incoming.remote_address());
-    let connection = match tokio::time::timeout(HANDSHAKE_WITHIN, async { incoming.accept()?.await }).await {
+    let connection = match timeout(HANDSHAKE_WITHIN, async { incoming.accept()?.await }).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(err)) => {
             tracing::debug!(%address, err = &err as &dyn std::error::Error, "handshake failed");
@@ -85,7 +87,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         Err(_) => return shared.unauthenticated.record(address, "handshake_timeout"),
     };
     let within = HELLO_WITHIN + connection.rtt();
-    let greeted = tokio::time::timeout(within, read_hello(&shared, &connection)).await;
+    let greeted = timeout(within, read_hello(&shared, &connection)).await;
     let (hello, send, recv) = match greeted {
         Ok(Ok(accepted)) => accepted,
         Ok(Err(close)) => return close.close(&connection),
@@ -333,5 +335,28 @@ impl Drop for DownGuard<'_> {
             *upstream.carrier.keys.lock() = None;
             shared.update(|roster, now| roster.on_unlinked(Direction::In, &hello.source, now));
         }
+    }
+}
+
+/// Reads the request on a stream, and answers it. Its first byte shows its kind.
+async fn answer(
+    shared: &Arc<Shared>,
+    peer: &Source,
+    send: SendStream,
+    mut recv: RecvStream,
+) -> Result<(), AnswerError> {
+    let request = timeout(REQUEST_WITHIN, control_stream::read_bytes(&mut recv, MAX_FRAME));
+    let request = request.await.map_err(|_| AnswerError::NoRequest)??;
+    match request[..] {
+        [COPY_REQUEST, ..] => copies::answer(shared, &peer.node, &request, send, recv).await,
+        [QUESTION, ..] => questions::answer(shared, &request, send, recv).await,
+        [WORK_REQUEST] => {
+            if let Some(work_streams) = &shared.work_streams {
+                // If the node stops, there is no receiver any more, and dropping the stream closes it.
+                let _ = work_streams.send(WorkStream::new(peer.clone(), send, recv)).await;
+            }
+            Ok(())
+        }
+        _ => replay::answer(shared, &request, send).await,
     }
 }

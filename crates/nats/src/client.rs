@@ -4,7 +4,6 @@
 //! Nothing here touches a socket; [`crate::connection`] does.
 
 mod access;
-mod capacity;
 mod delivering;
 mod info;
 mod input;
@@ -16,16 +15,15 @@ mod subscribing;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::Context;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
-use bellwether::MessageId;
 use bellwether::streams::StreamName;
+use bellwether::{Instance, MessageId, Node, Topic};
 use bellwether_access::{PolicyWatch, Session};
 use bellwether_delivery::Turn;
 
 use self::access::Rights;
-use self::capacity::CapacityCheck;
 use self::input::{Hold, LastChecked, Outcome, Storing};
 use self::jetstream::ClientJetStream;
 use self::pongs::Ping;
@@ -43,6 +41,12 @@ use crate::subscriptions::Subscriptions;
 
 /// Messages of one client, sent or received, before other clients have their turn.
 const TURN_MESSAGES: usize = 1024;
+/// After this many messages or bytes from a client, the mesh is checked for free capacity.
+const CHECK_MESSAGES: usize = 256;
+const CHECK_BYTES: usize = 256 * 1024;
+/// How long the client is paused at each check. Then it goes on, as with a NATS server: a slow subscriber must not stop
+/// a publisher.
+const MAX_WAIT: Duration = Duration::from_millis(10);
 
 pub(crate) struct Client {
     server: Arc<ServerContext>,
@@ -214,5 +218,44 @@ impl Client {
         }
         tracing::debug!(client = self.options.name(), %fault, "NATS client error");
         self.is_closing = fault.closes_connection();
+    }
+}
+
+/// Messages published since the last check.
+#[derive(Default)]
+struct CapacityCheck {
+    messages: usize,
+    bytes: usize,
+}
+
+impl CapacityCheck {
+    /// Whether the mesh has to be checked before the next message.
+    fn is_due(&self) -> bool {
+        self.messages >= CHECK_MESSAGES || self.bytes >= CHECK_BYTES
+    }
+
+    /// Counts a message before which no check is due.
+    fn add(&mut self, bytes: usize) {
+        self.messages += 1;
+        self.bytes += bytes;
+    }
+
+    /// Counts a message, or checks the mesh in its place if that is due. Returns a short pause if the mesh has no
+    /// capacity for more on the topic.
+    fn add_or_check(&mut self, node: &Node, (instance, topic): (Instance, &Topic), bytes: usize) -> Option<Hold> {
+        if !self.is_due() {
+            self.add(bytes);
+            return None;
+        }
+        *self = Self::default();
+        let (node, topic) = (node.clone(), topic.clone());
+        let mut capacity = Box::pin(async move {
+            node.room(instance, topic.as_str(), MAX_WAIT).await;
+        });
+        let is_free = capacity
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_ready();
+        (!is_free).then_some(Hold::Until(capacity))
     }
 }

@@ -22,7 +22,6 @@ mod dead_letter;
 mod error;
 mod job;
 mod now;
-mod order;
 mod progress;
 mod ring_map;
 mod selection;

@@ -6,7 +6,6 @@ mod group;
 mod groups;
 mod origins;
 mod questions;
-mod sharing;
 mod source;
 mod streams;
 mod takers;

@@ -10,8 +10,12 @@ use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket, close_code};
 use bellwether::Delivery;
-use bellwether_access::Session;
-use bellwether_delivery::{ClientSocket, PendingPublishes, ReadySet, Refusal, SessionWatch, SubscriptionEvent};
+use bellwether::work::Job;
+use bellwether_access::{Caller, Session};
+use bellwether_delivery::{
+    ClientSocket, ClientSubscription, ClientWorker, PendingPublishes, ReadySet, Refusal, SessionWatch,
+    SubscriptionEvent,
+};
 use bytes::Bytes;
 use tokio_tungstenite::tungstenite;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -19,7 +23,6 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use super::client_frame::RequestId;
 use super::protocol::{MAX_SUBSCRIPTIONS, ProtocolState};
 use super::server_frame::{ServerFrame, delivery_text, job_text};
-use super::source::{Source, SourceEvent};
 use crate::api::Api;
 use crate::job_answer::Answering;
 
@@ -294,6 +297,47 @@ impl SocketTask {
                 self.socket.close(close_code::PROTOCOL, &words);
             }
             _ => {}
+        }
+    }
+}
+
+/// A subscription, or a worker of a work group. They share the ids that the client has given them.
+pub(super) enum Source {
+    Subscription(ClientSubscription),
+    Worker(ClientWorker),
+}
+
+/// An event of a [`Source`] for the client.
+pub(super) enum SourceEvent {
+    Subscription(SubscriptionEvent),
+    /// A job; after an error, there are no more.
+    Job(Result<Job, Refusal>),
+}
+
+impl Source {
+    /// The next event. Jobs need no credit: the capacity of the worker limits them.
+    pub(super) fn poll_event(&mut self, context: &mut Context<'_>, has_credit: bool) -> Poll<SourceEvent> {
+        match self {
+            Self::Subscription(subscription) => subscription
+                .poll_event(context, has_credit)
+                .map(SourceEvent::Subscription),
+            Self::Worker(worker) => worker.poll_job(context).map(SourceEvent::Job),
+        }
+    }
+
+    /// Fails if the client may no longer receive anything from it.
+    pub(super) fn check_access(&self, caller: &Caller) -> Result<(), Refusal> {
+        match self {
+            Self::Subscription(subscription) => Ok(subscription.check_access(caller)?),
+            Self::Worker(worker) => worker.check_access(caller),
+        }
+    }
+
+    /// The position after the last delivery of a subscription.
+    pub(super) fn cursor(&mut self) -> Option<String> {
+        match self {
+            Self::Subscription(subscription) => subscription.cursor(),
+            Self::Worker(_) => None,
         }
     }
 }

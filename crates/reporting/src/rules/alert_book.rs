@@ -22,7 +22,6 @@
 mod alert;
 mod bounds;
 mod entry;
-mod publications;
 mod record;
 mod sharing;
 mod view;
@@ -30,20 +29,20 @@ mod view;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use bellwether_message::{Epoch, NodeId};
+
+use self::alert::compared_key;
+use self::entry::Entry;
+use self::record::{Raised, Record};
 #[doc(inline)]
 pub use bellwether_message::Severity;
-use bellwether_message::{Epoch, NodeId};
 
 pub use bellwether_catalogue::alert::Level;
 
-use self::alert::compared_key;
 pub use self::alert::{
     Acknowledgement, Alert, AlertState, Escalation, MAX_ALERT_ID_BYTES, MAX_CONTEXT_BYTES, MAX_KEY_BYTES,
     MAX_TEXT_BYTES, Moment,
 };
-use self::entry::Entry;
-use self::publications::Publications;
-use self::record::{Raised, Record};
 pub use self::sharing::SharedRecord;
 pub use self::view::{AlertView, Ongoing};
 
@@ -64,6 +63,9 @@ const KEEP_FOR: Duration = Duration::from_secs(3600);
 const MAX_EARLY: usize = 1_024;
 /// Alerts or ends removed at a time, so that not every new one scans the whole book.
 const EVICTION_BATCH: usize = 64;
+/// Maximum number of keys whose last publication is remembered. When full, the oldest is forgotten, and its alert may
+/// be published again too soon.
+const MAX_PUBLISHED_KEYS: usize = 4_096;
 
 /// Time limits of the alert book. Every value is valid. Nodes with different settings keep different books.
 #[derive(Debug, Clone, Copy)]
@@ -334,6 +336,46 @@ impl AlertBook {
 
 fn is_alert_id(text: &str) -> bool {
     !text.is_empty() && text.len() <= MAX_ALERT_ID_BYTES
+}
+
+/// The last publication for each key: this node publishes an alert once per window, unless it gets more severe.
+#[derive(Debug, Default)]
+struct Publications {
+    last: HashMap<String, (Severity, Duration)>,
+}
+
+impl Publications {
+    /// Whether an alert should be published now. If so, records it as published.
+    fn admit(&mut self, key: &str, severity: Severity, window: Duration, now: Duration) -> bool {
+        let key = compared_key(key);
+        let is_repeat = self
+            .last
+            .get(key)
+            .is_some_and(|(last, at)| severity <= *last && now.saturating_sub(*at) < window);
+        if is_repeat {
+            return false;
+        }
+        if self.last.len() >= MAX_PUBLISHED_KEYS && !self.last.contains_key(key) {
+            self.evict(window, now);
+        }
+        self.last.insert(key.to_owned(), (severity, now));
+        true
+    }
+
+    /// Forgets a key: after a clear, the next alert is news again.
+    fn forget(&mut self, key: &str) {
+        self.last.remove(compared_key(key));
+    }
+
+    fn evict(&mut self, window: Duration, now: Duration) {
+        self.last.retain(|_, (_, at)| now.saturating_sub(*at) < window);
+        if self.last.len() >= MAX_PUBLISHED_KEYS {
+            let oldest = self.last.iter().min_by_key(|(_, (_, at))| *at);
+            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
+                self.last.remove(&oldest);
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -4,14 +4,10 @@
 //! and cleared once. To be cleared, a value must be well inside its limit, so that a value that fluctuates around the
 //! limit does not raise an alert each time.
 
-mod volume;
-
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bellwether_message::{Instance, named};
-
-use self::volume::Volume;
 
 /// Fill level of a subscription's buffer above which its consumer counts as lagging.
 const MAX_QUEUE_FILL: f64 = 0.8;
@@ -19,6 +15,12 @@ const MAX_QUEUE_FILL: f64 = 0.8;
 const LAG_SAMPLES: u32 = 2;
 /// Fraction of the limit below which a buffer must fall before its consumer no longer counts as lagging.
 const LAG_CLEAR_FRACTION: f64 = 0.75;
+/// Number of intervals whose mean is the usual rate. A high rate that lasts this many intervals becomes the usual one.
+const HISTORY: usize = 10;
+/// Minimum number of intervals before any rate can be too high.
+const MIN_HISTORY: usize = 3;
+/// A rate stops being high when it falls to this fraction of the limit.
+const CLEAR_FRACTION: f64 = 0.5;
 
 /// Limits for alerts about the message bus.
 #[derive(Debug, Clone, Copy)]
@@ -196,6 +198,45 @@ impl BusSample {
             ended: self.ended.checked_sub(last.ended)?,
             queue_fill: self.queue_fill,
         })
+    }
+}
+
+/// Recent message rates of one instance.
+#[derive(Debug, Default)]
+struct Volume {
+    /// The latest rates that were not high; at most [`HISTORY`].
+    usual: VecDeque<f64>,
+    /// Rates since the rate became high; fewer than [`HISTORY`]. They are kept out of the usual rate: at the default
+    /// factor, a single one among ten would raise the limit to its own value.
+    high: VecDeque<f64>,
+}
+
+impl Volume {
+    /// Adds the rate of the last interval. Returns whether it is too high, and the limit. `was_high`: the previous rate
+    /// was too high, so the new rate must fall far below the limit.
+    fn on_rate(&mut self, rate: f64, was_high: bool, settings: &BusSettings) -> (bool, f64) {
+        let limit = self.limit(settings);
+        let highest_usual = if was_high { limit * CLEAR_FRACTION } else { limit };
+        if self.usual.len() < MIN_HISTORY || rate <= highest_usual {
+            self.high.clear();
+            if self.usual.len() >= HISTORY {
+                self.usual.pop_front();
+            }
+            self.usual.push_back(rate);
+            return (false, limit);
+        }
+        self.high.push_back(rate);
+        if self.high.len() < HISTORY {
+            return (true, limit);
+        }
+        // The rate has been high for `HISTORY` intervals: from now on, it is the usual one.
+        self.usual = std::mem::take(&mut self.high);
+        (false, self.limit(settings))
+    }
+
+    fn limit(&self, settings: &BusSettings) -> f64 {
+        let mean = self.usual.iter().sum::<f64>() / self.usual.len().max(1) as f64;
+        (mean * settings.volume_factor).max(settings.volume_floor)
     }
 }
 

@@ -29,17 +29,15 @@
 //! may have been announced long ago, in messages that it has not read yet, so it announces nothing for
 //! [`TURN_TIMEOUT`].
 
-mod change_window;
 mod messages;
 mod record;
 mod turns;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::{Epoch, NodeId};
 
-use self::change_window::ChangeWindow;
 pub use self::messages::{
     Announcement, Census, Change, Effect, Liveness, Membership, MembershipEvent, ObservedMember, ReceivedAnnouncement,
 };
@@ -54,6 +52,9 @@ const MAX_NODES: usize = 1_024;
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// A watch that was not called for longer than this was not running.
 const PAUSED_FOR: Duration = Duration::from_secs(2);
+/// Changes within this time of the first one are one event: a partition takes its nodes one by one, a few gossip rounds
+/// apart. The membership event is delayed by this time, the alert is not.
+const WINDOW: Duration = Duration::from_millis(500);
 
 /// Decides which changes in the cluster one observer announces.
 ///
@@ -304,6 +305,40 @@ fn membership(event: MembershipEvent, nodes: impl IntoIterator<Item = NodeId>, c
         affected_nodes: nodes.into_iter().collect(),
         census: census.clone(),
     })
+}
+
+/// The nodes that have changed since the first of them did. Without any, no window is open.
+#[derive(Debug, Default)]
+struct ChangeWindow {
+    nodes: BTreeSet<NodeId>,
+    /// When the first node was added.
+    since: Duration,
+    /// Whether there was a quorum before the first change.
+    had_quorum: bool,
+}
+
+impl ChangeWindow {
+    fn add(&mut self, node: NodeId, had_quorum: bool, now: Duration) {
+        if self.nodes.is_empty() {
+            self.since = now;
+            self.had_quorum = had_quorum;
+        }
+        self.nodes.insert(node);
+    }
+
+    /// When the window closes; `None` if none is open.
+    fn closes_at(&self) -> Option<Duration> {
+        (!self.nodes.is_empty()).then(|| self.since.saturating_add(WINDOW))
+    }
+
+    fn is_over(&self, now: Duration) -> bool {
+        self.closes_at().is_some_and(|at| at <= now)
+    }
+
+    /// Closes the window and returns it, if one was open.
+    fn close(&mut self) -> Option<Self> {
+        Some(std::mem::take(self)).filter(|window| !window.nodes.is_empty())
+    }
 }
 
 #[cfg(test)]

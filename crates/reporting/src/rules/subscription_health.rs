@@ -24,16 +24,14 @@
 mod entry;
 mod event;
 mod observation;
-mod state;
 mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::Timestamp;
-
 use bellwether_mesh::records::digest::Digest;
+use bellwether_message::{Timestamp, named};
 
 use self::entry::Entry;
 use self::observation::check_names;
@@ -44,7 +42,6 @@ pub use bellwether_config::HealthSettings;
 pub use self::entry::{SharedHealth, SubscriptionRecord};
 pub use self::event::HealthEvent;
 pub use self::observation::{MAX_NAME_BYTES, Observation, ObserveError, PastChange};
-pub use self::state::HealthState;
 pub use self::summary::StoreSummary;
 
 /// Maximum number of subscriptions tracked, over all stores: far more than one cluster has, at most some 25 MiB. When
@@ -255,6 +252,37 @@ impl SubscriptionHealth {
             }
         }
         self.stores.retain(|_, entries| !entries.is_empty());
+    }
+}
+
+named! {
+    /// Health of a subscription.
+    #[derive(Default)]
+    pub enum HealthState {
+        /// Deliveries succeed, as far as is known.
+        Healthy = "healthy",
+        /// Some deliveries fail, or the circuit breaker is open.
+        Degraded = "degraded",
+        /// The subscription does not deliver.
+        Failed = "failed",
+        /// The subscription is being registered.
+        Registering = "registering",
+        /// No event has been received, heartbeats have stopped, or the last event has an unknown name.
+        #[default]
+        Unknown = "unknown",
+    }
+}
+
+impl HealthState {
+    /// Whether and how fast events are delivered in this state: not at all if the subscription has failed or its
+    /// breaker is open, throttled if it is degraded, without limit otherwise.
+    pub fn emission(self, is_breaker_open: bool) -> Emission {
+        match self {
+            _ if is_breaker_open => Emission::Paused,
+            Self::Failed => Emission::Paused,
+            Self::Degraded => Emission::Throttled,
+            Self::Healthy | Self::Registering | Self::Unknown => Emission::On,
+        }
     }
 }
 

@@ -4,8 +4,6 @@
 //! is one rule, one node and one component. It returns only changes: a series that stays beyond its limit is reported
 //! once, and again when it rises from warning to critical.
 
-mod series;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,8 +12,6 @@ use bellwether_message::NodeId;
 pub use bellwether_config::thresholds::{
     MAX_RULES, MAX_SUSTAINED, MAX_TEXT_BYTES, RuleError, ThresholdKind, ThresholdRule, ThresholdSeverity,
 };
-
-use self::series::Series;
 
 /// Maximum number of series tracked. When full, the series without a sample for longest are dropped, raised series
 /// last. A raised series that is dropped is never reported as cleared.
@@ -165,6 +161,41 @@ fn evict(series: &mut BTreeMap<SeriesKey, Series>) {
     for key in &victims {
         series.remove(key);
     }
+}
+
+/// The state of one series under one rule.
+#[derive(Debug, Default)]
+struct Series {
+    /// Severity of the limit that the series is beyond, if any.
+    raised: Option<ThresholdSeverity>,
+    /// Consecutive samples beyond any limit, and beyond the critical one.
+    beyond: u32,
+    beyond_critical: u32,
+    /// The last value, and when it was published.
+    last: f64,
+    seen_at: Duration,
+}
+
+impl Series {
+    fn on_value(&mut self, rule: &ThresholdRule, value: f64, now: Duration) {
+        (self.last, self.seen_at) = (value, now);
+        let severity = rule.severity_of(value, 0.0);
+        self.beyond = next_streak(self.beyond, severity.is_some());
+        self.beyond_critical = next_streak(self.beyond_critical, severity == Some(ThresholdSeverity::Critical));
+        let reached = if self.beyond_critical >= rule.sustained {
+            Some(ThresholdSeverity::Critical)
+        } else if self.beyond >= rule.sustained {
+            Some(ThresholdSeverity::Warning)
+        } else {
+            None
+        };
+        let held = rule.severity_of(value, rule.hysteresis).min(self.raised);
+        self.raised = reached.max(held);
+    }
+}
+
+fn next_streak(streak: u32, goes_on: bool) -> u32 {
+    if goes_on { streak.saturating_add(1) } else { 0 }
 }
 
 #[cfg(test)]

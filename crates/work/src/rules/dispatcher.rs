@@ -11,7 +11,7 @@ mod outcomes;
 mod reading;
 mod storing;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +24,6 @@ pub use self::dead_letters::Dead;
 pub use self::handing_out::{HandedOut, JobRef};
 pub use self::outcomes::Outcome;
 use crate::rules::ahead::Ahead;
-use crate::rules::order::Lines;
 use crate::rules::progress::Progress;
 use crate::rules::record::{Changes, Delivered};
 use crate::rules::ring_map::RingMap;
@@ -244,6 +243,49 @@ impl Dispatcher {
 
     fn pending(&self) -> u64 {
         (self.jobs.len() - self.handed_out) as u64 + self.ahead.count()
+    }
+}
+
+/// Jobs with a key, each behind the earlier ones with the same key.
+#[derive(Debug, Default)]
+struct Lines(HashMap<Arc<str>, Line>);
+
+/// Jobs with the same key.
+#[derive(Debug)]
+struct Line {
+    /// The job that is handed out, or will be next.
+    first: Place,
+    behind: BTreeSet<Place>,
+}
+
+impl Lines {
+    /// Adds a job. Returns whether it is the first one with its key.
+    fn add(&mut self, key: &Arc<str>, place: Place) -> bool {
+        match self.0.get_mut(key) {
+            Some(line) => {
+                line.behind.insert(place);
+                false
+            }
+            None => {
+                let behind = BTreeSet::new();
+                self.0.insert(key.clone(), Line { first: place, behind });
+                true
+            }
+        }
+    }
+
+    /// Removes a job. Returns the new first job if the removed job was first.
+    fn remove(&mut self, key: &Arc<str>, place: Place) -> Option<Place> {
+        let line = self.0.get_mut(key)?;
+        if line.first != place {
+            line.behind.remove(&place);
+            return None;
+        }
+        match line.behind.pop_first() {
+            Some(next) => line.first = next,
+            None => drop(self.0.remove(key)),
+        }
+        self.0.get(key).map(|line| line.first)
     }
 }
 

@@ -4,11 +4,10 @@ use std::task::Context;
 
 use bellwether_delivery::{ClientSubscription, ClientWorker, PublishOptions};
 
-use super::SocketTask;
+use super::{SocketTask, Source};
 use crate::message_line::MessageLine;
 use crate::socket::client_frame::{Answered, ClientFrame, RequestError, RequestId, StartWork, Subscribe};
 use crate::socket::server_frame::ServerFrame;
-use crate::socket::source::Source;
 
 impl SocketTask {
     /// Carries out a frame of the client, or answers with its error.

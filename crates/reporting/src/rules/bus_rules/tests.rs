@@ -1,4 +1,3 @@
-use super::volume::{HISTORY, MIN_HISTORY};
 use super::*;
 
 const EVENTS: Instance = Instance::Events;

@@ -1,7 +1,7 @@
 //! Nothing that is published makes a book grow without end.
 
 use super::*;
-use crate::rules::alert_book::publications::MAX_KEYS;
+use crate::rules::alert_book::MAX_PUBLISHED_KEYS;
 use crate::rules::alert_book::record::MAX_IDS;
 
 #[test]
@@ -101,7 +101,7 @@ fn long_texts_are_truncated_and_invalid_ids_refused() {
 #[test]
 fn remembered_publications_are_bounded_and_the_oldest_is_dropped() {
     let mut book = book();
-    for index in 0..=MAX_KEYS {
+    for index in 0..=MAX_PUBLISHED_KEYS {
         assert!(book.should_publish(&format!("k{index}"), Error, Duration::from_millis(index as u64)));
     }
     assert!(!book.should_publish("k1", Error, minutes(1)));
