@@ -26,10 +26,10 @@ const MAX_SOCKET_PATH_BYTES: usize = 103;
 /// # Ok::<(), bellwether_client::AddressError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct NodeAddress(pub(crate) Endpoint);
+pub struct NodeAddress(pub(crate) Socket);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Endpoint {
+pub(crate) enum Socket {
     Tcp {
         /// A name or an IP address, without the brackets of IPv6. A link-local address has its zone: `fe80::1%eth0`.
         host: String,
@@ -43,15 +43,15 @@ pub(crate) enum Endpoint {
 impl NodeAddress {
     /// The address of the Unix socket at this path.
     pub fn unix(path: impl Into<PathBuf>) -> Self {
-        Self(Endpoint::Unix(path.into()))
+        Self(Socket::Unix(path.into()))
     }
 
     /// Whether others can read requests to the node: the node is neither on this host nor reached over TLS. Any host
     /// name other than `localhost` counts as another host.
     pub fn is_readable_on_the_way(&self) -> bool {
         match &self.0 {
-            Endpoint::Unix(_) | Endpoint::Tcp { tls: true, .. } => false,
-            Endpoint::Tcp { host, .. } => {
+            Socket::Unix(_) | Socket::Tcp { tls: true, .. } => false,
+            Socket::Tcp { host, .. } => {
                 let is_loopback = host
                     .parse()
                     .is_ok_and(|address: std::net::IpAddr| address.is_loopback());
@@ -63,16 +63,16 @@ impl NodeAddress {
     /// The path of the Unix socket, if it is one.
     pub fn path(&self) -> Option<&Path> {
         match &self.0 {
-            Endpoint::Unix(path) => Some(path),
-            Endpoint::Tcp { .. } => None,
+            Socket::Unix(path) => Some(path),
+            Socket::Tcp { .. } => None,
         }
     }
 
     /// The value of the `Host` header. The zone of an address has no meaning on other hosts.
     pub(crate) fn authority(&self) -> String {
         match &self.0 {
-            Endpoint::Tcp { host, port, .. } => host_and_port(without_zone(host), *port),
-            Endpoint::Unix(_) => "localhost".to_owned(),
+            Socket::Tcp { host, port, .. } => host_and_port(without_zone(host), *port),
+            Socket::Unix(_) => "localhost".to_owned(),
         }
     }
 }
@@ -102,7 +102,7 @@ fn split_zone(text: &str) -> Option<(String, &str)> {
 
 impl Default for NodeAddress {
     fn default() -> Self {
-        Self(Endpoint::Tcp {
+        Self(Socket::Tcp {
             host: "127.0.0.1".to_owned(),
             port: DEFAULT_PORT,
             tls: false,
@@ -155,7 +155,7 @@ impl FromStr for NodeAddress {
             (None, true) => DEFAULT_PORT,
             _ => return Err(wrong("the port must be a number from 1 to 65535")),
         };
-        Ok(Self(Endpoint::Tcp {
+        Ok(Self(Socket::Tcp {
             host: zone.map_or_else(|| host.to_owned(), |zone| format!("{host}%{zone}")),
             port,
             tls,
@@ -183,11 +183,11 @@ fn socket(path: &str) -> Result<NodeAddress, AddressError> {
 impl fmt::Display for NodeAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Endpoint::Tcp { host, port, tls } => {
+            Socket::Tcp { host, port, tls } => {
                 let scheme = if *tls { "https" } else { "http" };
                 write!(f, "{scheme}://{}", host_and_port(host, *port))
             }
-            Endpoint::Unix(path) => write!(f, "unix:{}", path.display().to_string().escape_debug()),
+            Socket::Unix(path) => write!(f, "unix:{}", path.display().to_string().escape_debug()),
         }
     }
 }

@@ -178,7 +178,7 @@ async fn read_answers(
             let line = received.split_to(searched + end);
             received.advance(1);
             searched = 0;
-            match serde_json::from_slice::<Answer>(&line) {
+            match serde_json::from_slice::<AnswerLine>(&line) {
                 Ok(answer) => outcomes.record(answer)?,
                 Err(_) => return Err(connection.not_a_node("an invalid line").into()),
             }
@@ -220,7 +220,7 @@ impl Outcomes {
         self.unsent.as_slice().is_empty()
     }
 
-    fn record(&mut self, answer: Answer) -> Result<(), PublishError> {
+    fn record(&mut self, answer: AnswerLine) -> Result<(), PublishError> {
         if answer.done.is_some() {
             return Ok(());
         }
@@ -251,7 +251,7 @@ impl Outcomes {
 /// One line of the node's answer.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Answer {
+pub(crate) struct AnswerLine {
     pub(crate) id: Option<MessageId>,
     /// Id and time of a message that the node publishes later.
     pub(crate) later: Option<LaterId>,

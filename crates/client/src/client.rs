@@ -42,7 +42,7 @@ pub struct Client {
 }
 
 /// The answer to a successful request.
-pub(crate) struct Answer {
+pub(crate) struct ResponseBody {
     pub(crate) body: Bytes,
     is_complete: bool,
 }
@@ -230,7 +230,7 @@ impl Client {
         body: Bytes,
         extra_wait: Duration,
         retry: Retry,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<ResponseBody, CallError> {
         let request = with_body(request, body)?;
         match retry {
             Retry::Never => self.call_once(request, extra_wait, retry).await,
@@ -246,7 +246,7 @@ impl Client {
         request: Request<Full<Bytes>>,
         extra_wait: Duration,
         retry: Retry,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<ResponseBody, CallError> {
         let answer_timeout = self.settings().options.answer_timeout;
         let is_always_read = request.body().size_hint().lower() <= ALWAYS_READ_BYTES as u64;
         let (mut lease, response) = self.send(request, answer_timeout + extra_wait, retry).await?;
@@ -256,7 +256,7 @@ impl Client {
             let is_complete = !response.headers().contains_key(INCOMPLETE);
             let body = connection.read(response, answer_timeout).await?;
             lease.finish_request();
-            return Ok(Answer { body, is_complete });
+            return Ok(ResponseBody { body, is_complete });
         }
         let refusal = connection.refusal(response, answer_timeout).await;
         // After a rejected token, the token file may have a new one, which only a new connection reads.

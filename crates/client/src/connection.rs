@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::NodeAddress;
-use crate::address::Endpoint;
+use crate::address::Socket;
 use crate::error::{CallError, describe_loss, means_away};
 use crate::options::Settings;
 
@@ -83,7 +83,7 @@ impl Connection {
         };
         let dialler = Dialler::default().with_buffer(READ_BUFFER_BYTES);
         let opened = match &node.0 {
-            Endpoint::Tcp { host, port, tls } => {
+            Socket::Tcp { host, port, tls } => {
                 let stream = connect_tcp((host.as_str(), *port)).await.map_err(unreachable)?;
                 keep_alive(&stream).map_err(unreachable)?;
                 let dialler = match tls {
@@ -99,12 +99,12 @@ impl Connection {
                 dialler.open(stream).await
             }
             #[cfg(unix)]
-            Endpoint::Unix(path) => {
+            Socket::Unix(path) => {
                 let stream = tokio::net::UnixStream::connect(path).await.map_err(unreachable)?;
                 dialler.open(stream).await
             }
             #[cfg(not(unix))]
-            Endpoint::Unix(_) => {
+            Socket::Unix(_) => {
                 let words = format!("{node} is a Unix socket, which this system does not support");
                 return Err(CallError::Misconfigured { words });
             }

@@ -4,7 +4,7 @@ use bellwether_message::views::LaterMessage;
 use bellwether_message::{Draft, Due, Instance, LaterId, MessageId, Timestamp};
 
 use crate::assurance::Assurance;
-use crate::batch::Answer;
+use crate::batch::AnswerLine;
 use crate::client::Client;
 use crate::draft_line::{NDJSON, write_line};
 use crate::error::CallError;
@@ -69,7 +69,7 @@ impl Client {
         let body = (NDJSON, line.into());
         let answers = self.publish_request(instance, &query, &[], body, assurance).await?;
         let first = answers.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        let answer: Answer = serde_json::from_slice(first).map_err(|_| self.unexpected_json())?;
+        let answer: AnswerLine = serde_json::from_slice(first).map_err(|_| self.unexpected_json())?;
         match (answer.later, answer.due, answer.id) {
             (Some(id), Some(due), _) => {
                 let duplicate = answer.duplicate;

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 pub use self::job::Job;
 use self::job_json::{is_job, parse_job};
-use self::outbox::{Answer, Outbox};
+use self::outbox::{JobAnswer, Outbox};
 use crate::client::Client;
 use crate::error::CallError;
 use crate::event_stream::{EventStream, Loss};
@@ -249,7 +249,7 @@ impl Worker {
         }
         if let Ok(Unread { job }) = serde_json::from_slice(json) {
             let reason = format!("the worker cannot read the job: {err}");
-            let answer = Answer::new("retry").after(UNREAD_PAUSE).reason(&reason);
+            let answer = JobAnswer::new("retry").after(UNREAD_PAUSE).reason(&reason);
             self.outbox.add(&job, answer);
         }
     }

@@ -95,7 +95,7 @@ struct Tally {
 
 /// The answer line of a message.
 #[derive(Serialize)]
-struct Answer<'a> {
+struct AnswerLine<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<u64>,
     #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
@@ -204,7 +204,7 @@ impl Batch {
             true => self.tally.published += 1,
             false => self.tally.failed += 1,
         }
-        let answer = Answer {
+        let answer = AnswerLine {
             line: (!is_published).then_some(label.line),
             reference: label.reference,
             receipt: outcome.as_ref().ok(),

@@ -26,7 +26,7 @@ const MAX_EVENTS: usize = 10_000;
 const LIST_BYTES: usize = 4_000_000;
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct ListResult<'a> {
     published: usize,
     failed: usize,
     results: Vec<EventResult<'a>>,
@@ -89,7 +89,7 @@ pub(crate) async fn publish(
         Ok(receipt) => EventResult::Published(receipt),
         Err(err) => EventResult::Failed(err),
     });
-    Ok(json(&Answer {
+    Ok(json(&ListResult {
         published,
         failed: total - published,
         results: results.collect(),

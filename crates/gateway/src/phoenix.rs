@@ -4,8 +4,8 @@
 //! [`router`] opens a socket, over a WebSocket or by long polling. `socket` is the task that serves one, and `channels`
 //! has its rules. Errors are `{"reason":"<code>","message":"<words>"}`, see [`Reason`](bellwether_delivery::Reason).
 
-mod endpoint;
 mod long_poll;
+mod opening;
 
 mod channels;
 mod join;
@@ -19,5 +19,5 @@ mod publication;
 mod polled_socket;
 mod socket;
 
-pub(crate) use self::endpoint::router;
 pub use self::frame::check as check_channel_frame;
+pub(crate) use self::opening::router;

@@ -52,14 +52,14 @@ pub(crate) struct PublishedMessage<'a> {
 /// The answer to a publish: 200, or 202 if the publisher cannot be certain of everything it asked for.
 pub(crate) fn answer(receipt: &PublishReceipt, message: Option<PublishedMessage<'_>>) -> Response {
     #[derive(Serialize)]
-    struct Answer<'a> {
+    struct PublishResponse<'a> {
         #[serde(flatten)]
         receipt: &'a PublishReceipt,
         #[serde(flatten)]
         message: Option<PublishedMessage<'a>>,
     }
 
-    let mut response = json(&Answer { receipt, message });
+    let mut response = json(&PublishResponse { receipt, message });
     *response.status_mut() = match receipt.is_confirmed {
         true => StatusCode::OK,
         false => StatusCode::ACCEPTED,

@@ -60,7 +60,7 @@ impl SocketFactory for UdpSockets {
 
 /// The endpoints of one node.
 #[derive(Debug)]
-pub(crate) struct Endpoints {
+pub(crate) struct QuicEndpoints {
     sockets: Arc<dyn SocketFactory>,
     /// Replaced together with the keyring.
     identity: Mutex<Arc<Identity>>,
@@ -73,7 +73,7 @@ pub(crate) struct Endpoints {
     wakeups: Wakeups,
 }
 
-impl Endpoints {
+impl QuicEndpoints {
     /// Listens on `listen` and, if this host has that address, on the `second` one, with the same port.
     pub(crate) fn bind(
         sockets: Arc<dyn SocketFactory>,

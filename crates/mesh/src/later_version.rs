@@ -18,7 +18,7 @@ use bytes::{BufMut, BytesMut};
 use quinn::{Connection, ReadError, RecvStream, VarInt};
 
 use crate::control_stream;
-use crate::endpoint::{Endpoints, UdpSockets};
+use crate::endpoint::{QuicEndpoints, UdpSockets};
 use crate::identity::{COMMON_NAME, Identity, certified_features};
 use crate::mesh::{Mesh, MeshSettings};
 use crate::supervisor::Supervisor;
@@ -79,7 +79,7 @@ fn data_stream(later: &Broker, wanted: Want) -> BytesMut {
 
 /// Accepts the link that the node dials back, with additions to all frames, and waits for its message. The link lasts
 /// as long as the streams that are returned with it.
-async fn receive(endpoints: &Endpoints, today: &Broker) -> (Connection, impl Sized) {
+async fn receive(endpoints: &QuicEndpoints, today: &Broker) -> (Connection, impl Sized) {
     let incoming = endpoints.servers()[0].accept().await.unwrap();
     let connection = incoming.await.unwrap();
     let (mut send, mut recv) = connection.accept_bi().await.unwrap();
@@ -144,7 +144,8 @@ async fn what_a_later_version_has_added_is_skipped() {
         let mesh = mesh.await.unwrap();
         let identity = Identity::new(&keyring, &later.source().node, "c").unwrap();
         let (unauthenticated, wakeups) = (Arc::default(), Wakeups::default());
-        let endpoints = Endpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();
+        let endpoints =
+            QuicEndpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();
 
         let dialed = endpoints.connect(Lane::Urgent, mesh.address(), COMMON_NAME).unwrap();
         let connection = dialed.0.await.unwrap();

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::copies::{self, Copies};
 use crate::dial_limits::DialLimits;
-use crate::endpoint::Endpoints;
+use crate::endpoint::QuicEndpoints;
 use crate::inbound;
 use crate::links::Links;
 use crate::membership::{Gossip, Received};
@@ -55,7 +55,7 @@ pub(crate) struct Shared {
     pub(crate) keyring: watch::Sender<Arc<KeyRing>>,
     pub(crate) replacing_keyring: Mutex<()>,
     pub(crate) advertise: SocketAddr,
-    pub(crate) endpoints: Endpoints,
+    pub(crate) endpoints: QuicEndpoints,
     pub(crate) broker: Broker,
     pub(crate) sources: Upstreams<SourceConnections>,
     /// Notified when a source has confirmed a subscription, or has gone.

@@ -231,13 +231,13 @@ pub(crate) struct LaterMessages {
 
 #[derive(Debug)]
 enum Request {
-    Add(LaterMessage, Option<Duration>, Answer<AcceptedLater, LaterError>),
-    Cancel(LaterId, Answer<LaterMessage, CancelError>),
+    Add(LaterMessage, Option<Duration>, ResultSender<AcceptedLater, LaterError>),
+    Cancel(LaterId, ResultSender<LaterMessage, CancelError>),
     /// Answered once nothing is being written, and nothing more will be.
     Stop(oneshot::Sender<()>),
 }
 
-type Answer<T, E> = oneshot::Sender<Result<T, E>>;
+type ResultSender<T, E> = oneshot::Sender<Result<T, E>>;
 
 impl LaterMessages {
     /// Reads the journal of an earlier epoch, and takes over the messages that `refused` has in memory, the refused

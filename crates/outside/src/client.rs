@@ -55,7 +55,7 @@ pub(crate) struct Client {
 
 /// An HTTP answer.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpAnswer {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
     /// The beginning of the body.
@@ -73,14 +73,14 @@ impl Client {
     }
 
     /// Sends a request, and waits for the answer.
-    pub(crate) async fn post(&self, headers: HeaderMap, body: Bytes) -> Result<Answer, PostError> {
+    pub(crate) async fn post(&self, headers: HeaderMap, body: Bytes) -> Result<HttpAnswer, PostError> {
         match timeout(REQUEST_TIMEOUT, self.exchange(headers, body)).await {
             Ok(answered) => answered,
             Err(_) => Err(PostError::TimedOut),
         }
     }
 
-    async fn exchange(&self, headers: HeaderMap, body: Bytes) -> Result<Answer, PostError> {
+    async fn exchange(&self, headers: HeaderMap, body: Bytes) -> Result<HttpAnswer, PostError> {
         // The endpoint may have closed an idle connection in the meantime. If it has received the request all the same,
         // it gets it twice, with the same id.
         if let Some(connection) = self.take_idle()
@@ -93,7 +93,11 @@ impl Client {
     }
 
     /// Sends a request over a connection, and keeps that for the next one, unless it is closed.
-    async fn send(&self, mut connection: HttpConnection, request: Request<Full<Bytes>>) -> Result<Answer, PostError> {
+    async fn send(
+        &self,
+        mut connection: HttpConnection,
+        request: Request<Full<Bytes>>,
+    ) -> Result<HttpAnswer, PostError> {
         connection.ready().await.map_err(PostError::lost)?;
         let sent = connection.send(request).await;
         let response = sent.map_err(|err| PostError::lost(err.into_error()))?;
@@ -111,7 +115,7 @@ impl Client {
         if body.is_some() && !connection.is_closed() {
             self.idle.lock().push((connection, Instant::now()));
         }
-        Ok(Answer {
+        Ok(HttpAnswer {
             status,
             retry_after,
             text: String::from_utf8_lossy(&body.unwrap_or_default()).into_owned(),
@@ -192,7 +196,7 @@ impl Client {
     }
 }
 
-impl Answer {
+impl HttpAnswer {
     /// The part of the body for people: its beginning, in printable characters, without the secrets of the endpoint.
     pub(crate) fn excerpt(&self, endpoint: &Endpoint) -> String {
         // Shortened last, since a part of a secret is not recognised.
@@ -261,7 +265,7 @@ mod tests {
         let path = "/hook/0123456789abcdef";
         let endpoint = Endpoint::new(Kind::Slack).with_secrets([&*format!("https://a.example{path}")]);
         let before = "x".repeat(EXCERPT_CHARS - 10);
-        let answer = Answer {
+        let answer = HttpAnswer {
             status: 404,
             retry_after: None,
             text: format!(" {before}{path}\n"),

@@ -70,7 +70,7 @@ pub(crate) struct Work {
 
 /// An answer to a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Answer {
+enum JobAnswer {
     Done,
     Retry(Duration),
     /// The job is handed out again at once, with the reason in case that it becomes a dead letter.
@@ -78,7 +78,7 @@ enum Answer {
     GiveUp(String),
 }
 
-impl Answer {
+impl JobAnswer {
     fn give(self, job: Job) {
         match self {
             Self::Done => job.done(),
@@ -145,18 +145,18 @@ impl Work {
 }
 
 /// Parses `done`, `retry [DURATION]`, `give_up [REASON]` or `working`. Returns `None` for `working`.
-fn parse_answer(line: &Line) -> Result<Option<Answer>, String> {
+fn parse_answer(line: &Line) -> Result<Option<JobAnswer>, String> {
     let text = match line {
         Line::Whole(text) => String::from_utf8_lossy(text),
         Line::TooLong { .. } => "…".into(),
     };
     let (word, rest) = text.trim().split_once(' ').unwrap_or((text.trim(), ""));
     match (word, rest.trim()) {
-        ("done", "") => Ok(Some(Answer::Done)),
+        ("done", "") => Ok(Some(JobAnswer::Done)),
         ("working", "") => Ok(None),
-        ("retry", "") => Ok(Some(Answer::Retry(Duration::ZERO))),
-        ("retry", after) => Ok(Some(Answer::Retry(duration::parse(after)?))),
-        ("give_up", reason) => Ok(Some(Answer::GiveUp(reason.to_owned()))),
+        ("retry", "") => Ok(Some(JobAnswer::Retry(Duration::ZERO))),
+        ("retry", after) => Ok(Some(JobAnswer::Retry(duration::parse(after)?))),
+        ("give_up", reason) => Ok(Some(JobAnswer::GiveUp(reason.to_owned()))),
         _ => Err(format!(
             "`{}` is not an answer; write {ANSWERS}",
             printable(&text.chars().take(80).collect::<String>())
@@ -231,16 +231,16 @@ mod tests {
     #[test]
     fn answers_are_words() {
         let parse = |text: &'static str| parse_answer(&Line::Whole(text.into()));
-        assert_eq!(parse(" done "), Ok(Some(Answer::Done)));
+        assert_eq!(parse(" done "), Ok(Some(JobAnswer::Done)));
         assert_eq!(parse("working"), Ok(None));
-        assert_eq!(parse("retry"), Ok(Some(Answer::Retry(Duration::ZERO))));
+        assert_eq!(parse("retry"), Ok(Some(JobAnswer::Retry(Duration::ZERO))));
         assert_eq!(
             parse("retry 1.5s"),
-            Ok(Some(Answer::Retry(Duration::from_millis(1_500))))
+            Ok(Some(JobAnswer::Retry(Duration::from_millis(1_500))))
         );
         assert_eq!(
             parse("give_up no  such"),
-            Ok(Some(Answer::GiveUp("no  such".to_owned())))
+            Ok(Some(JobAnswer::GiveUp("no  such".to_owned())))
         );
         for invalid in ["", "Done", "done it", "retry soon", "ack"] {
             assert!(parse(invalid).is_err(), "{invalid}");

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::job_json::JobFields;
-use super::outbox::{Answer, Outbox};
+use super::outbox::{JobAnswer, Outbox};
 use crate::error::CallError;
 use crate::message::Message;
 
@@ -77,31 +77,31 @@ impl Job {
 
     /// The job is done.
     pub fn done(mut self) {
-        self.answer(Answer::new("done"));
+        self.answer(JobAnswer::new("done"));
     }
 
     /// The job has failed. It is handed out again after this time, at most 7 days, or after the pause in the settings
     /// of the group if that is longer.
     pub fn retry(mut self, after: Duration) {
-        self.answer(Answer::new("retry").after(after));
+        self.answer(JobAnswer::new("retry").after(after));
     }
 
     /// Like [`retry`](Self::retry), with a reason for people. Its beginning is in the dead letter if this was the last
     /// delivery.
     pub fn retry_because(mut self, after: Duration, reason: &str) {
-        self.answer(Answer::new("retry").after(after).reason(reason));
+        self.answer(JobAnswer::new("retry").after(after).reason(reason));
     }
 
     /// The job can never be done: it becomes a dead letter, with the beginning of this reason.
     pub fn give_up(mut self, reason: &str) {
-        self.answer(Answer::new("give_up").reason(reason));
+        self.answer(JobAnswer::new("give_up").reason(reason));
     }
 
     /// The work goes on: the time for an answer begins again.
     pub fn working(&self) {
         let is_queued = self.is_working_queued.get_or_init(Arc::default);
         if !is_queued.swap(true, Ordering::Relaxed) {
-            let working = Answer::new("working").clearing(is_queued);
+            let working = JobAnswer::new("working").clearing(is_queued);
             self.outbox.add(&self.id, working);
         }
     }
@@ -111,7 +111,7 @@ impl Job {
     /// # Errors
     /// [`CallError`]: the message may be worked on again.
     pub async fn done_confirmed(mut self) -> Result<(), CallError> {
-        let (answer, outcome) = Answer::new("done").confirmed();
+        let (answer, outcome) = JobAnswer::new("done").confirmed();
         self.answer(answer);
         let has_ended = |_| {
             Err(CallError::refused_line(
@@ -122,7 +122,7 @@ impl Job {
         outcome.await.unwrap_or_else(has_ended)
     }
 
-    fn answer(&mut self, answer: Answer) {
+    fn answer(&mut self, answer: JobAnswer) {
         self.is_answered = true;
         self.outbox.add(&self.id, answer);
     }
@@ -131,7 +131,7 @@ impl Job {
 impl Drop for Job {
     fn drop(&mut self) {
         if !self.is_answered {
-            self.answer(Answer::new("retry"));
+            self.answer(JobAnswer::new("retry"));
         }
     }
 }

@@ -73,7 +73,7 @@ type OutcomeSender = oneshot::Sender<Result<(), CallError>>;
 
 impl AnswerList {
     /// Adds an answer. If it is the last one, the worker gets no more jobs.
-    fn push(&mut self, job: &str, answer: Answer, is_last: bool) {
+    fn push(&mut self, job: &str, answer: JobAnswer, is_last: bool) {
         let mut json = JsonWriter(&mut self.json);
         json.raw(if self.answers == 0 { "[" } else { "," });
         json.raw(r#"{"op":""#).raw(answer.op).raw(r#"","job":"#).string(job);
@@ -93,7 +93,7 @@ impl AnswerList {
 
 /// An answer to a job.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct JobAnswer {
     op: &'static str,
     after: Option<String>,
     reason: Option<String>,
@@ -101,7 +101,7 @@ pub(crate) struct Answer {
     confirm: Option<OutcomeSender>,
 }
 
-impl Answer {
+impl JobAnswer {
     pub(crate) fn new(op: &'static str) -> Self {
         Self {
             op,
@@ -138,7 +138,7 @@ impl Answer {
 
 impl Outbox {
     /// Adds an answer. After the end of the worker it would have no effect: the job was handed out again.
-    pub(crate) fn add(&self, job: &str, answer: Answer) {
+    pub(crate) fn add(&self, job: &str, answer: JobAnswer) {
         let mut waiting = self.state.lock();
         if waiting.is_closed {
             return;
@@ -259,10 +259,12 @@ mod tests {
     async fn a_request_has_no_more_answers_than_a_node_takes() {
         let outbox = Outbox::default();
         for _ in 0..MAX_ANSWERS {
-            outbox.add("events/a/1/1#1", Answer::new("done"));
+            outbox.add("events/a/1/1#1", JobAnswer::new("done"));
         }
         outbox.finish();
-        let last = Answer::new("retry").after(Duration::from_secs(1)).reason("no \"x\"\n");
+        let last = JobAnswer::new("retry")
+            .after(Duration::from_secs(1))
+            .reason("no \"x\"\n");
         outbox.add("events/a/1/2#1", last);
         outbox.close(None);
         let full = outbox.next().await.unwrap();

@@ -59,7 +59,7 @@ pub(crate) enum Effect<'a> {
     Unsubscribe(ChannelId),
     /// Publish, then answer the push.
     Publish {
-        answer: Answer,
+        answer: ReplyAddress,
         /// The topic of the channel.
         topic: Arc<ChannelTopic>,
         event: String,
@@ -69,13 +69,13 @@ pub(crate) enum Effect<'a> {
 
 /// Addresses the answer to a push. A push without a ref gets no answer.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ReplyAddress {
     join_ref: Option<Box<str>>,
     reference: Option<Box<str>>,
     topic: Arc<str>,
 }
 
-impl Answer {
+impl ReplyAddress {
     /// The answer with a response, which is JSON, or a refusal.
     pub(crate) fn reply(&self, response: Result<&str, &Refusal>) -> Option<Message> {
         let reference = Some(self.reference.as_deref()?);
@@ -218,7 +218,7 @@ impl Channels {
             return Vec::new();
         };
         vec![Effect::Publish {
-            answer: Answer {
+            answer: ReplyAddress {
                 join_ref: found.join_ref.clone(),
                 reference: frame.reference.as_deref().map(Into::into),
                 topic: found.topic.clone(),

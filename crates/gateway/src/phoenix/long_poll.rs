@@ -32,7 +32,7 @@ use bellwether_lock::Mutex;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
-use crate::phoenix::endpoint::{Endpoint, HttpError, Params, bearer};
+use crate::phoenix::opening::{HttpError, Opener, Params, bearer};
 use crate::phoenix::polled_socket::{Ended, PolledSocket, PollingClient};
 use crate::phoenix::socket::serve;
 
@@ -65,7 +65,7 @@ const JSON: [(HeaderName, &str); 2] = [
 pub(crate) struct PollSessions(Arc<Mutex<HashMap<String, Arc<PollingClient>>>>);
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct PollResponse<'a> {
     status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<&'a str>,
@@ -74,7 +74,7 @@ struct Answer<'a> {
 
 /// Opens a session, or returns the messages of one.
 pub(crate) async fn receive(
-    State(endpoint): State<Endpoint>,
+    State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
     Extension(handover): Extension<Handover>,
@@ -82,14 +82,14 @@ pub(crate) async fn receive(
 ) -> Result<Response, PollError> {
     params.check_version()?;
     if let Some(token) = session_token(&headers, &params) {
-        return Ok(exchange(&endpoint, token, None).await);
+        return Ok(exchange(&opener, token, None).await);
     }
     let in_header = match text(&headers, AUTH_TOKEN) {
         Some(token) => Some(token.to_owned()),
         None => bearer(&headers).map_err(Refusal::from)?,
     };
     open(
-        &endpoint,
+        &opener,
         in_header.as_deref().or_else(|| params.get("token")),
         peer,
         &handover,
@@ -99,7 +99,7 @@ pub(crate) async fn receive(
 
 /// Takes messages of the client.
 pub(crate) async fn send(
-    State(endpoint): State<Endpoint>,
+    State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
     body: Body,
@@ -107,7 +107,7 @@ pub(crate) async fn send(
     let Some(token) = session_token(&headers, &params) else {
         return Ok(response(ended(Ended { code: None })));
     };
-    let limit = LARGEST_PER_REQUEST * endpoint.max_frame_bytes();
+    let limit = LARGEST_PER_REQUEST * opener.max_frame_bytes();
     let body = match timeout(BODY_TIMEOUT, to_bytes(body, limit)).await {
         Ok(Ok(body)) => body,
         Ok(Err(_)) => {
@@ -119,13 +119,13 @@ pub(crate) async fn send(
             return Err(Refusal::new(Reason::SlowBody, words).into());
         }
     };
-    Ok(exchange(&endpoint, token, Some(&body)).await)
+    Ok(exchange(&opener, token, Some(&body)).await)
 }
 
 /// Passes lines of a client to its session or, without any, the messages of the session to the client. Behind a load
 /// balancer, the session may be at another node.
-async fn exchange(endpoint: &Endpoint, token: &str, lines: Option<&[u8]>) -> Response {
-    let node = &endpoint.node;
+async fn exchange(opener: &Opener, token: &str, lines: Option<&[u8]>) -> Response {
+    let node = &opener.node;
     let holder = token.split_once(NODE).and_then(|(_, holder)| NodeId::new(holder).ok());
     let holder = holder.filter(|holder| holder != node.id());
     let answer = match holder.zip(node.mesh()) {
@@ -138,24 +138,24 @@ async fn exchange(endpoint: &Endpoint, token: &str, lines: Option<&[u8]>) -> Res
             // The client opens another session, as it does when its node is gone.
             answered.unwrap_or_else(|_| ended(Ended { code: None }))
         }
-        None => endpoint.poll_sessions.exchange(token, lines).await,
+        None => opener.poll_sessions.exchange(token, lines).await,
     };
     response(answer)
 }
 
 fn open(
-    endpoint: &Endpoint,
+    opener: &Opener,
     token: Option<&str>,
     peer: Transport,
     handover: &Handover,
     headers: &HeaderMap,
 ) -> Result<Response, PollError> {
-    let mut setup = endpoint.authenticate(token, peer, handover, headers)?;
+    let mut setup = opener.authenticate(token, peer, handover, headers)?;
     setup.has_binary_frames = false;
     let session = setup.session.clone();
     let (socket, client) = PolledSocket::new();
-    let token = format!("{PREFIX}{:032x}{NODE}{}", rand::random::<u128>(), endpoint.node.id());
-    let sessions = endpoint.poll_sessions.clone();
+    let token = format!("{PREFIX}{:032x}{NODE}{}", rand::random::<u128>(), opener.node.id());
+    let sessions = opener.poll_sessions.clone();
     sessions.0.lock().insert(token.clone(), Arc::new(client));
     let opened = response(answer(410, Some(&token), &[]));
     // Unlike a WebSocket, it has no connection whose task could serve it.
@@ -199,7 +199,7 @@ fn ended(end: Ended) -> Vec<u8> {
 
 fn answer(status: u16, token: Option<&str>, messages: &[Utf8Bytes]) -> Vec<u8> {
     let messages = messages.iter().map(Utf8Bytes::as_str).collect();
-    let answer = Answer {
+    let answer = PollResponse {
         status,
         token,
         messages,

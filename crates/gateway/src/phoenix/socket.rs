@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use crate::phoenix::channels::{Answer, ChannelId, Channels, Effect};
+use crate::phoenix::channels::{ChannelId, Channels, Effect, ReplyAddress};
 use crate::phoenix::frame::{ClientFrame, Payload};
 use crate::phoenix::payload::{channel_event, notice};
 use crate::phoenix::publication;
@@ -80,7 +80,7 @@ struct SocketTask<C> {
     is_clients_turn: bool,
     /// The pushes to publish, and whether they hold a place of [`Channels::reserve_push`]. An accepted push outlives
     /// its channel.
-    pending: PendingPublishes<(Answer, bool)>,
+    pending: PendingPublishes<(ReplyAddress, bool)>,
 }
 
 impl<C: Carrier> SocketTask<C> {
@@ -214,7 +214,7 @@ impl<C: Carrier> SocketTask<C> {
 
     fn publish(
         &mut self,
-        answer: Answer,
+        answer: ReplyAddress,
         topic: &ChannelTopic,
         event: String,
         payload: Payload<'_>,

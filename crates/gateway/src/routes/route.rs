@@ -86,11 +86,11 @@ macro_rules! list_routes {
 }
 pub(crate) use list_routes;
 
-type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
+type PendingResponse = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// The type of every handler, or axum's router would be compiled again for each of them.
 #[derive(Clone)]
-pub(crate) struct Erased(Arc<dyn Fn(Request, Api) -> Answer + Send + Sync>);
+pub(crate) struct Erased(Arc<dyn Fn(Request, Api) -> PendingResponse + Send + Sync>);
 
 pub(crate) fn erased<H: Handler<T, Api>, T: 'static>(handler: H) -> Erased {
     Erased(Arc::new(move |request, api| {
@@ -99,9 +99,9 @@ pub(crate) fn erased<H: Handler<T, Api>, T: 'static>(handler: H) -> Erased {
 }
 
 impl Handler<(), Api> for Erased {
-    type Future = Answer;
+    type Future = PendingResponse;
 
-    fn call(self, request: Request, api: Api) -> Answer {
+    fn call(self, request: Request, api: Api) -> PendingResponse {
         (self.0)(request, api)
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::Mesh;
 use crate::copies::{Copies, CopySettings};
 use crate::dial_limits::DialLimits;
-use crate::endpoint::{Endpoints, SocketFactory};
+use crate::endpoint::{QuicEndpoints, SocketFactory};
 use crate::identity::{Identity, IdentityError};
 use crate::links::{Links, send_gossip};
 use crate::membership::{Gossip, GossipSettings, INBOX};
@@ -98,7 +98,7 @@ impl Mesh {
             _ => MeshError::Bind { address, source },
         };
         let second = settings.listen_also;
-        let endpoints = Endpoints::bind(sockets, identity, address, second, &unauthenticated, &wakeups);
+        let endpoints = QuicEndpoints::bind(sockets, identity, address, second, &unauthenticated, &wakeups);
         let endpoints = endpoints.map_err(bind_error)?;
         let listen = endpoints.listen().first().copied().unwrap_or(address);
         let advertise = canonical(settings.advertise.unwrap_or(listen));

@@ -11,7 +11,7 @@ use bellwether_protocol::replay::{ReplayRequest, ReplayStart};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use super::received::Answer;
+use super::received::ReplayAnswer;
 use super::{Part, ReplayError};
 use crate::copies::find_copies;
 use crate::shared::Shared;
@@ -104,7 +104,7 @@ impl Reading<'_> {
     /// one.
     async fn read_from(&mut self, holder: Option<&NodeId>) -> Result<bool, ReplayError> {
         for turn in 1.. {
-            let opened = Answer::request(self.shared, holder, self.source, &self.request).await?;
+            let opened = ReplayAnswer::request(self.shared, holder, self.source, &self.request).await?;
             let (begin, ends_at) = (opened.seen(), Instant::now() + TURN);
             let feed = opened.source().clone();
             if self.feed.as_ref() != Some(&feed) && !self.begin_feed(&feed).await {

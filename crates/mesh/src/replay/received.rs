@@ -29,13 +29,13 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 /// An answer while it is read.
-pub(super) enum Answer {
+pub(super) enum ReplayAnswer {
     Peer(Box<PeerAnswer>),
     /// From a copy on this node's disk.
     Here(Box<LocalFeed>),
 }
 
-impl Answer {
+impl ReplayAnswer {
     /// Requests a part of a feed from its source or, if one is given, from the holder of a copy.
     pub(super) async fn request(
         shared: &Arc<Shared>,

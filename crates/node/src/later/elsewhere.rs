@@ -28,7 +28,7 @@ enum Question {
 }
 
 /// The messages that the question is about, or why none was cancelled.
-type Answer = Result<Vec<WaitingMessage>, String>;
+type LaterAnswer = Result<Vec<WaitingMessage>, String>;
 
 /// The messages that wait in the mesh.
 #[derive(Debug, Clone, Default)]
@@ -63,7 +63,7 @@ impl LaterMessages {
         });
     }
 
-    async fn answer(&self, own: &NodeId, question: Question) -> Answer {
+    async fn answer(&self, own: &NodeId, question: Question) -> LaterAnswer {
         let view = |message: &LaterMessage| view(message, own);
         match question {
             Question::List(publisher) => {
@@ -167,7 +167,7 @@ impl Node {
         &self,
         question: &Question,
         is_asked: impl Fn(&Member) -> bool,
-    ) -> JoinSet<(NodeId, Result<Answer, NoAnswer>)> {
+    ) -> JoinSet<(NodeId, Result<LaterAnswer, NoAnswer>)> {
         let mut asked = JoinSet::new();
         let Some(mesh) = self.mesh() else { return asked };
         let others = self
@@ -185,7 +185,7 @@ impl Node {
     }
 }
 
-async fn ask(mesh: &Mesh, node: &NodeId, question: &Question) -> Result<Answer, NoAnswer> {
+async fn ask(mesh: &Mesh, node: &NodeId, question: &Question) -> Result<LaterAnswer, NoAnswer> {
     let question = serde_json::to_vec(question).map_err(|_| NoAnswer::Refused)?;
     let answer = timeout(WITHIN, mesh.ask(node, Lane::Urgent, SUBJECT, &question)).await;
     let answer = answer.map_err(|_| NoAnswer::Lost)??;

@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::ChildStderr;
 use tokio::time::timeout;
 
-use super::Answer;
+use super::JobAnswer;
 use crate::commands::message_command::{Guard, for_message, write_input};
 use crate::failure::print_stderr;
 use crate::output::printable;
@@ -45,31 +45,31 @@ impl JobCommand {
     }
 
     /// Runs the command. If it fails, that is reported on stderr.
-    pub(super) async fn run(&self, job: &Job) -> Answer {
+    pub(super) async fn run(&self, job: &Job) -> JobAnswer {
         let mut errors = Vec::new();
         let ended = self.run_to_end(job, &mut errors).await;
         let (answer, words) = match ended {
-            Ok(Some(status)) if status.success() => return Answer::Done,
+            Ok(Some(status)) if status.success() => return JobAnswer::Done,
             Ok(Some(status)) if status.code() == Some(GIVE_UP) => {
                 let reason = last_line(&errors).unwrap_or_else(|| format!("exit code {GIVE_UP}"));
-                (Answer::GiveUp(reason), "the command has given up".to_owned())
+                (JobAnswer::GiveUp(reason), "the command has given up".to_owned())
             }
             Ok(Some(status)) => {
                 let words = format!("the command failed ({status})");
                 let reason = last_line(&errors).unwrap_or_else(|| words.clone());
-                (Answer::Failed(reason), words)
+                (JobAnswer::Failed(reason), words)
             }
             Ok(None) => {
                 let words = format!("the command did not end within {} s", self.time_limit.as_secs_f64());
-                (Answer::Failed(words.clone()), words)
+                (JobAnswer::Failed(words.clone()), words)
             }
             Err(err) => {
                 let words = format!("{err:#}");
-                (Answer::Failed(words.clone()), words)
+                (JobAnswer::Failed(words.clone()), words)
             }
         };
         let next = match answer {
-            Answer::GiveUp(_) => "it becomes a dead letter",
+            JobAnswer::GiveUp(_) => "it becomes a dead letter",
             _ => "it is handed out again, up to the limit of the group",
         };
         print_stderr(format_args!("{}: {}; {next}", job.id(), printable(&words)));

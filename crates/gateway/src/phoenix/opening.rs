@@ -1,4 +1,4 @@
-//! The HTTP endpoint that opens channel sockets: `GET /socket/websocket?vsn=2.0.0`, or by [long polling](long_poll).
+//! The routes that open channel sockets: `GET /socket/websocket?vsn=2.0.0`, or by [long polling](long_poll).
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ const BEARER: &str = "base64url.bearer.phx.";
 pub(crate) fn router<S: Clone + Send + Sync + 'static>(node: Node, access: Access) -> Router<S> {
     let poll_sessions = PollSessions::default();
     poll_sessions.answer_nodes(&node);
-    let endpoint = Endpoint {
+    let opener = Opener {
         node,
         access,
         poll_sessions,
@@ -49,17 +49,17 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>(node: Node, access: Acces
     Router::new()
         .route("/socket/websocket", any(open))
         .route("/socket/longpoll", get(long_poll::receive).post(long_poll::send))
-        .with_state(endpoint)
+        .with_state(opener)
 }
 
 #[derive(Clone)]
-pub(crate) struct Endpoint {
+pub(crate) struct Opener {
     pub(crate) node: Node,
     access: Access,
     pub(crate) poll_sessions: PollSessions,
 }
 
-impl Endpoint {
+impl Opener {
     /// Largest frame accepted from a client.
     pub(crate) fn max_frame_bytes(&self) -> usize {
         max_payload_bytes(&self.node) + FRAME_OVERHEAD_BYTES
@@ -124,7 +124,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Params {
 }
 
 async fn open(
-    State(endpoint): State<Endpoint>,
+    State(opener): State<Opener>,
     params: Params,
     headers: HeaderMap,
     Extension(handover): Extension<Handover>,
@@ -143,7 +143,7 @@ async fn open(
         Some(token) => Some(token),
         None => params.get("token").map(ToOwned::to_owned),
     };
-    let setup = endpoint.authenticate(token.as_deref(), peer, &handover, &headers)?;
+    let setup = opener.authenticate(token.as_deref(), peer, &handover, &headers)?;
     let max_read_bytes = setup.max_frame_bytes + OVERSIZE_MARGIN_BYTES;
     Ok(handover.upgrade(upgrade, SUB_PROTOCOL, max_read_bytes, |socket| serve(socket, setup)))
 }
