@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bellwether_history::{Kind, NodeEpoch, Writer};
 use bellwether_lock::Mutex;
+use bellwether_message::Digest;
 
 use crate::clock::now_ns;
 
@@ -55,7 +56,5 @@ impl Recorder {
 
 /// A hash (FNV-1a) by which a history distinguishes payloads.
 pub fn fingerprint(payload: &[u8]) -> u64 {
-    payload.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    Digest::of(payload.iter().copied())
 }

@@ -2,5 +2,4 @@
 //! them.
 
 pub mod agreement;
-pub mod digest;
 pub mod register;

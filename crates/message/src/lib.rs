@@ -5,6 +5,7 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+mod digest;
 mod enumeration;
 mod epoch;
 mod group_name;
@@ -55,6 +56,7 @@ pub mod views;
 pub use self::batch::{Batch, BatchBuilder};
 pub use self::confirm::{Confirm, ConfirmTextError};
 pub use self::content_type::ContentType;
+pub use self::digest::Digest;
 pub use self::draft::{
     DEFAULT_EVENT, DEFAULT_MAX_PAYLOAD_BYTES, Draft, DraftError, MAX_CONTENT_TYPE_BYTES, MAX_EVENT_BYTES, MAX_ID_BYTES,
     MAX_PAYLOAD_BYTES, MAX_REPLY_TO_BYTES,

@@ -7,12 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bellwether_message::{NodeId, Timestamp};
+use bellwether_message::{Digest, NodeId, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::records::digest::Digest;
 
 /// Maximum number of removed records that are remembered, of each kind. The one removed first is forgotten first: a
 /// node that was away since may bring it back.

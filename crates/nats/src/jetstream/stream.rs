@@ -4,7 +4,7 @@ use bellwether::streams::StreamName;
 use bellwether::work::{GroupName, MAX_GROUP_NAME_BYTES};
 use bellwether::{Instance, Pattern, Timestamp};
 use bellwether_delivery::check_has_own_settings;
-use bellwether_mesh::records::digest::Digest;
+use bellwether_message::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::jetstream::config::{StreamConfig, patterns_of, stream_name};

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
-use bellwether_mesh::records::digest::Digest;
 use bellwether_mesh::{Mesh, living};
-use bellwether_message::{NodeId, Source};
+use bellwether_message::{Digest, NodeId, Source};
 use bellwether_streams::{Definition, StreamId, StreamName, StreamSettings};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

@@ -4,7 +4,7 @@
 //! with the highest weights are chosen. So all nodes choose the same ones without asking each other, and a node that
 //! joins or leaves changes few choices.
 
-use bellwether_message::NodeId;
+use bellwether_message::{Digest, NodeId};
 
 use super::Holding;
 
@@ -21,9 +21,7 @@ pub fn holders<'a>(origin: &NodeId, members: impl IntoIterator<Item = &'a NodeId
 fn weight(origin: &NodeId, holder: &NodeId) -> u64 {
     // FNV-1a, then the finalizer of SplitMix64, since the last bytes hardly change the upper bits of FNV.
     let names = origin.as_str().bytes().chain([0]).chain(holder.as_str().bytes());
-    let hash = names.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = Digest::of(names);
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^ (hash >> 31)

@@ -30,8 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::records::digest::Digest;
-use bellwether_message::{Timestamp, named};
+use bellwether_message::{Digest, Timestamp, named};
 
 use self::entry::Entry;
 use self::observation::check_names;

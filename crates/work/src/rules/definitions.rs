@@ -12,7 +12,7 @@ mod shared;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use bellwether_message::{GroupName, NodeId, Timestamp};
+use bellwether_message::{Digest, GroupName, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::rules::error::GroupError;
@@ -268,9 +268,7 @@ impl Definitions {
                 "{} {} {} {} {} {}",
                 known.name, version.number, version.node, started.change, started.at, started.by
             );
-            // FNV-1a.
-            let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-            text.bytes().fold(0xcbf2_9ce4_8422_2325, hash)
+            Digest::of(text.bytes())
         });
         digests.fold(0, |all, digest| all ^ digest)
     }

@@ -3,12 +3,10 @@
 use std::cmp::Reverse;
 
 use bellwether_catalogue::alert::Level;
-use bellwether_message::{Envelope, Epoch, NodeId, Severity, Timestamp, named};
+use bellwether_message::{Digest, Envelope, Epoch, NodeId, Severity, Timestamp, named};
 use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-
-use bellwether_mesh::records::digest::Digest;
 
 /// Maximum length of an alert id in bytes. Ids generated here have 16 characters, ids of other publishers a few dozen.
 /// A longer id is refused: truncated, it could name another alert.

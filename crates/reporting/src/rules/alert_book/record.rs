@@ -6,13 +6,12 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use bellwether_message::Timestamp;
+use bellwether_message::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use bellwether_catalogue::alert::Level;
 
 use super::KEEP_ENDS;
-use bellwether_mesh::records::digest::Digest;
 
 use super::alert::{Acknowledgement, Alert, Moment};
 use super::entry::Entry;

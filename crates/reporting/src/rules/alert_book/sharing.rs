@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use bellwether_message::Digest;
 use serde::{Deserialize, Serialize};
-
-use bellwether_mesh::records::digest::Digest;
 
 use super::alert::MAX_KEY_BYTES;
 use super::record::{Raised, Record};

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use bellwether_message::Digest;
 use serde::{Deserialize, Serialize};
-
-use bellwether_mesh::records::digest::Digest;
 
 use super::{LogRule, LogRuleError, MAX_RULES};
 use crate::rules::alert_book::Moment;
