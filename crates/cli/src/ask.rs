@@ -95,9 +95,21 @@ impl NodeOptions {
 
     /// Connects to the node, and sends a single request.
     pub(crate) fn ask(&self, method: Method, path_and_query: &str, body: impl Into<Bytes>) -> Result<Answer, Failure> {
+        self.ask_with(method, path_and_query, body, |err, _| err.into())
+    }
+
+    /// Connects to the node, and sends a single request. `failure` puts the error of the request into words.
+    pub(crate) fn ask_with(
+        &self,
+        method: Method,
+        path_and_query: &str,
+        body: impl Into<Bytes>,
+        failure: fn(CallError, &Client) -> Failure,
+    ) -> Result<Answer, Failure> {
         block_on(async {
             let client = self.connect().await?;
-            Ok(self.send(&client, method, path_and_query, body).await?)
+            let answer = self.send(&client, method, path_and_query, body).await;
+            answer.map_err(|err| failure(err, &client))
         })
     }
 

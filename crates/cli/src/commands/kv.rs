@@ -147,11 +147,7 @@ impl Kv {
     }
 
     fn ask(&self, method: Method, path_and_query: &str, body: impl Into<Bytes>) -> Result<Answer, Failure> {
-        block_on(async {
-            let client = self.node.connect().await?;
-            let answer = self.node.send(&client, method, path_and_query, body).await;
-            answer.map_err(|err| failure(err, &client))
-        })
+        self.node.ask_with(method, path_and_query, body, failure)
     }
 
     fn set(&self, set: &Set) -> Result<(), Failure> {
