@@ -10,6 +10,7 @@
 //! | an alert with `clears_key` in its metadata | the alert with that key |
 //! | an alert `…_recovered`, such as `node_recovered` | failures of the same subject |
 //! | a [health report](HealthReport) of a restarted node | its earlier alerts about itself, unless they persist |
+//! | a later epoch of a member | the failure of its earlier epoch |
 //!
 //! An alert of the severity `info` that ends others is not an open alert itself.
 
@@ -140,6 +141,17 @@ impl Alert {
 /// The key of the alerts of one type about one subject.
 pub fn key(alert_type: &str, subject: &str) -> String {
     format!("{alert_type}:{subject}")
+}
+
+/// Adds to the metadata of an alert, a JSON object, that it ends the alerts with this key. The alert gets a key of its own,
+/// so that it does not count as their repetition.
+#[doc(hidden)]
+pub fn mark_as_end(mut metadata: Value, key: &str) -> Value {
+    if let Value::Object(fields) = &mut metadata {
+        fields.insert(ALERT_KEY.to_owned(), format!("{key} is over").into());
+        fields.insert(CLEARS_KEY.to_owned(), key.into());
+    }
+    metadata
 }
 
 /// The types of alerts that an alert of this type ends.

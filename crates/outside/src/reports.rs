@@ -1,6 +1,7 @@
 //! Reports of a node about endpoints: alerts when they fail, and each change of them on `audit`.
 
 use bellwether::Node;
+use bellwether::catalogue::alert::mark_as_end;
 use bellwether::catalogue::families::audit::DataChange;
 use serde_json::json;
 
@@ -32,7 +33,7 @@ impl Problem {
     /// Ends the alert.
     pub(crate) fn end(self, node: &Node, name: &EndpointName, message: &str) {
         let key = format!("{}:{name}", self.alert_type());
-        let context = json!({"endpoint": name, "alert_key": format!("{key} is over"), "clears_key": key});
+        let context = mark_as_end(json!({"endpoint": name}), &key);
         self.broadcast(node, "info", message, context);
     }
 

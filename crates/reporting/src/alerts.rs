@@ -6,10 +6,10 @@ mod file;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, Ongoing, SharedRecord};
+use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, SharedRecord};
 #[doc(inline)]
 pub use crate::rules::alert_book::{AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
-use bellwether_catalogue::alert::{ALERT_KEY, CLEARS_KEY, NODE_FAILURE, OBSERVED, key};
+use bellwether_catalogue::alert::{ALERT_KEY, OBSERVED, key, mark_as_end};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
@@ -117,7 +117,7 @@ impl AlertsState {
     /// The members whose failure was reported and is not over.
     pub(crate) fn failed_members(&self) -> Vec<(NodeId, Epoch)> {
         let book = self.book.lock();
-        let failed = book.ongoing().filter_map(|alert| failed_member(&alert));
+        let failed = book.ongoing().filter_map(|alert| alert.failed_member());
         failed.collect()
     }
 
@@ -221,9 +221,8 @@ impl OwnAlert {
 
     /// Publishes that the alert is over, with this message.
     pub(crate) fn clear(mut self, node: &ReportingNode, message: &str) {
-        let cleared = self.key();
-        self.context[ALERT_KEY] = key(&self.alert_type, &format!("{} is over", self.subject)).into();
-        self.context[CLEARS_KEY] = cleared.into();
+        let key = self.key();
+        self.context = mark_as_end(self.context, &key);
         self.severity = Severity::Info;
         message.clone_into(&mut self.message);
         self.publish(node);
@@ -305,11 +304,4 @@ impl Alerts {
     fn state(&self) -> &AlertsState {
         &self.node.state.alerts
     }
-}
-
-/// The member that an alert reports as failed.
-fn failed_member(alert: &Ongoing<'_>) -> Option<(NodeId, Epoch)> {
-    let (node, epoch) = alert.observed?.rsplit_once('/')?;
-    let epoch = epoch.parse().ok().filter(|_| alert.key == key(NODE_FAILURE, node))?;
-    Some((NodeId::new(node).ok()?, Epoch(epoch)))
 }

@@ -7,7 +7,7 @@ mod firing;
 
 use std::collections::BTreeMap;
 
-use bellwether::catalogue::alert::{ALERT_KEY, CLEARS_KEY};
+use bellwether::catalogue::alert::{ALERT_KEY, mark_as_end};
 use bellwether::catalogue::severity::read;
 use bellwether_message::{Severity, Timestamp};
 use bellwether_text::shortened;
@@ -166,7 +166,7 @@ pub fn ended(key: &str) -> Value {
         "title": title,
         "description": title,
         "source": "prometheus",
-        "metadata": {ALERT_KEY: format!("{key} is over"), CLEARS_KEY: key},
+        "metadata": mark_as_end(json!({}), key),
     })
 }
 

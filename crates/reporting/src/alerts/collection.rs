@@ -3,21 +3,20 @@
 use std::time::Duration;
 
 use bellwether_broker::{Delivery, Subscription};
-use bellwether_catalogue::alert::{HealthReport, is_about_itself};
+use bellwether_catalogue::alert::{self, HealthReport};
 use bellwether_catalogue::families::alerts::{AlertAck, AlertEscalation};
 use bellwether_catalogue::families::health::NodeHealth;
 use bellwether_catalogue::word::Word;
-use bellwether_catalogue::{Message, alert, type_of};
+use bellwether_catalogue::{Message, type_of};
 use bellwether_mesh::ReplayFrom;
 use bellwether_message::{Envelope, Instance, Pattern};
 use serde_json::Value;
 
 use super::file::AlertsFile;
-use super::{AlertsState, OwnMessages, failed_member};
+use super::{AlertsState, OwnMessages};
 use crate::living_members::LivingMembers;
 use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
-use crate::rules::alert_book::{Acknowledgement, Alert, AlertBook, Escalation, Level, Moment, Ongoing};
-use crate::rules::resources;
+use crate::rules::alert_book::{Acknowledgement, Alert, AlertBook, Escalation, Level, Moment};
 use crate::ticks::if_any;
 
 /// Age of the oldest alerts that are read when a node starts. Alerts of the last hour are in the backlogs; for nodes
@@ -54,41 +53,33 @@ async fn collect_alerts(node: &ReportingNode, file: &mut AlertsFile) {
     }
     loop {
         tokio::select! {
-            delivery = alerts.next() => match delivery {
-                Some(Delivery::Message(envelope)) if envelope.source() == node.broker().source() => {
-                    own_seq = envelope.seq();
-                    apply_own(node, own_seq);
+                    delivery = alerts.next() => match delivery {
+                        Some(Delivery::Message(envelope)) if envelope.source() == node.broker().source() => {
+                            own_seq = envelope.seq();
+                            apply_own(node, own_seq);
+                        }
+                        Some(Delivery::Message(envelope)) => apply(state, &envelope, false),
+                        Some(Delivery::Live(_)) => follow_own(node, own_seq),
+                        Some(_) => {}
+                        None => return,
+                    },
+                    delivery = if_any(reports.as_mut().map(|reports| reports.next())) => match delivery {
+                        Some(Delivery::Message(report)) => apply_report(&node.state.alerts, &report),
+                        Some(_) => {}
+                        None => reports = None,
+                    },
+                    _ = ticks.tick() => {
+                        let members = LivingMembers::of(node);
+                        tick(node, &members);
+                        file.write_if_changed(state).await;
+                        let is_awaited = state.book.lock().awaits_health_report(|node, epoch| members.has(node, epoch));
+        reports = match is_awaited {
+                            true => reports.or_else(|| subscribe_to_health(node)),
+                            false => None,
+                        };
+                    }
                 }
-                Some(Delivery::Message(envelope)) => apply(state, &envelope, false),
-                Some(Delivery::Live(_)) => follow_own(node, own_seq),
-                Some(_) => {}
-                None => return,
-            },
-            delivery = if_any(reports.as_mut().map(|reports| reports.next())) => match delivery {
-                Some(Delivery::Message(report)) => apply_report(&node.state.alerts, &report),
-                Some(_) => {}
-                None => reports = None,
-            },
-            _ = ticks.tick() => {
-                let members = LivingMembers::of(node);
-                tick(node, &members);
-                file.write_if_changed(state).await;
-                reports = match awaits_report(&node.state.alerts, &members) {
-                    true => reports.or_else(|| subscribe_to_health(node)),
-                    false => None,
-                };
-            }
-        }
     }
-}
-
-/// Whether an alert that an ended epoch of a node has reported about the node is not cleared. The next epoch does not
-/// know the alert, so the nodes that know it subscribe to its health.
-fn awaits_report(state: &AlertsState, members: &LivingMembers) -> bool {
-    let is_awaited = |alert: Ongoing<'_>| {
-        is_about_itself(alert.key, alert.reporter.as_str()) && !members.has(alert.reporter, alert.epoch)
-    };
-    state.book.lock().ongoing().any(is_awaited)
 }
 
 /// Does not wait for other nodes: reports come at intervals.
@@ -97,19 +88,11 @@ fn subscribe_to_health(node: &ReportingNode) -> Option<Subscription> {
     node.broker().subscribe(Instance::Health, pattern).ok()
 }
 
-/// Ends the alerts that earlier epochs of a node have reported about it, and that do not persist.
 fn apply_report(state: &AlertsState, envelope: &Envelope) {
-    let Some(report) = HealthReport::read(envelope.head().event, envelope.payload()) else {
-        return;
-    };
-    // A node finds that a resource is used up only after several checks.
-    if report.check_count() < u64::from(resources::SAMPLES) {
-        return;
+    if let Some(report) = HealthReport::read(envelope.head().event, envelope.payload()) {
+        let mut book = state.book.lock();
+        book.on_health_report(envelope.source(), &report, state.now());
     }
-    let source = envelope.source();
-    let is_over =
-        |alert: &Ongoing<'_>| *alert.reporter == source.node && alert.epoch < source.epoch && report.ends(alert.key);
-    state.book.lock().clear_where(is_over, state.now());
 }
 
 /// From now on, applies the messages of this node in the order of its feed. Messages after `replayed` may or may not
@@ -234,12 +217,8 @@ fn tick(node: &ReportingNode, members: &LivingMembers) {
     let state = &node.state.alerts;
     let now = state.now();
     state.book.lock().expire(now);
-    // The node that has reported the failure announces the return, but it may be gone as well.
-    let is_back = |alert: &Ongoing<'_>| {
-        let failed = failed_member(alert);
-        failed.is_some_and(|(node, epoch)| members.has_later(&node, epoch))
-    };
-    state.book.lock().clear_where(is_back, now);
+    let has_later_epoch = |node: &_, epoch| members.has_later(node, epoch);
+    state.book.lock().on_members(has_later_epoch, now);
     let is_disabled = !node.integration().enabled();
     if is_disabled || state.book.lock().next_due().is_none_or(|due| due > now) {
         return;

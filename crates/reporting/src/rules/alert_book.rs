@@ -13,6 +13,8 @@
 //! - **Escalation levels** only rise, so the higher of two escalations wins.
 //! - **A clear** ends the alerts with its key that were published before it, and an acknowledgement with a resolution
 //!   the alert that it covers. Later ones are new alerts.
+//! - **Without a message on `alerts`**, only a [health report](AlertBook::on_health_report) and the
+//!   [return of a member](AlertBook::on_members) end alerts.
 //!
 //! The end of a key is remembered for [`KEEP_ENDS`], so that an older copy of its alerts, from a node that was cut off,
 //! does not open them again. Alerts that [expire](AlertBook::expire) leave an end as well.
@@ -29,22 +31,22 @@ mod view;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use bellwether_message::{Epoch, NodeId};
-
-use self::alert::compared_key;
-use self::entry::Entry;
-use self::record::{Raised, Record};
+pub use bellwether_catalogue::alert::Level;
+use bellwether_catalogue::alert::{HealthReport, is_about_itself};
 #[doc(inline)]
 pub use bellwether_message::Severity;
+use bellwether_message::{Epoch, NodeId, Source};
 
-pub use bellwether_catalogue::alert::Level;
-
+use self::alert::compared_key;
 pub use self::alert::{
     Acknowledgement, Alert, AlertState, Escalation, MAX_ALERT_ID_BYTES, MAX_CONTEXT_BYTES, MAX_KEY_BYTES,
     MAX_TEXT_BYTES, Moment,
 };
+use self::entry::Entry;
+use self::record::{Raised, Record};
 pub use self::sharing::SharedRecord;
 pub use self::view::{AlertView, Ongoing};
+use crate::rules::resources;
 
 /// Maximum number of alerts kept. When full, acknowledged and cleared alerts are evicted first, then open ones that
 /// need no action, then the rest; within each group, the one not raised for the longest time goes first. An alert needs
@@ -196,8 +198,36 @@ impl AlertBook {
         }
     }
 
+    /// Ends the alerts that earlier epochs of a node have reported about it, and that do not persist by its report.
+    pub fn on_health_report(&mut self, from: &Source, report: &HealthReport, now: Duration) {
+        // A node finds that a resource is used up only after several checks.
+        if report.check_count() < u64::from(resources::SAMPLES) {
+            return;
+        }
+        let is_over =
+            |alert: &Ongoing<'_>| *alert.reporter == from.node && alert.epoch < from.epoch && report.ends(alert.key);
+        self.clear_where(is_over, now);
+    }
+
+    /// Whether a [health report](Self::on_health_report) could end an alert: an epoch that is no longer living has
+    /// reported it about its own node, and the next epoch does not know it.
+    pub fn awaits_health_report(&self, is_living: impl Fn(&NodeId, Epoch) -> bool) -> bool {
+        self.ongoing()
+            .any(|alert| is_about_itself(alert.key, alert.reporter.as_str()) && !is_living(alert.reporter, alert.epoch))
+    }
+
+    /// Ends the alerts about the failure of members that are back in a later epoch. The node that has reported the
+    /// failure announces the return, but it may be gone as well.
+    pub fn on_members(&mut self, has_later_epoch: impl Fn(&NodeId, Epoch) -> bool, now: Duration) {
+        let is_back = |alert: &Ongoing<'_>| {
+            let failed = alert.failed_member();
+            failed.is_some_and(|(node, epoch)| has_later_epoch(&node, epoch))
+        };
+        self.clear_where(is_back, now);
+    }
+
     /// Clears all alerts that are over. Returns how many were not over before.
-    pub fn clear_where(&mut self, is_over: impl Fn(&Ongoing<'_>) -> bool, now: Duration) -> usize {
+    fn clear_where(&mut self, is_over: impl Fn(&Ongoing<'_>) -> bool, now: Duration) -> usize {
         let over = self.entries().filter(|entry| {
             let ongoing = entry.ongoing();
             ongoing.is_some_and(|alert| is_over(&alert))

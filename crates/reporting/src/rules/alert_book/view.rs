@@ -1,10 +1,9 @@
 //! A snapshot of an alert, for display.
 
+use bellwether_catalogue::alert::{Level, NODE_FAILURE, key};
 use bellwether_message::{Epoch, NodeId, Severity, Timestamp};
 use serde::Serialize;
 use serde_json::{Map, Value};
-
-use bellwether_catalogue::alert::Level;
 
 use super::alert::AlertState;
 
@@ -64,4 +63,13 @@ pub struct Ongoing<'a> {
     pub reporter: &'a NodeId,
     /// The epoch of that node.
     pub epoch: Epoch,
+}
+
+impl Ongoing<'_> {
+    /// The member that the alert reports as failed.
+    pub fn failed_member(&self) -> Option<(NodeId, Epoch)> {
+        let (node, epoch) = self.observed?.rsplit_once('/')?;
+        let epoch = epoch.parse().ok().filter(|_| self.key == key(NODE_FAILURE, node))?;
+        Some((NodeId::new(node).ok()?, Epoch(epoch)))
+    }
 }
