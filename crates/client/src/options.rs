@@ -30,7 +30,7 @@ use crate::token::Token;
 pub struct Options {
     pub(crate) token: Option<Token>,
     token_in_the_clear: bool,
-    #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only TLS uses it"))]
+    #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "only TLS uses it"))]
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) connect_timeout: Duration,
     pub(crate) answer_timeout: Duration,
