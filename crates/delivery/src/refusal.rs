@@ -174,8 +174,10 @@ reasons! {
     UnknownStream 404 "unknown_stream"
     /// The node that keeps the stream does not answer. Nothing has changed.
     HomeAway 503 "home_away"
-    /// The node that keeps the stream has none of its files.
+    /// The node that keeps the stream has none of its files, and cannot fetch them from copies.
     StreamLost 503 "stream_lost"
+    /// Too few nodes that keep a copy of the stream answer.
+    TooFewCopies 503 "too_few_copies"
     /// The settings conflict with earlier settings of the stream, or with another stream.
     StreamConflict 409 "stream_conflict"
     TooManyStreams 409 "too_many_streams"

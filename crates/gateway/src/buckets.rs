@@ -14,7 +14,6 @@ use bellwether_delivery::{
 };
 use bellwether_message::bucket::{BUCKET_OPERATION, sets_value};
 use bellwether_message::json::JsonWriter;
-use bellwether_text::value::flag;
 use bellwether_text::{excerpt, with_causes};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -25,9 +24,10 @@ use crate::client::Client;
 use crate::idempotency::request_key;
 use crate::message_line::MessageFields;
 use crate::publish::content_type;
-use crate::request::{Call, InPath, path_parameters};
+use crate::request::{Call, InPath, path_parameters, query_flag};
 use crate::response::{json, push_list};
 use crate::routes::list_routes;
+use crate::streams::HomeQuery;
 use crate::streams::parse_limits;
 
 /// Maximum size of a bucket's settings.
@@ -62,7 +62,7 @@ const CONDITIONS: &str = "
 list_routes! {
     /// The key-value buckets of the mesh
     /// 200 Bucket[] - all buckets, by name
-    /// Bucket = {bucket home: text, created_at: time, history? max_age_ms? max_bytes? values? bytes?: count,
+    /// Bucket = {bucket home: text, created_at: time, history? max_age_ms? max_bytes? copies? values? bytes?: count,
     ///   problem?: text}
     GET "/v1/kv" buckets = list, errors BadQuery;
 
@@ -72,11 +72,12 @@ list_routes! {
 
     /// Create a bucket, or replace its settings
     /// This node becomes its home, and all nodes can use it.
-    /// body? {history?: 1..1000, max_age_ms?: count|text (30d)|null, max_bytes?: count|text (1GiB)|null}
+    /// ?home text (host2) - the node that is to keep a new bucket, in place of this one
+    /// body? {history?: 1..1000, max_age_ms?: count|text (30d)|null, max_bytes?: count|text (1GiB)|null, copies?: 0..4}
     /// 200 Bucket - the bucket as it is now
     /// 201 Bucket - the new bucket
     PUT "/v1/kv/{bucket}" put_bucket = put, with BUCKET_NAME,
-        errors BadQuery BadField HomeAway StreamConflict TooManyStreams StorageFailed Stopping;
+        errors BadField HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Delete a bucket with all its values
     /// 200 {bucket: text, removed: boolean} - deleted
@@ -110,14 +111,14 @@ list_routes! {
     /// 200 {key: text, revision: count, duplicate?: boolean} - its number in the bucket
     PUT "/v1/kv/{bucket}/keys/{*key}" set_bucket_value = set, with BUCKET_NAME KEY CONDITIONS,
         errors BadQuery BadField BadContentType UnknownBucket WrongRevision HomeAway StreamLost StreamFull UnknownOutcome
-            NotStored StorageFailed Stopping;
+            TooFewCopies NotStored StorageFailed Stopping;
 
     /// Remove a value
     /// ?purge boolean - also removes earlier values for good
     /// 200 {key: text, removed: boolean, revision?: count, duplicate?: boolean} - `removed` is false if there was none
     DELETE "/v1/kv/{bucket}/keys/{*key}" delete_bucket_value = unset, with BUCKET_NAME KEY CONDITIONS,
         errors BadQuery BadField UnknownBucket WrongRevision HomeAway StreamLost StreamFull TooManyPurges UnknownOutcome
-            NotStored StorageFailed Stopping;
+            TooFewCopies NotStored StorageFailed Stopping;
 }
 
 /// A bucket that exists.
@@ -161,6 +162,7 @@ fn view(bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, Strea
                 .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX).into()),
         ),
         ("max_bytes", settings.max_bytes.map(Value::from)),
+        ("copies", (settings.copies > 0).then(|| settings.copies.into())),
         ("values", figures.map(|figures| figures.messages.into())),
         ("bytes", figures.map(|figures| figures.bytes.into())),
         ("problem", problem.map(Value::from)),
@@ -193,12 +195,16 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     Ok(json(&view(&bucket, &info, figures)))
 }
 
-pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
+pub(crate) async fn put(
+    Call { api, client, query }: Call<HomeQuery>,
+    path: InPath,
+    body: Body,
+) -> Result<Response, Refusal> {
     client.may_administer()?;
     let bucket = Bucket::new(&path_parameters(path)?).map_err(|err| bad_name(&err))?;
     let settings = parse_settings(&bucket, parse_optional(&read_within(body, SETTINGS_BYTES).await?)?)?;
     let streams = api.node.streams();
-    let is_new = streams.set(bucket.stream(), settings).await?;
+    let is_new = query.set(&api, bucket.stream(), settings).await?;
     tracing::info!(
         bucket = bucket.name(),
         by = client.name(),
@@ -232,11 +238,11 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
             return Err(refused(words));
         }
     };
-    let known = ["max_age_ms", "max_bytes"];
+    let known = ["max_age_ms", "max_bytes", "copies"];
     if let Some(unknown) = fields.keys().find(|field| !known.contains(&field.as_str())) {
         let unknown = excerpt(unknown);
         return Err(refused(format!(
-            "a bucket has no setting `{unknown}`; it has history, max_age_ms, max_bytes"
+            "a bucket has no setting `{unknown}`; it has history, max_age_ms, max_bytes, copies"
         )));
     }
     let settings = bucket.settings(history).map_err(|err| bad_name(&err))?;
@@ -496,12 +502,7 @@ pub(crate) async fn unset(
     path: InPath<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let purge = query.purge.as_deref();
-    let purge = purge.map(|text| if text.is_empty() { Some(true) } else { flag(text) });
-    let purges = purge.unwrap_or(Some(false)).ok_or_else(|| {
-        let words = "`purge` must be true or false, or have no value";
-        Refusal::new(Reason::BadQuery, words)
-    })?;
+    let purges = query_flag("purge", query.purge.as_deref())?;
     let query = ChangeQuery {
         idempotency_key: query.idempotency_key,
         first_attempt: query.first_attempt,

@@ -65,7 +65,7 @@ const GROUPS: [Metric<GroupFigures>; 9] = metrics! {
 };
 
 /// The streams that this node keeps.
-const STREAMS: [Metric<StreamFigures>; 4] = metrics! {
+const STREAMS: [Metric<StreamFigures>; 5] = metrics! {
     /// Messages that were added to the stream, which is the number of the last one.
     bellwether_stream_added_total: |stream| stream.last;
     /// Messages in the stream.
@@ -74,6 +74,8 @@ const STREAMS: [Metric<StreamFigures>; 4] = metrics! {
     bellwether_stream_bytes: |stream| stream.bytes;
     /// Size of the files of the stream.
     bellwether_stream_file_bytes: |stream| stream.file_bytes;
+    /// Copies of the stream that are missing, away, or still being filled.
+    bellwether_stream_missing_copies: |stream| stream.missing_copies as u64;
 };
 
 fn age(oldest: Timestamp) -> f64 {

@@ -6,6 +6,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, header};
 use bellwether::{Instance, Topic};
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_text::value::flag;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -82,4 +83,17 @@ pub(crate) fn accepts(headers: &HeaderMap, expected: &str) -> bool {
         .flat_map(|value| value.split(','))
         .filter_map(|media_range| media_range.split(';').next())
         .any(|media_type| media_type.trim().eq_ignore_ascii_case(expected))
+}
+
+/// Reads a parameter of a query that is switched on by its name alone. It is off if it is absent.
+pub(crate) fn query_flag(name: &str, value: Option<&str>) -> Result<bool, Refusal> {
+    let is_set = value.map_or(Some(false), |text| {
+        text.is_empty().then_some(true).or_else(|| flag(text))
+    });
+    is_set.ok_or_else(|| {
+        Refusal::new(
+            Reason::BadQuery,
+            format!("`{name}` must be true or false, or have no value"),
+        )
+    })
 }

@@ -14,9 +14,10 @@ use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::api::Api;
 use crate::body::read_json;
 use crate::patterns::parse_pattern;
-use crate::request::{Call, InPath, path_parameters};
+use crate::request::{Call, InPath, path_parameters, query_flag};
 use crate::response::json;
 use crate::routes::list_routes;
 
@@ -26,7 +27,7 @@ const SETTINGS_BYTES: usize = 512 * 1024;
 const STREAM: &str = "stream";
 
 /// The settings, as they are written.
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 9] = [
     "instance",
     "patterns",
     "max_age_ms",
@@ -35,17 +36,20 @@ const SETTINGS: [&str; 8] = [
     "max_messages_per_topic",
     "when_full",
     "when_done",
+    "copies",
 ];
 /// What `GET` and `PUT` return beside the settings.
-const STATE: [&str; 10] = [
+const STATE: [&str; 12] = [
     "stream",
     "home",
+    "holders",
     "created_at",
     "messages",
     "bytes",
     "first",
     "last",
     "file_bytes",
+    "missing_copies",
     "problem",
     "warning",
 ];
@@ -58,7 +62,8 @@ list_routes! {
     /// 200 Stream[] - all streams, by name
     /// Stream = {stream home: text, created_at: time, instance: Instance, patterns: text[],
     ///   max_age_ms? max_bytes? max_messages? max_messages_per_topic?: count, when_full: 'remove_oldest'|'refuse',
-    ///   when_done?: 'keep'|'remove', messages? bytes? first? last? file_bytes?: count, problem? warning?: text}
+    ///   when_done?: 'keep'|'remove', copies?: count, holders?: text[],
+    ///   messages? bytes? first? last? file_bytes? missing_copies?: count, problem? warning?: text}
     GET "/v1/streams" streams = list, errors BadQuery;
 
     /// One stream
@@ -68,13 +73,22 @@ list_routes! {
     /// Create a stream, or replace its settings
     /// This node becomes its home, and all nodes can use it.
     /// What `GET` returns can be sent back: the state in it is ignored.
+    /// ?home text (host2) - the node that is to keep a new stream, in place of this one
     /// body {instance: Instance, patterns: text (orders:*)[], max_age_ms?: count|text (365d)|null,
     ///   max_bytes?: count|text (10GiB)|null, max_messages? max_messages_per_topic?: count|null,
-    ///   when_full?: 'remove_oldest'|'refuse', when_done?: 'keep'|'remove'}
+    ///   when_full?: 'remove_oldest'|'refuse', when_done?: 'keep'|'remove', copies?: 0..4}
     /// 200 Stream - the stream as it is now
     /// 201 Stream - the new stream
     PUT "/v1/streams/{stream}" put_stream = put, with STREAM_NAME,
-        errors BadQuery HomeAway StreamConflict TooManyStreams StorageFailed Stopping;
+        errors HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;
+
+    /// Give a stream another home
+    /// Its messages, numbers and work groups go with it. The answer comes when the stream can be used there.
+    /// ?to! text (host2) - the new home
+    /// ?lost boolean - the present home is lost for good, and switched off: continue from the copies
+    /// 200 Stream - the stream as it is now
+    POST "/v1/streams/{stream}/move" move_stream = move_to, with STREAM_NAME,
+        errors BadField UnknownStream HomeAway StreamLost StreamConflict StorageFailed Stopping;
 
     /// Delete a stream with all its messages
     /// 200 {stream: text, removed: boolean} - deleted; its readers end
@@ -87,7 +101,7 @@ list_routes! {
     /// ?through count (4711) - only up to this number
     /// 200 {stream: text, purged: count} - the number of messages that were removed
     DELETE "/v1/streams/{stream}/messages" purge_stream = purge, with STREAM_NAME,
-        errors BadPattern BadField UnknownStream HomeAway StreamLost TooManyPurges StorageFailed Stopping;
+        errors BadPattern BadField UnknownStream HomeAway StreamLost TooFewCopies TooManyPurges StorageFailed Stopping;
 }
 
 /// A stream with what it has at present.
@@ -96,6 +110,9 @@ struct StreamView {
     stream: StreamName,
     /// The node that keeps it.
     home: NodeId,
+    /// The nodes that keep a copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    holders: Vec<NodeId>,
     created_at: Timestamp,
     #[serde(flatten)]
     settings: StreamSettings,
@@ -117,6 +134,9 @@ struct State {
     first: u64,
     last: u64,
     file_bytes: u64,
+    /// `None` for a stream without copies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_copies: Option<usize>,
 }
 
 impl StreamView {
@@ -128,9 +148,11 @@ impl StreamView {
     fn new(mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
         // Only clients of the other protocol understand it. Without it, a change keeps it.
         info.settings.extra = None;
+        let has_copies = info.settings.copies > 0;
         Self {
             stream: info.name,
             home: info.home,
+            holders: info.holders,
             created_at: info.created_at,
             settings: info.settings,
             problem: figures.as_ref().err().map(with_causes),
@@ -140,6 +162,7 @@ impl StreamView {
                 first: figures.first,
                 last: figures.last,
                 file_bytes: figures.file_bytes,
+                missing_copies: has_copies.then_some(figures.missing_copies),
             }),
             warning: None,
         }
@@ -173,12 +196,43 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     Ok(json(&StreamView::of(&api.node.streams(), info).await))
 }
 
-pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct HomeQuery {
+    home: Option<String>,
+}
+
+impl HomeQuery {
+    /// Creates a stream on the node that is asked for, or changes its settings. Returns whether it is new.
+    pub(crate) async fn set(&self, api: &Api, name: &StreamName, settings: StreamSettings) -> Result<bool, Refusal> {
+        let home = self.home.as_deref().map(|home| parse_node(home, "home")).transpose()?;
+        let (streams, asked) = (api.node.streams(), home.as_ref());
+        let present = match asked {
+            Some(_) => streams.find(name).await.ok().map(|known| known.home),
+            None => None,
+        };
+        if let Some(present) = present.filter(|present| Some(present) != asked) {
+            let words = format!("`{present}` keeps the stream `{name}` already: leave out `home`, or move the stream");
+            return Err(Refusal::new(Reason::StreamConflict, words));
+        }
+        Ok(streams.set_on(asked.unwrap_or(api.node.id()), name, settings).await?)
+    }
+}
+
+fn parse_node(name: &str, parameter: &str) -> Result<NodeId, Refusal> {
+    NodeId::new(name).map_err(|err| Refusal::new(Reason::BadField, format!("`{parameter}`: {err}")))
+}
+
+pub(crate) async fn put(
+    Call { api, client, query }: Call<HomeQuery>,
+    path: InPath,
+    body: Body,
+) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = parse_name(&path_parameters(path)?)?;
     let settings = parse_settings(&name, read_json(body, SETTINGS_BYTES).await?)?;
     let (warning, streams) = (pattern_warning(&settings.patterns), api.node.streams());
-    let is_new = streams.set(&name, settings).await?;
+    let is_new = query.set(&api, &name, settings).await?;
     tracing::info!(stream = %name, by = client.name(), is_new, "a client has set a stream");
     client.audit(STREAM, name.as_str(), if is_new { "create" } else { "update" });
     let view = StreamView::of(&streams, api.node.streams().find(&name).await?).await;
@@ -187,6 +241,28 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         *response.status_mut() = StatusCode::CREATED;
     }
     Ok(response)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MoveQuery {
+    to: String,
+    lost: Option<String>,
+}
+
+pub(crate) async fn move_to(Call { api, client, query }: Call<MoveQuery>, path: InPath) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let (name, to) = (parse_name(&path_parameters(path)?)?, parse_node(&query.to, "to")?);
+    let (streams, is_lost) = (api.node.streams(), query_flag("lost", query.lost.as_deref())?);
+    // First: the stream moves even if the client does not wait for that.
+    streams.find(&name).await?;
+    tracing::info!(stream = %name, by = client.name(), %to, is_lost, "a client moves a stream");
+    client.audit(STREAM, name.as_str(), "move");
+    match is_lost {
+        true => streams.move_lost_to(&name, &to).await?,
+        false => streams.move_to(&name, &to).await?,
+    }
+    Ok(json(&StreamView::of(&streams, streams.find(&name).await?).await))
 }
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
@@ -283,7 +359,7 @@ mod tests {
     fn what_get_returns_can_be_sent_back() {
         let settings = parse(json!({
             "instance": "events", "patterns": ["orders:*"], "max_age_ms": "365d", "max_bytes": "1 KiB",
-            "max_messages": null, "max_messages_per_topic": 5, "when_full": "refuse",
+            "max_messages": null, "max_messages_per_topic": 5, "when_full": "refuse", "copies": 1,
         }))
         .unwrap();
         assert_eq!((settings.instance, settings.max_bytes), (Instance::Events, Some(1024)));
@@ -294,10 +370,12 @@ mod tests {
             first: 3,
             last: 4,
             file_bytes: 5,
+            missing_copies: Some(0),
         };
         let view = StreamView {
             stream: StreamName::new("orders").unwrap(),
             home: NodeId::new("a").unwrap(),
+            holders: vec![NodeId::new("b").unwrap()],
             created_at: Timestamp::from_millis(0),
             settings: settings.clone(),
             state: Some(state),

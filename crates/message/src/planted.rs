@@ -110,6 +110,18 @@ planted! {
     OwnMessageCaptured,
     /// After a restart, the home of a stream adds what its log has already.
     CapturedAgain,
+    /// An append is answered before a copy of its stream has it.
+    AnsweredBeforeCopied,
+    /// The home of a stream that has lost its disk fetches no messages from the copies.
+    NumbersFromOneAgain,
+    /// The condition of an append does not count the messages that are stored together with it.
+    NewestMissingInCheck,
+    /// The home of a stream stores how far it has read its topics before these messages are in the log.
+    PositionBeforeMessages,
+    /// After a restart, the home of a stream knows no idempotency keys, and takes that for all there were.
+    RetryAppendedTwice,
+    /// A stream whose index is made again forgets its purges.
+    PurgeUndoneByIndex,
 }
 
 impl Planted {
@@ -146,7 +158,17 @@ impl Planted {
     ];
 
     /// The bugs of streams with a home that the simulation of whole nodes must find.
-    pub const STREAMS: [Self; 2] = [Self::OwnMessageCaptured, Self::CapturedAgain];
+    pub const STREAMS: [Self; 9] = [
+        Self::OwnMessageCaptured,
+        Self::CapturedAgain,
+        Self::StoredBeforeSync,
+        Self::AnsweredBeforeCopied,
+        Self::NumbersFromOneAgain,
+        Self::NewestMissingInCheck,
+        Self::PositionBeforeMessages,
+        Self::RetryAppendedTwice,
+        Self::PurgeUndoneByIndex,
+    ];
 }
 
 /// Whether `bug` is in force: never in a build without the feature `planted`.

@@ -22,6 +22,7 @@
 //! is answered like the first one.
 
 mod appending;
+mod copies;
 mod definitions;
 mod error;
 mod exchange;
@@ -29,10 +30,13 @@ mod feed;
 mod home;
 mod keeper;
 mod news;
-mod oldest;
 mod opening;
 mod questions;
+mod queue;
+mod reader;
 mod reading;
+mod refused;
+mod removing;
 mod sharing;
 mod stream;
 mod writer;
@@ -51,17 +55,18 @@ use tokio::task::JoinSet;
 
 #[doc(inline)]
 pub use bellwether_streams::{
-    Appended, Bucket, BucketError, DefinitionError, Expect, Limit, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_NAME_BYTES,
-    MAX_STREAM_PATTERNS, MAX_STREAMS, Newest, SettingsError, StreamName, StreamNameError, StreamSettings,
-    TooManyPurges, WhenDone, WhenFull, WrongVersion,
+    Appended, Bucket, BucketError, DefinitionError, Expect, Limit, MAX_COPIES, MAX_MESSAGES_PER_TOPIC,
+    MAX_STREAM_NAME_BYTES, MAX_STREAM_PATTERNS, MAX_STREAMS, Newest, SettingsError, StreamName, StreamNameError,
+    StreamSettings, TooManyPurges, WhenDone, WhenFull, WrongVersion,
 };
 
-pub use self::error::{AppendError, PurgeError, SetStreamError, StreamError};
+pub use self::error::{AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub(crate) use self::feed::StreamFeed;
 pub(crate) use self::home::Home;
 use self::home::info;
-use self::questions::{Question, Refused};
-pub use self::reading::StreamReader;
+use self::questions::Question;
+pub use self::reader::StreamReader;
+use self::refused::Refused;
 use crate::node::Node;
 
 /// Maximum number of messages in one append.
@@ -103,6 +108,8 @@ pub struct StreamInfo {
     pub name: StreamName,
     /// Node that keeps it.
     pub home: NodeId,
+    /// Other nodes that keep a [copy](StreamSettings::copies). One that is still being filled is not among them.
+    pub holders: Vec<NodeId>,
     /// When it was created.
     pub created_at: Timestamp,
     /// Its topics and limits.
@@ -123,6 +130,9 @@ pub struct StreamFigures {
     pub last: u64,
     /// Size in bytes of the files on disk.
     pub file_bytes: u64,
+    /// Number of its [copies](StreamSettings::copies) that are missing, away, or still being filled.
+    #[serde(default)]
+    pub missing_copies: usize,
 }
 
 /// Messages to append, all or none.
@@ -275,12 +285,51 @@ impl Streams {
     ///
     /// # Errors
     /// [`SetStreamError`]; nothing has changed.
-    pub async fn set(&self, name: &StreamName, mut settings: StreamSettings) -> Result<bool, SetStreamError> {
-        // A topic has one name in the mesh.
-        let named = settings.patterns.iter();
-        let named = named.flat_map(|pattern| patterns_of_names(settings.instance, pattern));
-        settings.patterns = named.collect();
-        self.0.set(name, settings).await
+    pub async fn set(&self, name: &StreamName, settings: StreamSettings) -> Result<bool, SetStreamError> {
+        self.0.set(name, with_names(settings)).await
+    }
+
+    /// Like [`set`](Self::set), but a new stream is created on the node `home`. One that exists stays where it is.
+    ///
+    /// # Errors
+    /// [`SetStreamError`]; nothing has changed.
+    pub async fn set_on(
+        &self,
+        home: &NodeId,
+        name: &StreamName,
+        settings: StreamSettings,
+    ) -> Result<bool, SetStreamError> {
+        if home == self.0.own() || self.get(name).is_some() {
+            return self.set(name, settings).await;
+        }
+        if !self.0.candidates(StreamId(0)).contains(home) {
+            return Err(SetStreamError::NoSuchNode { node: home.clone() });
+        }
+        self.0
+            .set_at(home, name, &Question::Create(name.clone(), with_names(settings)))
+            .await
+    }
+
+    /// Makes another node the home of a stream, with its messages, numbers and work groups. The stream is served while it is
+    /// copied there; then requests wait until the new home has read it once. Returns when that is done.
+    ///
+    /// If the future is dropped, the stream may still move.
+    ///
+    /// # Errors
+    /// [`MoveError`]
+    pub async fn move_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
+        self.0.move_to(name, home, false).await
+    }
+
+    /// Makes another node the home of a stream whose home is lost for good. It continues from the
+    /// [copies](StreamSettings::copies), with every append and purge that was answered; more than half of the
+    /// [holders](StreamInfo::holders) must be running. Make sure that the old home is off: until it hears of the new one,
+    /// its clients read what it has.
+    ///
+    /// # Errors
+    /// [`MoveError`]
+    pub async fn move_lost_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
+        self.0.move_to(name, home, true).await
     }
 
     /// All streams of the mesh, by name.
@@ -341,11 +390,12 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]
     pub async fn figures(&self, name: &StreamName) -> Result<StreamFigures, StreamError> {
-        let home = self.0.find(name).await?.home;
-        let mut figures = self.figures_of(&home, &[name]).await;
-        figures
-            .remove(name)
-            .unwrap_or_else(|| Err(StreamError::Unknown { name: name.clone() }))
+        let stream = self.0.find(name).await?;
+        if let Some(open) = self.0.here(&stream).await? {
+            return Ok(open.figures());
+        }
+        let figures: Result<_, Refused> = self.0.ask_home(&stream.home, &Question::FiguresOf(stream.id)).await?;
+        figures.map_err(|refused| refused.of_stream(name, &stream.home))
     }
 
     /// What the streams have that this node keeps, as far as they are open.
@@ -373,10 +423,7 @@ impl Streams {
         home: &NodeId,
         names: &[&StreamName],
     ) -> BTreeMap<StreamName, Result<StreamFigures, StreamError>> {
-        let all = match home == self.0.own() {
-            true => Ok(self.0.figures_here().await),
-            false => self.0.ask_home(home, &Question::Figures).await,
-        };
+        let all = self.0.ask_home(home, &Question::Figures).await;
         let name_of = |id: StreamId| self.0.by_id(id).map(|stream| stream.name);
         let of_all = |all: Vec<(StreamId, Result<StreamFigures, Refused>)>| {
             let all = all
@@ -407,9 +454,9 @@ impl Streams {
     /// [`StreamError`]
     pub async fn topics(&self, name: &StreamName, pattern: Option<Pattern>) -> Result<Vec<(Topic, u64)>, StreamError> {
         let stream = self.0.find(name).await?;
-        match stream.home == *self.0.own() {
-            true => self.0.open(&stream).await?.topics_of(pattern).await,
-            false => {
+        match self.0.here(&stream).await? {
+            Some(open) => open.topics_of(pattern).await,
+            None => {
                 let question = Question::Topics(stream.id, pattern);
                 let topics: Result<_, Refused> = self.0.ask_home(&stream.home, &question).await?;
                 topics.map_err(|refused| refused.of_stream(name, &stream.home))
@@ -426,8 +473,8 @@ impl Streams {
         self.0.delete(name).await
     }
 
-    /// Appends messages, all or none, and returns their numbers once they survive a crash and a power failure of the home.
-    /// They are published on their topics then. If 64 MiB wait, it waits for space.
+    /// Appends messages, all or none, and returns their numbers once they survive a crash and a power failure of the home,
+    /// and its loss if the stream has copies. They are published on their topics then. If 64 MiB wait, it waits for space.
     ///
     /// If the future is dropped, the messages may still be appended.
     ///
@@ -444,9 +491,9 @@ impl Streams {
     /// [`StreamError`]
     pub async fn captured(&self, name: &StreamName, message: &MessageId) -> Result<bool, StreamError> {
         let stream = self.0.find(name).await?;
-        match stream.home == *self.0.own() {
-            true => Ok(self.0.open(&stream).await?.exchange.captured(message).await),
-            false => {
+        match self.0.here(&stream).await? {
+            Some(open) => Ok(open.exchange.captured(message).await),
+            None => {
                 let question = Question::Captured(stream.id, message.clone());
                 self.0.ask_home(&stream.home, &question).await
             }
@@ -511,11 +558,16 @@ impl Streams {
 
     async fn remove(&self, name: &StreamName, purge: Purge) -> Result<u64, PurgeError> {
         let stream = self.0.find(name).await?;
-        if stream.home == *self.0.own() {
-            return self.0.purge(&self.0.open(&stream).await?, purge).await;
-        }
         let question = Question::Purge(stream.id, purge);
         let purged: Result<u64, Refused> = self.0.ask_home(&stream.home, &question).await?;
         purged.map_err(|refused| refused.of_purge(name, &stream.home))
     }
+}
+
+/// The settings with the names that topics have inside the mesh.
+fn with_names(mut settings: StreamSettings) -> StreamSettings {
+    let named = settings.patterns.iter();
+    let named = named.flat_map(|pattern| patterns_of_names(settings.instance, pattern));
+    settings.patterns = named.collect();
+    settings
 }

@@ -21,6 +21,8 @@ named! {
         Work = "work",
         /// Answers questions of other nodes, each on a stream of its own.
         Questions = "questions",
+        /// Keeps copies of streams, and can become their home.
+        StreamCopies = "stream-copies",
     }
 }
 

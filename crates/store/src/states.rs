@@ -18,6 +18,7 @@ const ENDPOINTS: &str = "endpoints";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
 const EXCHANGES: &str = "exchanges";
+const COPIES: &str = "copies";
 
 /// File in the data directory with a [list](crate::read_records) of the alerts that a node knows.
 pub const ALERTS: &str = "alerts.json";
@@ -94,6 +95,19 @@ impl StateFolder {
         }
     }
 
+    /// The folder with the state of copies of streams, inside that of the streams.
+    pub fn stream_copies(streams: &Path) -> Self {
+        Self {
+            path: streams.join(COPIES),
+            holds: "the state of a copy of a stream",
+        }
+    }
+
+    /// The folders with a journal for each stream, inside that of the streams.
+    pub fn of_streams(streams: &Path) -> [Self; 3] {
+        [Self::purges, Self::exchanges, Self::stream_copies].map(|folder| folder(streams))
+    }
+
     /// The folder of the records about webhooks and on-call services.
     pub fn endpoints(data_dir: &Path) -> Self {
         Self {
@@ -116,7 +130,8 @@ impl StateFolder {
         let mut all = vec![Self::later(data_dir), Self::endpoints(data_dir)];
         for node in nodes(STREAMS)? {
             let streams = Self::streams(data_dir, &node);
-            all.extend([Self::purges(&streams.path), Self::exchanges(&streams.path), streams]);
+            all.extend(Self::of_streams(&streams.path));
+            all.push(streams);
         }
         for node in nodes(GROUPS)? {
             let groups = Self::groups(data_dir, &node);
@@ -227,6 +242,7 @@ mod tests {
         let streams = StateFolder::streams(path, &node);
         let folders = [
             StateFolder::purges(&streams.path),
+            StateFolder::stream_copies(&streams.path),
             streams,
             StateFolder::later(path),
             StateFolder::endpoints(path),

@@ -37,7 +37,7 @@ pub struct StreamOrigin {
 
 /// The files of a stream, for its readers. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct StreamLog(FeedLog);
+pub struct StreamLog(pub(crate) FeedLog);
 
 /// Appends to a stream. There is one for each [`StreamLog`].
 #[derive(Debug)]
@@ -120,6 +120,29 @@ impl StreamLog {
             writer,
         };
         Ok((Self(log), writer, last.map_or(0, |last| last.record.last)))
+    }
+
+    /// Returns the last number that [`open`](Self::open) would find, and changes no file.
+    ///
+    /// # Errors
+    /// Any error of the file system, and files of a later program.
+    pub fn last_in(disk: Arc<dyn Disk>, folder: PathBuf, writer: NodeId) -> io::Result<u64> {
+        // After all epochs that have files. The very last one stands for a copy.
+        let (node, epoch) = (writer, Epoch(u64::MAX - 1));
+        let log = FeedLog::open(disk, folder, Arc::new(Source { node, epoch }))?;
+        Ok(log.last_group()?.map_or(0, |last| last.record.last))
+    }
+
+    /// The epochs that have files, each with its first number, the oldest first.
+    pub fn epochs(&self) -> Vec<(Epoch, u64)> {
+        let mut epochs: Vec<_> = self.0.all_segments().iter().map(Segment::place).collect();
+        epochs.dedup_by_key(|(epoch, _)| *epoch);
+        epochs
+    }
+
+    /// Number at which the oldest file begins.
+    pub fn first_in_files(&self) -> Option<u64> {
+        Some(self.0.first_segment()?.first)
     }
 
     /// Measures the age of messages.
@@ -259,12 +282,7 @@ impl StreamWriter {
             latest,
             frames: &frames,
         };
-        let limits = Retention {
-            bytes: max_bytes.unwrap_or(u64::MAX),
-            age: Duration::ZERO,
-            messages: 0,
-        };
-        self.writer.append(&group, limits.file_bytes())?;
+        self.writer.append(&group, file_bytes(max_bytes))?;
         let mut at = self.writer.position() - frames.iter().map(|frames| frames.len() as u64).sum::<u64>();
         let mut places = Vec::new();
         for batch in batches {
@@ -385,6 +403,28 @@ impl StreamScan {
     /// # Errors
     /// The files cannot be read at present, and reading can be continued later.
     pub fn next_part(&mut self) -> io::Result<Option<StreamPart>> {
+        while let Some(group) = self.next_group()? {
+            if let Some(part) = self.take_group(&group) {
+                return Ok(Some(part));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the next group that has messages and is not damaged, as it is stored, with the header of its file.
+    pub(crate) fn next_intact(&mut self) -> io::Result<Option<(&StreamHeader, StoredGroup)>> {
+        while let Some(group) = self.next_group()? {
+            let (record, until) = (group.record, self.open.as_ref().map_or(0, |open| open.until));
+            if group.frames.is_some() && (self.next..until).contains(&record.first) && !record.is_end() {
+                self.next = record.last + 1;
+                return Ok(self.open.as_ref().map(|open| (&open.reader.header.stream, group)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next group of the files that reaches the next number, and leaves its file open.
+    fn next_group(&mut self) -> io::Result<Option<StoredGroup>> {
         loop {
             let Some(open) = &mut self.open else {
                 let Some(segment) = self.log.segment_of(self.next).or_else(|| self.log.first_segment()) else {
@@ -406,11 +446,8 @@ impl StreamScan {
                     return Err(err);
                 }
             };
-            if let Some(group) = group {
-                if let Some(part) = self.take_group(&group) {
-                    return Ok(Some(part));
-                }
-                continue;
+            if group.is_some() {
+                return Ok(group);
             }
             let present = self.log.refreshed(&open.segment);
             if present.is_some_and(|present| open.reader.extend_to(present.bytes)) {
@@ -485,6 +522,16 @@ impl StreamScan {
             through,
         })
     }
+}
+
+/// Size in bytes from which on the next file begins, in a stream with this limit.
+pub(crate) fn file_bytes(max_bytes: Option<u64>) -> u64 {
+    let limits = Retention {
+        bytes: max_bytes.unwrap_or(u64::MAX),
+        age: Duration::ZERO,
+        messages: 0,
+    };
+    limits.file_bytes()
 }
 
 /// Bytes of a frame before the message itself: length, kind and distance.

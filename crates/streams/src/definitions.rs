@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::name::{MAX_STREAM_NAME_BYTES, StreamName};
 use crate::overlap::overlap;
-use crate::settings::{SettingsError, StreamSettings};
+use crate::settings::{SettingsError, StreamSettings, is_default};
 
 /// Maximum number of streams.
 pub const MAX_STREAMS: usize = 1_000;
+/// Maximum number of earlier homes that a definition names. Of more, the first is forgotten.
+const MAX_EARLIER_HOMES: usize = 8;
 /// Hexadecimal digits of a [`StreamId`].
 const ID_DIGITS: usize = 16;
 /// Beginning of the name that stands for a stream in the ids of its messages, in the place of a node.
@@ -55,7 +57,8 @@ impl StreamId {
     }
 }
 
-/// A stream as nodes store and share it. Only its home changes it; an operator can delete it anywhere once its home is gone.
+/// A stream as nodes store and share it. Only its home changes it; once that is gone, an operator can delete it or
+/// give it another home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     /// Name of the stream.
@@ -64,7 +67,8 @@ pub struct Definition {
     pub id: StreamId,
     /// Node that keeps the stream.
     pub home: NodeId,
-    /// Number of homes that the stream has had. A higher one replaces a lower one.
+    /// Rises when the stream gets another home, and when its home has restored it from copies. A higher one replaces a
+    /// lower one.
     pub term: u64,
     /// Number of changes to the definition. The highest counts.
     pub change: u64,
@@ -72,9 +76,65 @@ pub struct Definition {
     pub created_at: Timestamp,
     /// The settings; `None` if the stream is deleted.
     pub settings: Option<StreamSettings>,
+    /// The nodes whose copies count, sorted; see [`Holders`](crate::Holders).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holders: Vec<NodeId>,
+    /// Nodes that were its home, each with the last number that it may have published on a topic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_homes: Vec<(NodeId, u64)>,
+    /// Whether it has what one node alone had of another stream. The topics belong to that stream.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_branch: bool,
 }
 
 impl Definition {
+    /// A stream before its first [change](Self::changed), which gives it its settings.
+    pub fn new(name: StreamName, id: StreamId, home: NodeId, created_at: Timestamp) -> Self {
+        Self {
+            name,
+            id,
+            home,
+            term: 1,
+            change: 0,
+            created_at,
+            settings: None,
+            holders: Vec::new(),
+            earlier_homes: Vec::new(),
+            is_branch: false,
+        }
+    }
+
+    /// The definition of the next term. The stream ends at the number `last`; `u64::MAX` if that is not known before the
+    /// new home has restored it.
+    #[must_use]
+    pub fn moved(&self, home: NodeId, mut holders: Vec<NodeId>, last: u64) -> Self {
+        let mut earlier_homes = self.earlier_homes.clone();
+        earlier_homes.retain(|(node, _)| *node != self.home);
+        earlier_homes.push((self.home.clone(), last));
+        earlier_homes.drain(..earlier_homes.len().saturating_sub(MAX_EARLIER_HOMES));
+        earlier_homes
+            .iter_mut()
+            .for_each(|(_, known)| *known = last.min(*known));
+        holders.sort_unstable();
+        Self {
+            home,
+            term: self.term + 1,
+            holders,
+            earlier_homes,
+            ..self.changed(self.settings.clone())
+        }
+    }
+
+    /// Whether both name the same home in the same term.
+    pub fn has_term_of(&self, other: &Self) -> bool {
+        (self.term, &self.home) == (other.term, &other.home)
+    }
+
+    /// Number of copies that the settings ask for.
+    pub fn copies(&self) -> usize {
+        self.settings.as_ref().map_or(0, |settings| settings.copies)
+    }
+
     /// The definition with the next number.
     #[must_use]
     pub fn changed(&self, settings: Option<StreamSettings>) -> Self {
@@ -85,9 +145,10 @@ impl Definition {
         }
     }
 
-    /// Of two definitions of a stream, the later one counts. A deletion is not undone by a change at the same time.
-    fn order(&self) -> (u64, u64, bool) {
-        (self.term, self.change, self.settings.is_none())
+    /// Of two definitions of a stream, the later one counts. A deletion is not undone by a change at the same time. If two
+    /// nodes have begun the same term, their names decide.
+    fn order(&self) -> (u64, &NodeId, u64, bool) {
+        (self.term, &self.home, self.change, self.settings.is_none())
     }
 
     /// Of two streams with the same name, the older one keeps it.
@@ -120,6 +181,9 @@ impl Definitions {
             }
             None if self.names.len() >= MAX_STREAMS => return Err(DefinitionError::TooMany),
             _ => {}
+        }
+        if self.get(name).is_some_and(|known| known.is_branch) {
+            return Ok(());
         }
         let others = self.in_instance(settings.instance).filter(|(other, _)| *other != name);
         for (stream, known) in others {
@@ -182,7 +246,7 @@ impl Definitions {
             .filter(|known| known.home == *home && known.settings.is_some());
         let unnamed = all.filter(|known| self.names.get(&known.name) != Some(&known.id));
         let renamed = unnamed.filter_map(|known| {
-            let name = self.free_name(known)?;
+            let name = self.free_name(&known.name, home)?;
             let changed = known.changed(known.settings.clone());
             Some(Definition { name, ..changed })
         });
@@ -190,9 +254,9 @@ impl Definitions {
     }
 
     /// `NAME-HOME`, or with a number if that is taken, too.
-    fn free_name(&self, stream: &Definition) -> Option<StreamName> {
+    pub fn free_name(&self, name: &StreamName, home: &NodeId) -> Option<StreamName> {
         let is_allowed = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
-        let home = stream.home.as_str().chars();
+        let home = home.as_str().chars();
         let home: String = home
             .map(|character| if is_allowed(character) { character } else { '-' })
             .collect();
@@ -202,7 +266,7 @@ impl Definitions {
         });
         let mut names = numbers.filter_map(|number| {
             let space = MAX_STREAM_NAME_BYTES - number.len();
-            let text = format!("{}-{home}", stream.name);
+            let text = format!("{name}-{home}");
             StreamName::new(&format!("{}{number}", text.get(..space).unwrap_or(&text))).ok()
         });
         names.find(|name| !self.names.contains_key(name))
@@ -240,7 +304,7 @@ impl Definitions {
     }
 
     fn in_instance(&self, instance: Instance) -> impl Iterator<Item = (&StreamName, &StreamSettings)> {
-        let all = self.present();
+        let all = self.present().filter(|definition| !definition.is_branch);
         let all = all.filter_map(|definition| Some((&definition.name, definition.settings.as_ref()?)));
         all.filter(move |(_, settings)| settings.instance == instance)
     }
@@ -292,15 +356,8 @@ mod tests {
     }
 
     fn definition(text: &str, settings: Option<StreamSettings>) -> Definition {
-        Definition {
-            name: name(text),
-            id: StreamId(7),
-            home: NodeId::new("a").unwrap(),
-            term: 1,
-            change: 1,
-            created_at: Timestamp::from_millis(0),
-            settings,
-        }
+        let home = NodeId::new("a").unwrap();
+        Definition::new(name(text), StreamId(7), home, Timestamp::from_millis(0)).changed(settings)
     }
 
     /// Stored on disk.
@@ -313,6 +370,24 @@ mod tests {
         for id in ["7", "000000000000000G", "+000000000000007", "000000000000000A"] {
             assert!(id.parse::<StreamId>().is_err(), "{id}");
         }
+    }
+
+    #[test]
+    fn all_nodes_agree_on_one_of_two_new_homes() {
+        let orders = definition("orders", Some(settings(Instance::Events, "orders:*")));
+        let [b, c] = ["b", "c"].map(|home| orders.moved(NodeId::new(home).unwrap(), Vec::new(), u64::MAX));
+        let changed_at_b = b.changed(b.settings.clone());
+        for known in [[&changed_at_b, &c, &orders], [&c, &orders, &changed_at_b]] {
+            let mut all = Definitions::default();
+            all.learn(known.map(Definition::clone));
+            assert_eq!(all.get(&name("orders")), Some(&c));
+        }
+        let restored = c.moved(c.home.clone(), vec![b.home], 12);
+        let text = serde_json::to_string(&restored).unwrap();
+        assert!(
+            text.ends_with(r#""holders":["b"],"earlier_homes":[["a",12],["c",12]]}"#),
+            "{text}"
+        );
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! - [`AppendedKeys`]: recognises appends that are repeated.
 //! - [`Bucket`]: which topic a key has in a key-value bucket.
 //! - [`Removed`] and [`Usage`]: what purges and limits have removed.
+//! - [`Holders`]: which nodes keep copies, and when enough of them have a message.
 //!
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
 
@@ -13,6 +14,7 @@
 
 mod bucket;
 mod definitions;
+mod holders;
 mod keys;
 mod name;
 mod numbering;
@@ -24,6 +26,7 @@ mod usage;
 
 pub use self::bucket::{Bucket, BucketError};
 pub use self::definitions::{Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
+pub use self::holders::{Holders, LogOutline, Written, majority};
 pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_KEYS};
 pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};
 pub use self::numbering::{Expect, Newest, Numbering, WrongVersion};
@@ -31,6 +34,6 @@ pub use self::overlap::overlap;
 pub use self::ranges::Ranges;
 pub use self::removed::{MAX_PURGES, Purge, Removed, TooManyPurges};
 pub use self::settings::{
-    MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, SettingsError, StreamSettings, WhenDone, WhenFull,
+    MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, SettingsError, StreamSettings, WhenDone, WhenFull,
 };
 pub use self::usage::{Limit, Usage};

@@ -111,6 +111,13 @@ impl Removed {
         }
     }
 
+    /// Whether everything is removed here that `other` has removed.
+    pub fn covers(&self, other: &Self) -> bool {
+        let mut both = self.clone();
+        other.purges().for_each(|purge| both.add(purge));
+        both == *self
+    }
+
     /// Purges that give this state.
     pub fn purges(&self) -> impl Iterator<Item = Purge> {
         let all = (self.through > 0).then_some(Purge {

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub const MAX_STREAM_PATTERNS: usize = 256;
 /// Maximum of [`StreamSettings::max_messages_per_topic`]: each append looks for the message that it replaces.
 pub const MAX_MESSAGES_PER_TOPIC: u64 = 1_000;
+/// Maximum of [`StreamSettings::copies`].
+pub const MAX_COPIES: usize = 4;
 /// Maximum length of `extra` in bytes: all nodes keep it.
 const MAX_EXTRA_BYTES: usize = 16 * 1024;
 /// Shortest limit of age. Messages are removed within some seconds after they have reached their limit.
@@ -45,8 +47,12 @@ pub struct StreamSettings {
     #[serde(default)]
     pub when_full: WhenFull,
     /// What happens to a message once a work group is done with it.
-    #[serde(default, skip_serializing_if = "WhenDone::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub when_done: WhenDone,
+    /// Number of other nodes that keep a copy, up to [`MAX_COPIES`]. An append is answered once half of them have it,
+    /// rounded up. Default 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copies: usize,
     /// What clients of another protocol have set beside these settings, as that protocol writes it.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -75,11 +81,8 @@ pub enum WhenDone {
     Remove,
 }
 
-impl WhenDone {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-    fn is_default(&self) -> bool {
-        *self == Self::Keep
-    }
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl StreamSettings {
@@ -94,6 +97,7 @@ impl StreamSettings {
             max_messages_per_topic: None,
             when_full: WhenFull::default(),
             when_done: WhenDone::default(),
+            copies: 0,
             extra: None,
         }
     }
@@ -137,6 +141,9 @@ impl StreamSettings {
             .filter(|limit| *limit > MAX_MESSAGES_PER_TOPIC)
         {
             return Err(SettingsError::MaxMessagesPerTopic { given });
+        }
+        if self.copies > MAX_COPIES {
+            return Err(SettingsError::Copies { given: self.copies });
         }
         let limits = [
             ("max_bytes", self.max_bytes),
@@ -188,6 +195,12 @@ pub enum SettingsError {
     MaxMessagesPerTopic {
         /// The rejected limit.
         given: u64,
+    },
+    /// The number of copies is too high.
+    #[error("`copies` is {given}; choose from 0 to {MAX_COPIES}")]
+    Copies {
+        /// The rejected number.
+        given: usize,
     },
     /// Settings of another protocol are too long.
     #[error("the configuration has more than {MAX_EXTRA_BYTES} bytes")]

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 pub use self::groups::{Groups, Messages};
 use self::origins::Request;
-pub use self::streams::{StreamFeed, StreamPart, Streams};
+pub use self::streams::{GroupStates, StreamFeed, StreamPart, Streams};
 pub use self::worker::{Job, Worker};
 use crate::rules::dispatcher::JobRef;
 use crate::rules::frame::Refusal;

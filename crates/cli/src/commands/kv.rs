@@ -1,13 +1,14 @@
 //! `bellwether kv`: key-value buckets.
 
 use bellwether_client::{BucketChange, BucketValue, Path};
+use bellwether_message::NodeId;
 use bellwether_text::quantity::Unit;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::request::write_payload;
-use super::streams::{age, failure, is_outdated, limit, outdated};
+use super::streams::{age, copies, failure, is_outdated, limit, outdated, with_home};
 use crate::ask::{Answer, Method, NodeOptions, given, print_fields};
 use crate::failure::Failure;
 use crate::input::Input;
@@ -18,7 +19,7 @@ use crate::table::Columns;
 const PATH: &str = "/v1/kv";
 const COLUMNS: Columns = Columns("BUCKET HISTORY VALUES BYTES HOME");
 /// The fields shown of one bucket, in this order.
-const SHOWN: &str = "bucket home created_at history max_age_ms max_bytes values bytes problem";
+const SHOWN: &str = "bucket home created_at history max_age_ms max_bytes copies values bytes problem";
 
 /// Keep the newest value of each key in buckets: set, get, watch
 #[derive(Debug, Args)]
@@ -90,6 +91,12 @@ struct Create {
     /// Maximum size of all values together, such as `1GiB`; `none`: no limit, the default
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, Unit::Bytes))]
     max_bytes: Option<Value>,
+    /// Number of other nodes that keep a copy, up to 4 [default: 0]
+    #[arg(long, value_name = "N", value_parser = copies)]
+    copies: Option<Value>,
+    /// Node that is to keep a new bucket [default: the one that is asked]
+    #[arg(long, value_name = "NODE")]
+    home: Option<NodeId>,
 }
 
 #[derive(Debug, Args)]
@@ -114,8 +121,10 @@ impl Kv {
                     ("history", create.history.map(Value::from)),
                     ("max_age_ms", create.max_age.clone()),
                     ("max_bytes", create.max_bytes.clone()),
+                    ("copies", create.copies.clone()),
                 ]);
-                let answer = self.ask(Method::Put, &path_of(&create.bucket), Value::from(settings).to_string())?;
+                let path = with_home(path_of(&create.bucket), create.home.as_ref());
+                let answer = self.ask(Method::Put, &path, Value::from(settings).to_string())?;
                 answer.print(|| print_fields(&answer.parse()?, SHOWN))
             }
             Some(Action::Set(set)) => self.set(set),

@@ -1,8 +1,10 @@
 //! `bellwether streams`: keeps events in streams, appends to them under a condition, and reads them.
 
-use bellwether::streams::StreamName;
+use std::time::Duration;
+
+use bellwether::streams::{MAX_COPIES, StreamName};
 use bellwether_client::{AppendError, CallError, Client, Expect, Path, StreamMessage};
-use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, Pattern, Topic};
+use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, NodeId, Pattern, Topic};
 use bellwether_text::quantity::{self, Unit};
 use clap::{Args, Subcommand};
 use serde_json::Value;
@@ -22,8 +24,11 @@ use crate::table::Columns;
 const PATH: &str = "/v1/streams";
 const COLUMNS: Columns = Columns("STREAM INSTANCE PATTERNS MESSAGES BYTES FIRST LAST HOME");
 /// The fields shown of one stream, in this order: its settings, then its state.
-const SHOWN: &str = "stream home created_at instance patterns max_age_ms max_bytes max_messages \
-                     max_messages_per_topic when_full when_done messages bytes first last file_bytes problem";
+const SHOWN: &str = "stream home holders created_at instance patterns max_age_ms max_bytes max_messages \
+                     max_messages_per_topic when_full when_done copies messages bytes first last file_bytes \
+                     missing_copies problem";
+/// Longest wait for a stream to move: one of 16 GiB takes some hours on a slow line.
+const MOVED_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Keep events in streams: append under a condition, read again
 #[derive(Debug, Args)]
@@ -53,6 +58,8 @@ enum Action {
     Read(Read),
     /// Remove events for good
     Purge(Purge),
+    /// Give a stream another home, with its events and work groups
+    Move(Move),
     /// Delete a stream with all its events
     Delete {
         /// Name of the stream
@@ -69,8 +76,23 @@ struct Create {
     /// Patterns of its topics, such as `orders:*`; each topic belongs to one stream
     #[arg(required = true, value_name = "PATTERN")]
     patterns: Vec<Pattern>,
+    /// Node that is to keep the stream [default: the one that is asked]
+    #[arg(long, value_name = "NODE")]
+    home: Option<NodeId>,
     #[command(flatten)]
     limits: Limits,
+}
+
+#[derive(Debug, Args)]
+struct Move {
+    /// Name of the stream
+    stream: StreamName,
+    /// Node that is to keep it
+    #[arg(value_name = "NODE")]
+    to: NodeId,
+    /// Its home is lost for good: continue from the copies. First make sure that the old home is switched off
+    #[arg(long)]
+    lost: bool,
 }
 
 #[derive(Debug, Args)]
@@ -106,6 +128,23 @@ struct Limits {
     /// What happens to an event once a work group is done with it: a stream that removes it is a queue [default: keep]
     #[arg(long, value_name = "ACTION", value_parser = ["keep", "remove"])]
     when_done: Option<String>,
+    /// Number of other nodes that keep a copy, up to 4; an append waits for half of them, rounded up [default: 0]
+    #[arg(long, value_name = "N", value_parser = copies)]
+    copies: Option<Value>,
+}
+
+pub(super) fn copies(text: &str) -> Result<Value, String> {
+    let copies = text.trim().parse().ok().filter(|copies: &usize| *copies <= MAX_COPIES);
+    Ok(copies
+        .ok_or_else(|| format!("write a number from 0 to {MAX_COPIES}"))?
+        .into())
+}
+
+/// The path by which a stream or a bucket is set, with the home of a new one.
+pub(super) fn with_home(path: Path, home: Option<&NodeId>) -> String {
+    let mut query = path.query();
+    query.add_given("home", home.map(NodeId::as_str));
+    query.to_string()
 }
 
 pub(super) fn age(text: &str) -> Result<Value, String> {
@@ -130,6 +169,7 @@ impl Limits {
             ("max_messages_per_topic", self.max_messages_per_topic.clone()),
             ("when_full", when_full),
             ("when_done", self.when_done.clone().map(Value::from)),
+            ("copies", self.copies.clone()),
         ])
     }
 }
@@ -210,6 +250,7 @@ impl Streams {
             Some(Action::Append(append)) => self.append(append),
             Some(Action::Read(read)) => self.read(read),
             Some(Action::Purge(purge)) => self.purge(purge),
+            Some(Action::Move(moved)) => self.move_to(moved),
             Some(Action::Delete { stream }) => {
                 let answer = self.ask(Method::Delete, &path_of(stream))?;
                 answer.print_as(format_args!("deleted {stream}"))
@@ -218,11 +259,7 @@ impl Streams {
     }
 
     fn ask(&self, method: Method, path_and_query: &str) -> Result<Answer, Failure> {
-        block_on(async {
-            let client = self.node.connect().await?;
-            let answer = self.node.send(&client, method, path_and_query, "").await;
-            answer.map_err(|err| failure(err, &client))
-        })
+        self.node.ask_with(method, path_and_query, "", failure)
     }
 
     fn create(&self, create: &Create) -> Result<(), Failure> {
@@ -237,7 +274,10 @@ impl Streams {
                     let hint = format!("To change its settings, use `bellwether streams set {stream}`.");
                     Err(Failure::new(format!("there is a stream `{stream}` already")).hint(hint))
                 }
-                Err(err) if err.reason() == Some("unknown_stream") => self.put(&client, stream, settings).await,
+                Err(err) if err.reason() == Some("unknown_stream") => {
+                    self.put(&client, &with_home(path_of(stream), create.home.as_ref()), settings)
+                        .await
+                }
                 Err(err) => Err(failure(err, &client)),
             }
         })
@@ -253,14 +293,21 @@ impl Streams {
             if !set.patterns.is_empty() {
                 settings.insert("patterns".to_owned(), list_of(&set.patterns));
             }
-            self.put(&client, &set.stream, settings).await
+            self.put(&client, &path_of(&set.stream), settings).await
         })
     }
 
-    async fn put(&self, client: &Client, stream: &StreamName, settings: Fields) -> Result<(), Failure> {
+    async fn put(&self, client: &Client, path: &str, settings: Fields) -> Result<(), Failure> {
         let body = Value::from(settings).to_string();
-        let answer = self.node.send(client, Method::Put, &path_of(stream), body).await;
+        let answer = self.node.send(client, Method::Put, path, body).await;
         print_stream(&answer.map_err(|err| failure(err, client))?)
+    }
+
+    fn move_to(&self, moved: &Move) -> Result<(), Failure> {
+        let mut query = path_of(&moved.stream).segment("move").query();
+        query.add_given("to", Some(moved.to.as_str()));
+        query.add_given("lost", moved.lost.then_some("true"));
+        print_stream(&self.node.post_with_timeout(&query, MOVED_WITHIN)?)
     }
 
     fn append(&self, append: &Append) -> Result<(), Failure> {
@@ -447,8 +494,8 @@ mod tests {
             json!({"max_age_ms": 86_400_000, "max_bytes": 1024, "max_messages": 5, "when_full": "remove_oldest"})
         );
         assert_eq!(
-            fields("--max-age none --max-messages-per-topic none --when-done remove"),
-            json!({"max_age_ms": null, "max_messages_per_topic": null, "when_done": "remove"})
+            fields("--max-age none --max-messages-per-topic none --when-done remove --copies 2"),
+            json!({"max_age_ms": null, "max_messages_per_topic": null, "when_done": "remove", "copies": 2})
         );
     }
 }

@@ -3,7 +3,7 @@
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
 use bellwether::later::{CancelError, LaterError};
 use bellwether::status::{NotStored, StorageProblem};
-use bellwether::streams::{AppendError, DefinitionError, PurgeError, SetStreamError, StreamError};
+use bellwether::streams::{AppendError, DefinitionError, MoveError, PurgeError, SetStreamError, StreamError};
 use bellwether::work::{AnswerError, GroupError, SendAgainError};
 use bellwether::{DraftError, PublishConfirmedError, PublishError, PublishTypedError, SubscribeError};
 use bellwether_access::{AuthenticateError, Denied, LimitExceeded};
@@ -210,7 +210,7 @@ impl From<StreamError> for Refusal {
             StreamError::Storage { .. } => Reason::StorageFailed,
             StreamError::Stopping => Reason::Stopping,
             StreamError::HomeAway { .. } => Reason::HomeAway,
-            StreamError::Lost { .. } => Reason::StreamLost,
+            StreamError::Lost { .. } | StreamError::CopiesAway { .. } => Reason::StreamLost,
             StreamError::Refused { .. } => Reason::StreamConflict,
             _ => Reason::Internal,
         };
@@ -224,7 +224,10 @@ impl From<SetStreamError> for Refusal {
             SetStreamError::Stream(err) => return err.into(),
             SetStreamError::Definition(DefinitionError::Settings(_)) => Reason::BadField,
             SetStreamError::Definition(DefinitionError::TooMany) => Reason::TooManyStreams,
-            SetStreamError::Definition(_) | SetStreamError::MoreOnEachTopic { .. } => Reason::StreamConflict,
+            SetStreamError::NoSuchNode { .. } => Reason::BadField,
+            SetStreamError::Definition(_)
+            | SetStreamError::MoreOnEachTopic { .. }
+            | SetStreamError::TooFewNodes { .. } => Reason::StreamConflict,
             _ => Reason::Internal,
         };
         Self::new(reason, err.to_string())
@@ -250,7 +253,21 @@ impl From<AppendError> for Refusal {
             AppendError::TooLarge { .. } => Reason::TooLarge,
             AppendError::Full(_) | AppendError::HomeFull { .. } => Reason::StreamFull,
             AppendError::UnknownOutcome | AppendError::HomeLost { .. } => Reason::UnknownOutcome,
+            AppendError::TooFewCopies(ref too_few) if too_few.may_be_stored => Reason::UnknownOutcome,
+            AppendError::TooFewCopies(_) => Reason::TooFewCopies,
             AppendError::NotStored(_) => Reason::NotStored,
+            _ => Reason::Internal,
+        };
+        Self::new(reason, err.to_string())
+    }
+}
+
+impl From<MoveError> for Refusal {
+    fn from(err: MoveError) -> Self {
+        let reason = match err {
+            MoveError::Stream(err) => return err.into(),
+            MoveError::NoSuchNode { .. } => Reason::BadField,
+            MoveError::HomeIsRunning { .. } | MoveError::Failed(_) => Reason::StreamConflict,
             _ => Reason::Internal,
         };
         Self::new(reason, err.to_string())
@@ -262,6 +279,7 @@ impl From<PurgeError> for Refusal {
         let reason = match err {
             PurgeError::Stream(err) => return err.into(),
             PurgeError::TooMany(_) => Reason::TooManyPurges,
+            PurgeError::TooFewCopies(_) => Reason::TooFewCopies,
             PurgeError::QueueGroup => Reason::BadPattern,
             _ => Reason::Internal,
         };

@@ -14,13 +14,12 @@ use bellwether::streams::{
 use bellwether_access::{Caller, Permit};
 use bellwether_delivery::{Reason, Refusal, may_receive_all, may_receive_stored};
 use bellwether_message::json::JsonWriter;
-use bellwether_text::value::flag;
 use serde::Serialize;
 use tokio_util::sync::ReusableBoxFuture;
 
 use super::{STREAM_NAME, parse_name};
 use crate::patterns::parse_pattern;
-use crate::request::{Call, InPath, accepts, accepts_sse, path_parameters};
+use crate::request::{Call, InPath, accepts, accepts_sse, path_parameters, query_flag};
 use crate::response::push_list;
 use crate::routes::list_routes;
 use crate::stream::{self, Items, Output};
@@ -120,11 +119,7 @@ impl ReadRequest {
                     let words = "`after` must be the number of a message, or 0";
                     read.after = value.parse().map_err(|_| refused(words.to_owned()))?;
                 }
-                "last_per_topic" => {
-                    let is_set = if value.is_empty() { Some(true) } else { flag(value) };
-                    let words = "`last_per_topic` must be true or false, or have no value";
-                    read.last_per_topic = is_set.ok_or_else(|| refused(words.to_owned()))?;
-                }
+                "last_per_topic" => read.last_per_topic = query_flag(name, Some(value))?,
                 "max" => {
                     let messages = value.parse().ok().filter(|messages| (1..=MAX_PAGE).contains(messages));
                     let words = || refused(format!("`max` must be a number of messages, 1 to {MAX_PAGE}"));

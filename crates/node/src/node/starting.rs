@@ -123,10 +123,17 @@ impl Node {
             elsewhere.answer_nodes(mesh, &broker, &later);
         }
         let folder = StateFolder::groups(&data_dir, &config.name);
-        let streams = Home::new(disk, &data_dir, &config.cluster, (&broker, mesh.as_ref()), &supervisor);
+        let streams = Home::new(
+            disk,
+            &data_dir,
+            &config.cluster,
+            (&broker, mesh.as_ref()),
+            (&supervisor, &reporting),
+        );
         streams.start();
         let messages = work::messages(&streams);
         let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
+        streams.set_groups(groups.states());
         let (witness, requests) = Witness::new();
         let node = Self {
             inner: Arc::new(Inner {

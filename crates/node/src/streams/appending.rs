@@ -14,8 +14,9 @@ use bellwether_streams::{Appended, Definition, StreamId, StreamName, StreamSetti
 use tokio::time::{Instant, sleep};
 
 use super::home::Home;
-use super::questions::{AWAY_WITHIN, AppendHead, Outcomes, Question, RETRY_AFTER, Refused, frame, unframe};
-use super::stream::{Request, Waiting};
+use super::questions::{AWAY_WITHIN, AppendHead, Outcomes, Question, RETRY_AFTER, frame, unframe};
+use super::queue::{Request, Waiting};
+use super::refused::Refused;
 use super::{
     APPENDED_AS, Append, AppendError, MAX_APPENDED, MAX_STREAM_NAME_BYTES, RESERVED_HEADERS, STREAM_VERSION,
     StreamError,
@@ -38,28 +39,31 @@ impl Home {
         mut append: Append,
     ) -> Result<Appended, AppendError> {
         let stream = self.find(name).await?;
-        let is_here = stream.home == *self.own();
         if append.key.is_none() {
             let first = append.messages.first();
             let key = first.and_then(|(first, _)| first.headers.view().idempotency_key());
-            append.key = match key {
-                Some(key) => Some(key.to_owned()),
-                // Of a request that was sent before, the home would not know a new key.
-                None if is_here || append.first_sent.is_some() => None,
-                None => Some(self.next_key()),
-            };
+            append.key = key.map(str::to_owned);
         }
         let unknown = || StreamError::Unknown { name: name.clone() };
         let settings = stream.settings.as_ref().ok_or_else(unknown)?;
         let bytes = self.check(name, settings, &mut append)?;
         let space = self.space_for(bytes).await;
         let (waiting, answered) = Waiting::new(append, bytes, Some(space));
-        match is_here {
-            true => self.open(&stream).await?.ask(Request::Append(waiting)),
-            false => self.pass_on(stream, waiting),
+        let id = stream.id;
+        let refused = match self.here(&stream).await? {
+            Some(open) => open.try_ask(Request::Append(waiting)),
+            None => Some(Request::Append(waiting)),
+        };
+        // Also while the stream moves away from this node.
+        if let Some(Request::Append(mut waiting)) = refused {
+            // Of a request that was sent before, the home would not know a new key.
+            if waiting.append.first_sent.is_none() {
+                waiting.append.key.get_or_insert_with(|| self.next_key());
+            }
+            self.pass_on(stream, waiting);
         }
         // Without an answer, the stream was deleted or its thread has panicked.
-        answered.await.unwrap_or_else(|_| Err(self.gone(name).into()))
+        answered.await.unwrap_or_else(|_| Err(self.gone(id, name).into()))
     }
 
     /// Checks messages, and prepares them to be stored. Returns their size in bytes, a little too high.
@@ -138,7 +142,7 @@ impl Home {
     }
 
     /// Sends appends to the home until it has answered, and answers their senders.
-    async fn pass_together(&self, stream: &Definition, appends: Vec<Waiting>) {
+    async fn pass_together(self: &Arc<Self>, stream: &Definition, appends: Vec<Waiting>) {
         let Some(settings) = &stream.settings else { return };
         // Messages need no signature on a link.
         let sealer = Sealer::new("", None, self.surroundings().broker.source().clone(), settings.instance);
@@ -149,7 +153,10 @@ impl Home {
             .map(|((draft, _), seq)| sealer.seal_one(draft, seq, time));
         let messages: Vec<Envelope> = sealed.collect::<Result<_, _>>().expect("a checked draft can be sealed");
         let answer = self.send_appends(stream, &appends, &messages).await;
-        let (name, home) = (&stream.name, &stream.home);
+        let (name, home) = (
+            &stream.name,
+            &self.home_of(stream.id).unwrap_or_else(|| stream.home.clone()),
+        );
         match answer {
             Ok(outcomes) => {
                 for (waiting, outcome) in appends.into_iter().zip(outcomes) {
@@ -173,7 +180,7 @@ impl Home {
     /// Returns the outcomes. While the home is away, tries again for some seconds; then returns whether the appends may
     /// have arrived.
     async fn send_appends(
-        &self,
+        self: &Arc<Self>,
         stream: &Definition,
         appends: &[Waiting],
         messages: &[Envelope],
@@ -195,17 +202,22 @@ impl Home {
                 }
             });
             let question = Question::Append(stream.id, heads.collect());
-            let answer = self.send(&stream.home, &frame(&question, messages)).await;
+            let home = self.home_of(stream.id).unwrap_or_else(|| stream.home.clone());
+            let answer = self.send(&home, &frame(&question, messages)).await;
             let is_lost = matches!(answer, Err(NoAnswer::Lost));
             match answer.ok().and_then(|answer| unframe::<Outcomes>(&answer)) {
                 Some((outcomes, _)) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
                     return Ok(outcomes);
                 }
                 // Some of them were stored before the home has stopped.
-                Some(_) => may_have_arrived = true,
+                Some((outcomes, _)) => {
+                    may_have_arrived |= outcomes
+                        .iter()
+                        .any(|outcome| !matches!(outcome, Err(Refused::Stopping)));
+                }
                 None => may_have_arrived |= is_lost,
             }
-            if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN {
+            if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN || self.is_stopping() {
                 return Err(may_have_arrived);
             }
             sleep(RETRY_AFTER).await;
@@ -253,7 +265,7 @@ impl Home {
             outcomes.push(match answered {
                 Ok(answered) => match answered.await {
                     Ok(outcome) => outcome.map_err(Refused::from),
-                    Err(_) => Err(self.gone(&name).into()),
+                    Err(_) => Err(stream.gone().into()),
                 },
                 Err(refused) => Err(refused),
             });

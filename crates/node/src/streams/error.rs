@@ -4,7 +4,8 @@ use std::io;
 
 use bellwether_broker::StorageProblem;
 use bellwether_message::{DraftError, HeaderError, MAX_PAYLOAD_BYTES, NodeId, Topic};
-use bellwether_streams::{DefinitionError, Limit, StreamName, TooManyPurges, WrongVersion};
+use bellwether_streams::{DefinitionError, Limit, StreamName, TooManyPurges, WrongVersion, majority};
+use serde::{Deserialize, Serialize};
 
 use super::MAX_APPENDED;
 
@@ -34,6 +35,16 @@ pub enum StreamError {
         /// The node.
         home: NodeId,
     },
+    /// The stream has to be restored from its copies, and too few of these can be reached.
+    #[error("the stream `{name}` cannot be restored: {}", copies_away(holders, *present))]
+    CopiesAway {
+        /// The name.
+        name: StreamName,
+        /// The nodes that keep a copy.
+        holders: Vec<NodeId>,
+        /// How many of them answer, and have their copy.
+        present: usize,
+    },
     /// The node that keeps the stream refuses the request.
     #[error("the node `{home}`, which keeps the stream, refuses this: {words}")]
     Refused {
@@ -55,6 +66,62 @@ pub enum StreamError {
     Stopping,
 }
 
+fn copies_away(holders: &[NodeId], present: usize) -> String {
+    let names: Vec<String> = holders.iter().map(|node| format!("`{node}`")).collect();
+    match holders.len() {
+        0 => "no other node keeps a copy; start its home again, or delete the stream".to_owned(),
+        all => format!(
+            "that takes {} of the copies on {}, and {present} can be reached; start these nodes, or delete the stream",
+            majority(all),
+            names.join(", ")
+        ),
+    }
+}
+
+/// Too few nodes that keep a copy of a stream have answered in time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error(
+    "{}: the stream `{name}` needs {needed} of its copies, and {current} are up to date; start the nodes that keep them, \
+     add a node, or lower `copies`",
+    if *may_be_stored { "the request may still take effect" } else { "nothing has changed" }
+)]
+#[non_exhaustive]
+pub struct TooFewCopies {
+    /// Name of the stream.
+    pub name: StreamName,
+    /// Number of copies that are up to date.
+    pub current: usize,
+    /// Number of copies that an answer waits for.
+    pub needed: usize,
+    /// Whether the home has written the request. It takes effect then once enough copies have it: repeat an append with its
+    /// key.
+    pub may_be_stored: bool,
+}
+
+/// Why a stream has not got another home.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MoveError {
+    /// The new home is not a running member of the mesh, or runs an earlier release.
+    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, and that it runs this release")]
+    NoSuchNode {
+        /// The node.
+        node: NodeId,
+    },
+    /// The home is not lost.
+    #[error("the node `{home}`, which keeps the stream, is running: move the stream without `lost`")]
+    HomeIsRunning {
+        /// The home of the stream.
+        home: NodeId,
+    },
+    /// The move was given up, for this reason. The stream stays where it is.
+    #[error("the stream has not moved: {0}")]
+    Failed(String),
+    /// The stream cannot be used, at its old home or at the new one.
+    #[error(transparent)]
+    Stream(#[from] StreamError),
+}
+
 /// Why a stream was not created or changed. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -72,6 +139,22 @@ pub enum SetStreamError {
         name: StreamName,
         /// Its present limit.
         limit: u64,
+    },
+    /// The node that is to be the home is not a running member of the mesh, or runs an earlier release.
+    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, and that it runs this release")]
+    NoSuchNode {
+        /// The node.
+        node: NodeId,
+    },
+    /// The mesh has too few nodes for the copies.
+    #[error(
+        "`copies` is {copies}, but the mesh has {nodes} other nodes that can keep one: choose fewer, or add nodes first"
+    )]
+    TooFewNodes {
+        /// The number of copies.
+        copies: usize,
+        /// Number of other running nodes of this release.
+        nodes: usize,
     },
     /// The stream cannot be used.
     #[error(transparent)]
@@ -148,6 +231,9 @@ pub enum AppendError {
         /// The home of the stream.
         home: NodeId,
     },
+    /// Too few copies have answered. The error says whether the messages may still be appended.
+    #[error(transparent)]
+    TooFewCopies(#[from] TooFewCopies),
     /// The disk has a problem. The messages cannot be read, but may be there after a restart. Repeat the request with its
     /// key.
     #[error("the messages are not on disk: {0}")]
@@ -164,6 +250,9 @@ pub enum PurgeError {
     /// There are too many purges of single topics or patterns.
     #[error(transparent)]
     TooMany(#[from] TooManyPurges),
+    /// Too few copies have answered. The error says whether the messages may be removed.
+    #[error(transparent)]
+    TooFewCopies(#[from] TooFewCopies),
     /// The pattern belongs to a queue group.
     #[error("a pattern with `$queue:` belongs to a queue group: leave that part out")]
     QueueGroup,

@@ -22,12 +22,13 @@ use bellwether_mesh::{FeedPosition, ResumeToken};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Envelope, Epoch, Instance, MessageId, NodeId, Source, Timestamp};
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Disk, Journal, StreamLog, StreamScan};
+use bellwether_store::{Journal, StreamLog, StreamScan};
+use bellwether_streams::StreamId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::home::on_disk;
+use super::home::{Surroundings, on_disk};
 use super::stream::Stream;
 use super::{APPENDED_AS, ORIGIN};
 
@@ -96,21 +97,15 @@ enum State {
 
 impl Exchange {
     /// Reads how far the exchange was when the node ended. `last` is the last message of the stream.
-    pub(super) fn open(disk: &Arc<dyn Disk>, folder: StateFolder, id: &str, last: u64) -> io::Result<Self> {
-        let understand = |record: &[u8]| serde_json::from_slice::<Progress>(record).ok();
-        let (mut journal, records) = Journal::open_if_there(disk.clone(), folder, id, understand)?;
-        let newest = records
-            .into_iter()
-            .max_by_key(|progress| (progress.last, progress.published));
+    pub(super) fn open(node: &Surroundings, id: StreamId, last: u64) -> io::Result<Self> {
+        let (mut journal, newest) = Progress::read(node, id)?;
         // Without a record of an old stream, it is better to publish nothing again than everything.
         let progress = newest.unwrap_or(Progress {
             published: last,
             last,
             feeds: None,
         });
-        if journal.wants_rewrite() {
-            journal.rewrite(serde_json::to_vec(&progress).ok())?;
-        }
+        progress.write(&mut journal)?;
         Ok(Self {
             progress: Mutex::new(progress),
             journal: Mutex::new(Some(journal)),
@@ -123,6 +118,10 @@ impl Exchange {
             settings: watch::Sender::new(Timestamp::from_millis(0)),
             state: watch::Sender::new(State::Opening),
         })
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        self.progress.lock().clone()
     }
 
     /// Waits until all messages are captured that are published from now on.
@@ -197,6 +196,37 @@ impl Exchange {
 }
 
 impl Progress {
+    /// Reads the newest record of a stream, if there is one.
+    pub(super) fn read(node: &Surroundings, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
+        let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
+        let folder = StateFolder::exchanges(&node.folder);
+        let (journal, records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
+        Ok((journal, records.into_iter().max_by_key(Self::order)))
+    }
+
+    /// Adds a record. It may not be synced: after a power failure, an earlier position is as good, and more is read again.
+    pub(super) fn write(&self, journal: &mut Journal) -> io::Result<()> {
+        let record = [serde_json::to_vec(self)?];
+        match journal.wants_rewrite() {
+            true => journal.rewrite(record),
+            false => journal.append(record),
+        }
+    }
+
+    /// Of two records, the higher one is the later one.
+    pub(super) fn order(&self) -> (u64, u64, bool) {
+        (self.last, self.published, self.has_position())
+    }
+
+    /// Whether there has been a subscription.
+    pub(super) fn has_position(&self) -> bool {
+        self.feeds.is_some()
+    }
+
+    pub(super) fn has_position_of(&self, other: &Self) -> bool {
+        self.feeds == other.feeds
+    }
+
     fn positions(&self, instance: Instance) -> Vec<FeedPosition> {
         let feeds = self.feeds.iter().flatten();
         let feeds = feeds.map(|StoredPosition { node, epoch, seq }| FeedPosition {
@@ -252,7 +282,9 @@ impl Stream {
             std::future::pending::<()>().await;
         };
         let capturing = async {
-            self.capture().await;
+            if !self.copying.definition.borrow().is_branch {
+                self.capture().await;
+            }
             *self.exchange.published.lock() = None;
             self.exchange.raise(State::Finished);
             std::future::pending::<()>().await;
@@ -281,18 +313,13 @@ impl Stream {
             };
             let progress = self.exchange.progress.lock().clone();
             if progress != stored || is_needed {
-                let record = serde_json::to_vec(&progress).ok();
+                let record = progress.clone();
                 let writing = move || {
-                    let written = match journal.wants_rewrite() {
-                        true => journal.rewrite(record),
-                        false => journal.append(record).and_then(|()| match is_needed {
-                            true => journal.sync(),
-                            // After a power failure, an earlier position is as good: more is read again.
-                            false => Ok(()),
-                        }),
-                    };
+                    let written = record.write(&mut journal);
+                    let written = written.and_then(|()| if is_needed { journal.sync() } else { Ok(()) });
                     (journal, written)
                 };
+                self.copying.progressed.send_replace(());
                 let written;
                 (journal, written) = on_disk(&*self.node.disk, writing).await;
                 match written {

@@ -8,8 +8,8 @@ use bellwether_streams::{Purge, Ranges, StreamId, StreamName, StreamSettings, Wh
 use bellwether_work::StreamPart;
 use tokio::sync::watch;
 
-use super::home::{Home, Place, on_disk};
-use super::reading::StreamReader;
+use super::home::{Home, on_disk};
+use super::reader::{Place, StreamReader};
 use super::stream::Stream;
 use super::{PurgeError, ReadStream, StreamError};
 
@@ -26,12 +26,16 @@ pub(crate) struct StreamFeed {
 }
 
 impl Home {
-    /// Reads a stream for a work group. `None` if this node is not the home of the stream.
-    pub(crate) async fn feed(self: &Arc<Self>, id: StreamId) -> Result<Option<StreamFeed>, StreamError> {
-        if self.home_of(id).as_ref() != Some(self.own()) {
+    /// Reads a stream for a work group. `None` if this node is not the home of the stream in this term.
+    pub(crate) async fn feed(self: &Arc<Self>, id: StreamId, term: u64) -> Result<Option<StreamFeed>, StreamError> {
+        if self.term_here(id) != Some(term) {
             return Ok(None);
         }
         let stream = self.open_own(id).await?;
+        // It may have been restored for that.
+        if stream.copying.definition.borrow().term != term {
+            return Ok(None);
+        }
         let purges = stream.with_state(|state| state.purges);
         Ok(Some(StreamFeed {
             reader: None,
@@ -43,8 +47,25 @@ impl Home {
 
     /// The node that keeps a stream; `None` if there is no such stream.
     pub(crate) fn home_of(&self, id: StreamId) -> Option<NodeId> {
-        let known = self.by_id(id).filter(|known| known.settings.is_some())?;
-        Some(known.home)
+        self.with_table(|table| {
+            let known = table.definitions.by_id(id).filter(|known| known.settings.is_some())?;
+            Some(known.home.clone())
+        })
+    }
+
+    /// The term of a stream, if this node is its home.
+    pub(crate) fn term_here(&self, id: StreamId) -> Option<u64> {
+        self.with_table(|table| {
+            let known = table.definitions.by_id(id).filter(|known| known.home == *self.own())?;
+            Some(known.term)
+        })
+    }
+
+    /// A work group of a stream has made progress, which the copies are to get.
+    pub(crate) fn on_group_progress(&self, id: StreamId) {
+        if let Some(stream) = self.opened(id) {
+            stream.copying.progressed.send_replace(());
+        }
     }
 
     /// The node that has kept a stream, if it is deleted.
@@ -149,6 +170,11 @@ impl StreamFeed {
     pub(crate) async fn number_at(&self, time: Timestamp) -> u64 {
         let log = self.stream.log.clone();
         on_disk(&*self.stream.node.disk, move || log.number_at(time)).await
+    }
+
+    /// Whether the stream has ended here. It may be opened again.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.stream.is_ending()
     }
 
     /// Whether messages are removed once they are done.

@@ -3,29 +3,38 @@
 mod changes;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
+use bellwether_catalogue::alert::mark_as_end;
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Member, Mesh, Supervisor, on_thread};
 use bellwether_message::{Instance, NodeId, Topic};
+use bellwether_reporting::ReportingNode;
+use bellwether_reporting::alerts::AlertState;
 use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use bellwether_streams::{Definition, Definitions, Purge, StreamId, StreamName};
-use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use bellwether_work::GroupStates;
+use serde_json::json;
+use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::appending::Passing;
+use super::copies::Holdings;
 use super::definitions::DefinitionFile;
 use super::news::Followed;
-use super::stream::{Request, Stored, Stream};
-use super::{Page, PurgeError, ReadStream, StreamError, StreamInfo, keeper};
+use super::reader::Place;
+use super::stream::Stream;
+use super::{PurgeError, StreamError, StreamInfo, keeper};
 
 /// Size in KiB of the appends that wait to be stored, in all streams together. When it is reached, further ones wait for
 /// space, in their order.
@@ -56,6 +65,18 @@ pub(crate) struct Home {
     /// Streams of other nodes that are followed here.
     pub(super) followed: Mutex<Followed>,
     pub(super) newly_followed: Notify,
+    pub(super) holdings: Holdings,
+    reporting: ReportingNode,
+    groups: OnceLock<GroupsOfStreams>,
+}
+
+/// Returns the progress of the work groups of a stream in a term; `None` if they have not begun that term yet.
+struct GroupsOfStreams(Box<dyn Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync>);
+
+impl fmt::Debug for GroupsOfStreams {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("GroupsOfStreams")
+    }
 }
 
 /// What streams use of their node.
@@ -87,31 +108,6 @@ pub(super) struct Table {
     is_stopping: bool,
 }
 
-/// Where a stream is read.
-#[derive(Debug, Clone)]
-pub(super) enum Place {
-    Here(Arc<Stream>),
-    Elsewhere(Arc<Home>, Definition),
-}
-
-impl Place {
-    /// Reads a page.
-    pub(super) async fn page(&self, read: &ReadStream) -> Result<Page, StreamError> {
-        match self {
-            Self::Here(stream) => stream.page(read).await,
-            Self::Elsewhere(home, stream) => home.page_of((stream.id, &stream.name), &stream.home, read).await,
-        }
-    }
-
-    /// Notified of new messages.
-    pub(super) fn watch(&self) -> watch::Receiver<Stored> {
-        match self {
-            Self::Here(stream) => stream.stored.subscribe(),
-            Self::Elsewhere(home, stream) => home.follow_elsewhere(stream),
-        }
-    }
-}
-
 impl Home {
     /// Reads which streams there are.
     pub(crate) fn new(
@@ -119,7 +115,7 @@ impl Home {
         data_dir: &Path,
         cluster: &str,
         (broker, mesh): (&Broker, Option<&Mesh>),
-        supervisor: &Supervisor,
+        (supervisor, reporting): (&Supervisor, &ReportingNode),
     ) -> Arc<Self> {
         let folder = StateFolder::streams(data_dir, &broker.source().node);
         let path = folder.path.clone();
@@ -131,6 +127,10 @@ impl Home {
                 tracing::error!(folder = %path.display(), %err, "cannot read which streams there are: none can be used");
             }
         }
+        let holdings = Holdings::default();
+        let folders = disk.list_folders(&path).unwrap_or_default();
+        let with_files = folders.iter().filter_map(|name| name.parse().ok());
+        with_files.for_each(|id| holdings.add(id));
         Arc::new(Self {
             cluster: cluster.to_owned(),
             node: Arc::new(Surroundings {
@@ -153,6 +153,9 @@ impl Home {
             keys: (random(cluster), AtomicU64::new(1)),
             followed: Mutex::default(),
             newly_followed: Notify::new(),
+            holdings,
+            reporting: reporting.clone(),
+            groups: OnceLock::new(),
         })
     }
 
@@ -162,26 +165,47 @@ impl Home {
         self.learn([]);
         if let Some(mesh) = &self.node.mesh {
             self.answer_nodes(mesh);
+            self.answer_about_copies(mesh);
             let sharing = self.clone().share(mesh.clone());
             self.node.supervisor.spawn_forever("definitions of streams", sharing);
         }
-        let own: Vec<Definition> = self.with_table(|table| {
-            let all = table.definitions.all().filter(|known| known.home == *self.own());
-            all.cloned().collect()
-        });
-        if own.is_empty() {
-            return;
+        let following = self.clone().follow_definitions();
+        self.node.supervisor.spawn_forever("homes of streams", following);
+    }
+
+    /// Tells the streams where they get the progress of their work groups, for their copies.
+    pub(crate) fn set_groups(&self, states: impl Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync + 'static) {
+        // There is one caller.
+        let _ = self.groups.set(GroupsOfStreams(Box::new(states)));
+    }
+
+    pub(super) fn group_states(&self, id: StreamId, term: u64) -> Option<GroupStates> {
+        self.groups.get()?.0(id, term)
+    }
+
+    /// Tells operators of a stream that they have to look at.
+    pub(super) fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
+        let context = json!({"alert_key": format!("{alert_type}:{stream}"), "stream": stream});
+        // A failed broadcast has already been logged.
+        let _ = self
+            .reporting
+            .integration()
+            .broadcast_alert(alert_type, "error", message, context);
+    }
+
+    /// Ends such an alert, if it is open.
+    pub(super) fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
+        let (key, known) = (format!("{alert_type}:{stream}"), self.reporting.alerts().all());
+        if known
+            .iter()
+            .any(|alert| alert.key == key && alert.state != AlertState::Cleared)
+        {
+            let context = mark_as_end(json!({"stream": stream}), &key);
+            let _ = self
+                .reporting
+                .integration()
+                .broadcast_alert(alert_type, "info", message, context);
         }
-        let this = self.clone();
-        self.node.supervisor.spawn("open streams", async move {
-            for definition in own {
-                if definition.settings.is_none() {
-                    this.end(&definition).await;
-                } else if let Err(err) = this.open(&definition).await {
-                    tracing::error!(stream = %definition.name, err = &err as &dyn std::error::Error, "cannot open a stream");
-                }
-            }
-        });
     }
 
     /// Removes messages of a stream of this node.
@@ -222,21 +246,40 @@ impl Home {
             .settings
             .as_ref()
             .map_or(Instance::Events, |settings| settings.instance);
-        let place = match stream.home == *self.own() {
-            true => Place::Here(self.open(&stream).await?),
-            false => Place::Elsewhere(self.clone(), stream),
-        };
-        Ok((place, instance))
+        Ok((self.place_of(stream).await?, instance))
     }
 
-    /// Opens a stream of this node by its id, for another node.
-    pub(super) async fn open_own(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
+    pub(super) async fn place_of(self: &Arc<Self>, stream: Definition) -> Result<Place, StreamError> {
+        Ok(match self.here(&stream).await? {
+            Some(open) => Place::Here(open),
+            None => Place::Elsewhere(self.clone(), Box::new(stream)),
+        })
+    }
+
+    /// Returns a stream if this node serves it. `None` if its home has to be [asked](Self::ask_home): that is another node,
+    /// or the stream is moving.
+    pub(super) async fn here(self: &Arc<Self>, stream: &Definition) -> Result<Option<Arc<Stream>>, StreamError> {
+        match self.open(stream).await {
+            Err(StreamError::HomeAway { .. }) => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    /// The definition of a stream whose home is this node.
+    pub(super) fn own_definition(&self, id: StreamId) -> Result<Definition, StreamError> {
+        let known = self.present_definition(id)?;
+        match known.home == *self.own() {
+            true => Ok(known),
+            false => Err(StreamError::HomeAway { home: known.home }),
+        }
+    }
+
+    /// The definition of a stream that is not deleted.
+    pub(super) fn present_definition(&self, id: StreamId) -> Result<Definition, StreamError> {
         self.table.lock().check_running()?;
-        let own = self
-            .by_id(id)
-            .filter(|known| known.home == *self.own() && known.settings.is_some());
-        match own {
-            Some(own) => self.open(&own).await,
+        match self.by_id(id) {
+            Some(known) if known.settings.is_some() => Ok(known),
+            Some(Definition { name, .. }) => Err(StreamError::Unknown { name }),
             None => {
                 let name = StreamName::new(&id.to_string()).expect("hexadecimal digits are a name");
                 Err(StreamError::Unknown { name })
@@ -244,15 +287,24 @@ impl Home {
         }
     }
 
-    /// Returns a stream of this node, and opens it if necessary.
+    /// Opens a stream of this node by its id, for another node.
+    pub(super) async fn open_own(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
+        self.open(&self.own_definition(id)?).await
+    }
+
+    /// Returns a stream of this node, and opens it if necessary. [`StreamError::HomeAway`] if it is not here at present.
     pub(super) async fn open(self: &Arc<Self>, definition: &Definition) -> Result<Arc<Stream>, StreamError> {
         let cell = {
             let mut table = self.table.lock();
             table.check_running()?;
             let known = table.definitions.by_id(definition.id);
-            if known.is_none_or(|known| known.settings.is_none()) {
+            let Some(known) = known.filter(|known| known.settings.is_some()) else {
                 let name = definition.name.clone();
                 return Err(StreamError::Unknown { name });
+            };
+            if known.home != *self.own() {
+                let home = known.home.clone();
+                return Err(StreamError::HomeAway { home });
             }
             let cell = table.open.entry(definition.id).or_default().clone();
             if !std::mem::replace(&mut table.has_keeper, true) {
@@ -261,39 +313,64 @@ impl Home {
             }
             cell
         };
-        if let Some(stream) = cell.get() {
-            return Ok(stream.clone());
+        let stream = match cell.get() {
+            Some(stream) => stream.clone(),
+            None => {
+                let (this, id) = (self.clone(), definition.id);
+                // No other thread may open the same files after the caller has gone.
+                let opening = async move {
+                    let stream = cell.get_or_try_init(|| this.open_first(id)).await?.clone();
+                    if !stream.is_started.swap(true, Ordering::Relaxed) {
+                        this.start_tasks(&stream);
+                    }
+                    Ok::<_, StreamError>(stream)
+                };
+                self.complete(opening).await?
+            }
+        };
+        match stream.is_ending() {
+            true => Err(stream.gone()),
+            false => Ok(stream),
         }
-        let (this, definition) = (self.clone(), definition.clone());
-        // No other thread may open the same files after the caller has gone.
-        self.complete(async move {
-            let stream = cell.get_or_try_init(|| this.open_first(definition));
-            stream.await.cloned()
-        })
-        .await
     }
 
-    async fn open_first(self: &Arc<Self>, definition: Definition) -> Result<Arc<Stream>, StreamError> {
-        let (this, name) = (self.clone(), definition.name.clone());
-        let opened = on_disk(&*self.node.disk, move || {
-            let folder = this.folder_of(definition.id);
-            match this.node.disk.list(&folder) {
-                Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-                _ => this.open_files(&definition).map(Some),
+    async fn open_first(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
+        let (this, definition) = (self.clone(), self.make_complete(id).await?);
+        let name = definition.name.clone();
+        let opened = on_disk(&*self.node.disk, move || this.open_files(&definition)).await;
+        opened.map_err(|source| StreamError::Storage { name, source })
+    }
+
+    /// Starts the tasks of a stream, once [it is found](Self::opened).
+    fn start_tasks(self: &Arc<Self>, stream: &Arc<Stream>) {
+        // It may have been renamed, or got another home, while it was opened.
+        if let Some(known) = self.by_id(stream.id) {
+            stream.on_definition(&known);
+            if !known.has_term_of(&stream.copying.definition.borrow()) {
+                self.changed.send_replace(());
             }
-        });
-        match opened.await {
-            Ok(Some(stream)) => {
-                let exchange = stream.clone().run_exchange();
-                self.node.supervisor.spawn("topics of a stream", exchange);
-                Ok(stream)
-            }
-            Ok(None) => Err(StreamError::Lost {
-                name,
-                home: self.own().clone(),
-            }),
-            Err(source) => Err(StreamError::Storage { name, source }),
         }
+        let supervisor = &self.node.supervisor;
+        supervisor.spawn("topics of a stream", stream.clone().run_exchange());
+        supervisor.spawn("copies of a stream", self.clone().copy(stream.clone()));
+        self.node.on_stored();
+    }
+
+    /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.
+    pub(super) fn forget_open(&self, stream: &Arc<Stream>) {
+        let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
+        self.table.lock().open.retain(|_, cell| !is_it(cell));
+        self.holdings.add(stream.id);
+        self.changed.send_replace(());
+        self.node.on_stored();
+    }
+
+    /// Whether this node has a stream open as its home, or is opening it.
+    pub(super) fn has_files_open(&self, id: StreamId) -> bool {
+        let table = self.table.lock();
+        // Who opens it holds the cell.
+        let cell = table.open.get(&id);
+        cell.is_some_and(|cell| cell.initialized() || Arc::strong_count(cell) > 1)
     }
 
     /// A stream of this node, if it is open.
@@ -314,15 +391,9 @@ impl Home {
         own.map(|known| known.id).collect()
     }
 
-    pub(super) fn on_renamed(&self, id: StreamId, name: &StreamName) {
-        if let Some(stream) = self.opened(id) {
-            stream.set_name(name);
-        }
-    }
-
     /// Refuses further requests, and ends all streams once the earlier ones are served and nothing that this node has
     /// published is missing. It accepts no more messages then.
-    pub(crate) async fn stop(&self) {
+    pub(crate) async fn stop(self: &Arc<Self>) {
         let open = self.all_open();
         let finishing = async {
             for stream in &open {
@@ -332,19 +403,17 @@ impl Home {
         // What is left is read again after the restart, if its instance is on disk.
         let _ = timeout(FINISH_WITHIN, finishing).await;
         self.table.lock().is_stopping = true;
-        let mut stopping = Vec::new();
         for stream in &open {
-            let (answer, answered) = oneshot::channel();
-            stream.ask(Request::Stop(answer));
-            stopping.push(answered);
-        }
-        for answered in stopping {
-            // A stream that has failed drops the request.
-            let _ = answered.await;
+            stream.stop();
         }
         for stream in &open {
-            stream.exchange.ended().await;
+            stream.ended().await;
         }
+        let with_copies = open.into_iter().filter(|stream| stream.copying.is_awaited());
+        let sending: JoinSet<()> = with_copies
+            .map(|stream| self.clone().send_last_progress(stream))
+            .collect();
+        let _ = timeout(FINISH_WITHIN, sending.join_all()).await;
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -391,10 +460,11 @@ impl Home {
     }
 
     /// Why a stream has dropped a request.
-    pub(super) fn gone(&self, name: &StreamName) -> StreamError {
-        match self.table.lock().check_running() {
-            Err(err) => err,
-            Ok(()) => StreamError::Unknown { name: name.clone() },
+    pub(super) fn gone(&self, id: StreamId, name: &StreamName) -> StreamError {
+        match self.home_of(id) {
+            _ if self.is_stopping() => StreamError::Stopping,
+            Some(home) => StreamError::HomeAway { home },
+            None => StreamError::Unknown { name: name.clone() },
         }
     }
 
@@ -404,11 +474,6 @@ impl Home {
 
     pub(super) fn surroundings(&self) -> &Arc<Surroundings> {
         &self.node
-    }
-
-    /// The folder with the log of a stream.
-    pub(super) fn folder_of(&self, stream: StreamId) -> PathBuf {
-        self.node.folder.join(stream.to_string())
     }
 }
 
@@ -422,6 +487,24 @@ impl Table {
 }
 
 impl Surroundings {
+    /// The folder with the log of a stream.
+    pub(super) fn folder_of(&self, stream: StreamId) -> PathBuf {
+        self.folder.join(stream.to_string())
+    }
+
+    /// Deletes a folder with its files, if there is one. May block.
+    pub(super) fn remove_folder(&self, folder: &Path) -> io::Result<()> {
+        let files = match self.disk.list(folder) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
+            files => files?,
+        };
+        for (name, _) in &files {
+            self.disk.remove(&folder.join(name))?;
+        }
+        self.disk.sync_folder(folder)?;
+        self.disk.remove_folder(folder)
+    }
+
     /// Time since the node started.
     pub(super) fn uptime(&self) -> Duration {
         self.started.elapsed()
@@ -457,6 +540,7 @@ pub(super) fn info(definition: &Definition) -> Option<StreamInfo> {
     Some(StreamInfo {
         name: definition.name.clone(),
         home: definition.home.clone(),
+        holders: definition.holders.clone(),
         created_at: definition.created_at,
         settings: definition.settings.clone()?,
     })

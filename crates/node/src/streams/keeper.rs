@@ -8,7 +8,8 @@ use bellwether_streams::StreamId;
 use tokio::time::sleep;
 
 use super::home::{HOME_BYTES, Home, Surroundings, on_disk};
-use super::stream::{Request, Stream};
+use super::queue::Request;
+use super::stream::Stream;
 
 /// Pause between two rounds while messages are appended.
 const PAUSE: Duration = Duration::from_secs(1);

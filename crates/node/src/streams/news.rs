@@ -1,7 +1,7 @@
 //! How far the streams of other nodes are, for readers that wait for new messages: one question to each home, for all
 //! streams that are followed at this node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) struct Followed {
     homes: BTreeMap<NodeId, BTreeMap<StreamId, watch::Sender<Stored>>>,
 }
 
-/// What a home answers: a stream, its last message, and whether it is gone.
+/// What a home answers: a stream, its last message, and whether it is deleted or has moved.
 type News = Vec<(StreamId, u64, bool)>;
 
 impl Home {
@@ -122,15 +122,7 @@ impl Home {
     /// Answers a node whose readers know these streams up to these messages.
     pub(super) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> News {
         let mut stored = self.surroundings().stored.subscribe();
-        let mut last_known: BTreeMap<StreamId, u64> = known.into_iter().collect();
-        // Streams that are not open yet have their last message only in their files.
-        let ids: BTreeSet<StreamId> = last_known.keys().copied().collect();
-        for id in ids {
-            if self.open_own(id).await.is_err() && self.by_id(id).is_some_and(|known| known.settings.is_some()) {
-                // Its files cannot be read at present.
-                last_known.remove(&id);
-            }
-        }
+        let last_known: BTreeMap<StreamId, u64> = known.into_iter().collect();
         let news = async {
             loop {
                 stored.mark_unchanged();
@@ -146,8 +138,8 @@ impl Home {
     fn news_since(&self, known: &BTreeMap<StreamId, u64>) -> News {
         let present = known.iter().map(|(id, last)| {
             let stored = self.opened(*id).map(|stream| *stream.stored.borrow());
-            // A home that stops is away, and its streams go on.
-            let is_gone = stored.is_none() && !self.is_stopping();
+            // A stream that is not open yet has news once it is. A home that stops is away, and its streams go on.
+            let is_gone = self.home_of(*id).as_ref() != Some(self.own()) && !self.is_stopping();
             (*id, stored.map_or(*last, |stored| stored.last), is_gone)
         });
         present

@@ -5,16 +5,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, StreamLog, StreamOrigin, StreamScan, StreamTopics};
-use bellwether_streams::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Removed};
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_store::{StreamLog, StreamOrigin, StreamScan, StreamTopics};
+use bellwether_streams::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
 
 use super::exchange::Exchange;
 use super::home::{Home, random};
 use super::reading::version_of;
+use super::removing::{Snapshot, StoredPurge};
 use super::request_key;
-use super::stream::{Snapshot, State, StoredPurge, Stream};
-use super::writer::Writer;
+use super::stream::{State, Stream};
+use super::writer::{Uncopied, Writer};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
@@ -27,19 +28,14 @@ impl Home {
     ///
     /// # Errors
     /// Any error of the file system, and files of a later program.
-    pub(super) fn open_files(&self, definition: &Definition) -> io::Result<Arc<Stream>> {
+    pub(super) fn open_files(self: &Arc<Self>, definition: &Definition) -> io::Result<Arc<Stream>> {
         let (node, id) = (self.surroundings().clone(), definition.id);
         // Only streams that are not deleted are opened.
         let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
         let instance = settings.instance;
-        let understand = |record: &[u8]| serde_json::from_slice::<StoredPurge>(record).ok();
-        let folder = StateFolder::purges(&node.folder);
-        let (journal, purges) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
-        let after_purge = purges.iter().map(|stored| stored.then).max_by_key(|then| then.purges);
-        let mut removed = Removed::default();
-        purges.into_iter().for_each(|stored| removed.add(stored.purge));
+        let (journal, mut removed, after_purge) = StoredPurge::read_all(&node, id)?;
 
-        let folder = self.folder_of(id);
+        let folder = node.folder_of(id);
         let origin = StreamOrigin {
             cluster: self.cluster().to_owned(),
             instance,
@@ -49,7 +45,7 @@ impl Home {
         let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
         // If all messages were purged, there are no files.
         let last = last.max(removed.through());
-        let exchange = Exchange::open(&node.disk, StateFolder::exchanges(&node.folder), &id.to_string(), last)?;
+        let exchange = Exchange::open(&node, id, last)?;
         let folder = folder.join(TOPICS);
         node.disk.create_folder(&folder)?;
         let topics = StreamTopics::open(node.disk.clone(), folder)?;
@@ -66,6 +62,9 @@ impl Home {
         let rows_until = match indexed {
             Some(indexed) if known != Snapshot::default() => indexed.last,
             _ => {
+                if is_planted(Planted::PurgeUndoneByIndex) {
+                    removed = Default::default();
+                }
                 topics.clear(removed.through() + 1)?;
                 removed.through()
             }
@@ -78,12 +77,16 @@ impl Home {
         let state = State::new(settings, removed, known);
         let keys = recent_keys(&log)?;
         let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
-        let stream = Stream::new(definition, (log, topics), node, (journal, exchange), state, writer);
+        let stream = Stream::new(definition, (log, topics), self, (journal, exchange), state, writer);
         let stream = Arc::new(stream);
         stream.catch_up(rows_until, known.last)?;
         stream.with_state(|state| state.last = last);
         stream.apply_limits();
         stream.stored.send_modify(|stored| stored.last = last);
+        let purges = stream.with_state(|state| state.purges);
+        stream.copying.written.send_replace(Written { last, purges });
+        // The last messages may have been on their way to the copies when the node ended.
+        stream.writer.lock().uncopied = stream.await_copies().then_some(Uncopied::Other);
         Ok(stream)
     }
 }
@@ -114,6 +117,7 @@ impl Stream {
 fn recent_keys(log: &StreamLog) -> io::Result<AppendedKeys> {
     let mut keys = AppendedKeys::default();
     let recent = log.recent_from(KEY_WINDOW, RECALLED_BYTES);
+    let recent = recent.filter(|_| !is_planted(Planted::RetryAppendedTwice));
     // The messages of an append follow each other and have its key. Its first topic is one of these.
     let (mut key, mut appends) = (None::<String>, BTreeMap::<String, Appended>::new());
     let mut scan = recent.map(|(from, _)| StreamScan::new(log.clone(), from));

@@ -8,25 +8,22 @@
 //! A [`StreamHeader`] stands before the first message, and where it differs from the one before. Signatures are not
 //! verified again: only members of the mesh have a link.
 
-use std::fmt::Display;
-use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::StorageProblem;
-use bellwether_mesh::{Lane, Mesh, NoAnswer};
+use bellwether_mesh::{Feature, Lane, Mesh, NoAnswer};
 use bellwether_message::{
-    BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader, Topic,
+    BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader,
 };
-use bellwether_streams::{
-    Appended, Expect, Limit, Purge, StreamId, StreamName, StreamSettings, TooManyPurges, WrongVersion,
-};
+use bellwether_streams::{Appended, Expect, Purge, StreamId, StreamName, StreamSettings};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::home::Home;
-use super::{AppendError, Page, PurgeError, ReadStream, SetStreamError, StreamError, StreamFigures, StreamMessage};
+use super::refused::Refused;
+use super::{Page, ReadStream, StreamError, StreamFigures, StreamMessage};
 
 /// Subject of the questions.
 const SUBJECT: &str = "stream";
@@ -63,6 +60,32 @@ pub(super) enum Question {
     Captured(StreamId, MessageId),
     /// Waits until one of these streams has another last message than known. Returns a list of those that have.
     News(Vec<(StreamId, u64)>),
+    /// Returns the definition of a stream, also of a deleted one, if the node knows it.
+    Known(StreamId),
+    /// Creates a stream at this node, unless there is one. Answered like [`Set`](Self::Set).
+    Create(StreamName, StreamSettings),
+    /// Hands a stream over to another node. Returns its definition then.
+    HandOver(StreamId, NodeId),
+    /// Makes the node that is asked the home, in place of a lost one. Returns the definition then.
+    TakeOver(StreamId),
+    /// Returns the figures of one stream, once it is open.
+    FiguresOf(StreamId),
+}
+
+impl Question {
+    /// The stream whose home is asked, wherever that is.
+    fn stream(&self) -> Option<StreamId> {
+        match self {
+            Self::Delete(id)
+            | Self::Purge(id, _)
+            | Self::Read(id, _)
+            | Self::Topics(id, _)
+            | Self::Captured(id, _)
+            | Self::HandOver(id, _)
+            | Self::FiguresOf(id) => Some(*id),
+            _ => None,
+        }
+    }
 }
 
 /// An append without its messages.
@@ -85,126 +108,11 @@ struct PageHead {
     pending: u64,
 }
 
-/// Why the home of a stream refuses a request.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Refused {
-    Unknown,
-    Stopping,
-    Lost,
-    Storage(String),
-    WrongVersion(WrongVersion),
-    WrongLast(u64, Option<String>),
-    OtherTopic(Topic),
-    Full(Limit),
-    HomeFull(u64),
-    UnknownOutcome,
-    NotStored(StorageProblem),
-    TooManyPurges,
-    /// Any other reason.
-    Words(String),
-}
-
-impl Refused {
-    fn words(err: &dyn Display) -> Self {
-        Self::Words(err.to_string())
-    }
-
-    pub(super) fn of_stream(self, name: &StreamName, home: &NodeId) -> StreamError {
-        let (name, home) = (name.clone(), home.clone());
-        match self {
-            Self::Unknown => StreamError::Unknown { name },
-            Self::Stopping => StreamError::HomeAway { home },
-            Self::Lost => StreamError::Lost { name, home },
-            Self::Storage(words) => StreamError::Storage {
-                name,
-                source: io::Error::other(words),
-            },
-            Self::Words(words) => StreamError::Refused { home, words },
-            other => StreamError::Refused {
-                home,
-                words: format!("{other:?}"),
-            },
-        }
-    }
-
-    pub(super) fn of_append(self, name: &StreamName, home: &NodeId) -> AppendError {
-        match self {
-            Self::WrongVersion(wrong) => wrong.into(),
-            Self::WrongLast(last, key) => AppendError::WrongLast { last, key },
-            Self::OtherTopic(topic) => AppendError::OtherTopic {
-                topic,
-                stream: name.clone(),
-            },
-            Self::Full(limit) => AppendError::Full(limit),
-            Self::HomeFull(limit) => AppendError::HomeFull { limit },
-            Self::UnknownOutcome => AppendError::UnknownOutcome,
-            Self::NotStored(problem) => AppendError::NotStored(problem),
-            other => other.of_stream(name, home).into(),
-        }
-    }
-}
-
-impl Refused {
-    pub(super) fn of_purge(self, name: &StreamName, home: &NodeId) -> PurgeError {
-        match self {
-            Self::TooManyPurges => PurgeError::TooMany(TooManyPurges),
-            other => other.of_stream(name, home).into(),
-        }
-    }
-}
-
-impl From<StreamError> for Refused {
-    fn from(err: StreamError) -> Self {
-        match err {
-            StreamError::Unknown { .. } => Self::Unknown,
-            StreamError::Stopping => Self::Stopping,
-            StreamError::Lost { .. } => Self::Lost,
-            StreamError::Storage { source, .. } => Self::Storage(source.to_string()),
-            other => Self::words(&other),
-        }
-    }
-}
-
-impl From<AppendError> for Refused {
-    fn from(err: AppendError) -> Self {
-        match err {
-            AppendError::Stream(err) => err.into(),
-            AppendError::WrongVersion(wrong) => Self::WrongVersion(wrong),
-            AppendError::WrongLast { last, key } => Self::WrongLast(last, key),
-            AppendError::OtherTopic { topic, .. } => Self::OtherTopic(topic),
-            AppendError::Full(limit) => Self::Full(limit),
-            AppendError::HomeFull { limit } => Self::HomeFull(limit),
-            AppendError::UnknownOutcome => Self::UnknownOutcome,
-            AppendError::NotStored(problem) => Self::NotStored(problem),
-            other => Self::words(&other),
-        }
-    }
-}
-
-impl From<PurgeError> for Refused {
-    fn from(err: PurgeError) -> Self {
-        match err {
-            PurgeError::Stream(err) => err.into(),
-            PurgeError::TooMany(_) => Self::TooManyPurges,
-            PurgeError::QueueGroup => Self::words(&err),
-        }
-    }
-}
-
-impl From<SetStreamError> for Refused {
-    fn from(err: SetStreamError) -> Self {
-        match err {
-            SetStreamError::Stream(err) => err.into(),
-            other => Self::words(&other),
-        }
-    }
-}
-
 impl Home {
-    /// Asks the home of a stream. While it is away, waits for its return. The question may arrive twice.
+    /// Asks the home of a stream, which may be this node. While it is away, waits for its return, or for another home. The
+    /// question may arrive twice.
     pub(super) async fn ask_home<T: DeserializeOwned>(
-        &self,
+        self: &Arc<Self>,
         home: &NodeId,
         question: &Question,
     ) -> Result<T, StreamError> {
@@ -213,25 +121,33 @@ impl Home {
 
     /// Asks the home of a stream, and also returns the messages of the answer.
     async fn ask_with_messages<T: DeserializeOwned>(
-        &self,
+        self: &Arc<Self>,
         home: &NodeId,
         question: &Question,
     ) -> Result<(T, Vec<Envelope>), StreamError> {
-        let (question, mut lost_at) = (frame(question, &[]), None);
+        let (framed, mut lost_at) = (frame(question, &[]), None);
         loop {
-            match self.send(home, &question).await {
+            let present = question.stream().and_then(|id| self.home_of(id));
+            let home = present.as_ref().unwrap_or(home);
+            match self.send(home, &framed).await {
                 Ok(answer) => return unframe(&answer).ok_or_else(|| outdated(home)),
-                // A node that has just started refuses questions until its streams are there.
+                Err(_) if self.is_stopping() => return Err(StreamError::Stopping),
+                // A node refuses questions until its streams are there, and while one moves.
                 Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
-                Err(NoAnswer::Refused) => return Err(outdated(home)),
+                Err(NoAnswer::Refused) if self.is_outdated(home) => return Err(outdated(home)),
                 Err(_) => return Err(StreamError::HomeAway { home: home.clone() }),
             }
         }
     }
 
+    fn is_outdated(&self, node: &NodeId) -> bool {
+        let features = self.surroundings().mesh.as_ref().and_then(|mesh| mesh.features(node));
+        features.is_some_and(|features| !features.has(Feature::StreamCopies))
+    }
+
     /// Asks another node for something that it knows, without a second attempt.
     pub(super) async fn ask_once<T: DeserializeOwned>(
-        &self,
+        self: &Arc<Self>,
         node: &NodeId,
         question: &Question,
     ) -> Result<T, NoAnswer> {
@@ -241,14 +157,25 @@ impl Home {
     }
 
     /// Sends a question once, and waits as long as the link is up.
-    pub(super) async fn send(&self, node: &NodeId, question: &[u8]) -> Result<Vec<u8>, NoAnswer> {
-        let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
-        mesh.ask(node, Lane::Urgent, SUBJECT, question).await
+    ///
+    /// Boxed, because an answer may have to ask, too.
+    pub(super) fn send<'a>(
+        self: &'a Arc<Self>,
+        node: &'a NodeId,
+        question: &'a [u8],
+    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, NoAnswer>> + Send + 'a>> {
+        Box::pin(async move {
+            if node == self.own() {
+                return self.answer(question).await.ok_or(NoAnswer::Refused);
+            }
+            let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
+            mesh.ask(node, Lane::Urgent, SUBJECT, question).await
+        })
     }
 
     /// Reads a page of a stream that another node keeps.
     pub(super) async fn page_of(
-        &self,
+        self: &Arc<Self>,
         (id, name): (StreamId, &StreamName),
         home: &NodeId,
         read: &ReadStream,
@@ -279,66 +206,60 @@ impl Home {
         });
     }
 
+    /// `None` refuses the question: the other node asks again, perhaps elsewhere.
     async fn answer(self: &Arc<Self>, question: &[u8]) -> Option<Vec<u8>> {
         let (question, messages) = unframe::<Question>(question)?;
-        let answer = match question {
-            Question::Reserve(name, id, home) => frame(&self.on_reserve(&name, id, home), &[]),
-            Question::Find(name) => frame(&self.known(&name).ok().flatten(), &[]),
+        let with_definition = |name: &StreamName, is_new: bool| (is_new, self.known(name).ok().flatten());
+        match question {
+            Question::Reserve(name, id, home) => Some(frame(&self.on_reserve(&name, id, home), &[])),
+            Question::Find(name) => Some(frame(&self.known(&name).ok().flatten(), &[])),
+            Question::Known(id) => Some(frame(&self.by_id(id), &[])),
             Question::Set(name, settings, is_known) => {
                 let is_there = !is_known || matches!(self.known(&name), Ok(Some(_)));
                 let set = match is_there {
                     true => self.set_here(&name, None, settings).await.map_err(Refused::from),
                     false => Err(Refused::Unknown),
                 };
-                frame(&set.map(|is_new| (is_new, self.known(&name).ok().flatten())), &[])
+                Some(frame(&set.map(|is_new| with_definition(&name, is_new)), &[]))
+            }
+            Question::Create(name, settings) => {
+                let set = self.set(&name, settings).await;
+                outcome(set.map(|is_new| with_definition(&name, is_new)), &[])
             }
             Question::Delete(id) => {
-                let deleted = self.delete_here(id).await.map_err(Refused::from);
-                frame(&deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
+                let deleted = self.delete_here(id, false).await;
+                outcome(deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
             }
-            Question::Figures => frame(&self.figures_here().await, &[]),
+            Question::Figures => Some(frame(&self.figures_here().await, &[])),
             Question::Purge(id, purge) => {
-                let purged = async {
-                    let stream = self.open_own(id).await?;
-                    self.purge(&stream, purge).await
-                };
-                frame(&purged.await.map_err(Refused::from), &[])
+                outcome(async { self.purge(&self.open_own(id).await?, purge).await }.await, &[])
             }
-            Question::Append(id, appends) => frame(&self.append_for_node(id, appends, messages).await, &[]),
+            Question::Append(id, appends) => Some(frame(&self.append_for_node(id, appends, messages).await, &[])),
             Question::Read(id, read) => {
-                let page = async { self.open_own(id).await?.page(&read).await };
-                match page.await {
-                    Ok(Page {
-                        messages,
-                        through,
-                        is_end,
-                        pending,
-                    }) => {
-                        let messages: Vec<Envelope> = messages.into_iter().map(|message| message.envelope).collect();
-                        let head = PageHead {
-                            through,
-                            is_end,
-                            pending,
-                        };
-                        frame(&Ok::<_, Refused>(head), &messages)
+                let (page, mut messages) = (async { self.open_own(id).await?.page(&read).await }.await, Vec::new());
+                let head = page.map(|page| {
+                    messages.extend(page.messages.into_iter().map(|message| message.envelope));
+                    PageHead {
+                        through: page.through,
+                        is_end: page.is_end,
+                        pending: page.pending,
                     }
-                    Err(err) => frame(&Err::<PageHead, _>(Refused::from(err)), &[]),
-                }
+                });
+                outcome(head, &messages)
             }
             Question::Topics(id, pattern) => {
-                let topics = async { self.open_own(id).await?.topics_of(pattern).await };
-                frame(&topics.await.map_err(Refused::from), &[])
+                outcome(async { self.open_own(id).await?.topics_of(pattern).await }.await, &[])
             }
-            Question::Captured(id, message) => {
-                let is_captured = match self.open_own(id).await {
-                    Ok(stream) => stream.exchange.captured(&message).await,
-                    Err(_) => false,
-                };
-                frame(&is_captured, &[])
-            }
-            Question::News(known) => frame(&self.wait_for_news(known).await, &[]),
-        };
-        Some(answer)
+            Question::Captured(id, message) => match self.open_own(id).await {
+                Ok(stream) => Some(frame(&stream.exchange.captured(&message).await, &[])),
+                Err(StreamError::HomeAway { .. }) => None,
+                Err(_) => Some(frame(&false, &[])),
+            },
+            Question::News(known) => Some(frame(&self.wait_for_news(known).await, &[])),
+            Question::HandOver(id, to) => outcome(self.hand_over(id, to).await, &[]),
+            Question::TakeOver(id) => outcome(self.take_over(id).await, &[]),
+            Question::FiguresOf(id) => outcome(self.open_own(id).await.map(|stream| stream.figures()), &[]),
+        }
     }
 
     /// What each stream of this node has.
@@ -350,6 +271,14 @@ impl Home {
             all.push((id, figures.map_err(Refused::from)));
         }
         all
+    }
+}
+
+/// The answer with an outcome; `None` if this node is not the home of the stream at present.
+fn outcome(outcome: Result<impl Serialize, impl Into<Refused>>, messages: &[Envelope]) -> Option<Vec<u8>> {
+    match outcome.map_err(Into::into) {
+        Err(Refused::Stopping) => None,
+        outcome => Some(frame(&outcome, messages)),
     }
 }
 
@@ -390,11 +319,16 @@ pub(super) fn frame(head: &impl Serialize, messages: &[Envelope]) -> Vec<u8> {
     framed
 }
 
+/// The head of a question or an answer, and what follows it; `None` if it is malformed.
+pub(super) fn split_head<T: DeserializeOwned>(framed: &[u8]) -> Option<(T, &[u8])> {
+    let (length, rest) = framed.split_first_chunk()?;
+    let (head, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    Some((serde_json::from_slice(head).ok()?, rest))
+}
+
 /// Takes a question or an answer apart; `None` if it is malformed.
 pub(super) fn unframe<T: DeserializeOwned>(framed: &[u8]) -> Option<(T, Vec<Envelope>)> {
-    let (length, rest) = framed.split_first_chunk()?;
-    let (head, mut rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    let head = serde_json::from_slice(head).ok()?;
+    let (head, mut rest) = split_head(framed)?;
     let (mut messages, mut open) = (Vec::new(), None::<(StoredReader, BatchBuilder)>);
     while !rest.is_empty() {
         let (header, behind) = take(
@@ -434,7 +368,7 @@ pub(super) type Outcomes = Vec<Result<Appended, Refused>>;
 
 #[cfg(test)]
 mod tests {
-    use bellwether_message::{Draft, Epoch, Instance, Sealer, Timestamp};
+    use bellwether_message::{Draft, Epoch, Instance, Sealer, Timestamp, Topic};
 
     use super::*;
 

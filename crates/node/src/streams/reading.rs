@@ -7,19 +7,15 @@ use std::sync::Arc;
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan};
-use tokio::sync::watch;
 
-use super::home::{Place, on_disk};
-use super::stream::{Stored, Stream};
-use super::writer::literal_beginning;
+use super::home::on_disk;
+use super::stream::Stream;
 use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
 
 /// A page ends with the message that reaches this size in bytes.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes that are searched for one page. If they have too few of the messages wanted, the page is shorter.
 const SEARCHED_BYTES: usize = 16 * 1024 * 1024;
-/// Number of topics whose newest messages a reader finds at once: each time, it goes through all topics.
-const TOPICS_AT_ONCE: usize = 65_536;
 /// Number of places at which readers have stopped and may go on.
 const MAX_BOOKMARKS: usize = 64;
 
@@ -45,12 +41,12 @@ impl Bookmarks {
 
 /// Rows found in the index.
 #[derive(Debug, Default)]
-struct Found {
-    rows: VecDeque<Row>,
+pub(super) struct Found {
+    pub(super) rows: VecDeque<Row>,
     /// Everything selected up to this number is among the rows.
     through: u64,
     /// Number of selected messages that are not returned yet, if they are counted.
-    pending: u64,
+    pub(super) pending: u64,
 }
 
 impl Stream {
@@ -140,7 +136,7 @@ impl Stream {
     }
 
     /// Reads the next of the rows that were found.
-    fn read_found(&self, found: &mut Found, max: usize, last: u64) -> io::Result<Page> {
+    pub(super) fn read_found(&self, found: &mut Found, max: usize, last: u64) -> io::Result<Page> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while bytes < PAGE_BYTES
             && rows.len() < max
@@ -266,7 +262,7 @@ impl Stream {
     }
 
     /// The newest messages of all topics that are selected, the oldest of them first.
-    fn newest_of_topics(&self, read: &ReadStream, last: u64, max: usize) -> io::Result<Found> {
+    pub(super) fn newest_of_topics(&self, read: &ReadStream, last: u64, max: usize) -> io::Result<Found> {
         let (mut rows, mut replaced) = (BTreeMap::new(), Vec::new());
         let mut add = |row: Row| {
             let is_next = rows.len() <= max || rows.last_key_value().is_some_and(|(last, _)| row.number < *last);
@@ -411,6 +407,18 @@ impl StreamMessage {
     }
 }
 
+/// The beginning that all topics of a pattern have.
+pub(super) fn literal_beginning(pattern: &str) -> &str {
+    let mut end = 0;
+    for level in pattern.split_inclusive(':') {
+        if matches!(level.trim_end_matches(':'), "*" | "+") {
+            break;
+        }
+        end += level.len();
+    }
+    pattern.get(..end).unwrap_or_default()
+}
+
 /// The version that a stored message carries.
 pub(super) fn version_of(envelope: &Envelope) -> u64 {
     let head = envelope.head();
@@ -420,159 +428,4 @@ pub(super) fn version_of(envelope: &Envelope) -> u64 {
         .next()
         .and_then(|version| version.parse().ok());
     version.unwrap_or_default()
-}
-
-/// Reads a stream and follows it. To continue later or at another node, read after the [last number](Self::through).
-#[derive(Debug)]
-pub struct StreamReader {
-    place: Place,
-    read: ReadStream,
-    ready: VecDeque<StreamMessage>,
-    /// Newest messages of topics that are not read yet.
-    found: Found,
-    through: u64,
-    /// Whether the last page has come to the end.
-    is_at_end: bool,
-    stored: watch::Receiver<Stored>,
-}
-
-impl StreamReader {
-    pub(super) fn new(place: Place, read: ReadStream) -> Self {
-        Self {
-            stored: place.watch(),
-            through: read.after,
-            place,
-            read,
-            ready: VecDeque::new(),
-            found: Found::default(),
-            is_at_end: false,
-        }
-    }
-
-    /// Waits for the next message. `None` once the stream is deleted or this node stops. Cancel safe.
-    ///
-    /// # Errors
-    /// [`StreamError::Storage`], and [`StreamError::HomeAway`] if the home does not answer for some seconds. It can be
-    /// called again later.
-    pub async fn next(&mut self) -> Result<Option<StreamMessage>, StreamError> {
-        loop {
-            if let Some(message) = self.ready.pop_front() {
-                self.through = message.number;
-                return Ok(Some(message));
-            }
-            self.through = self.read.after;
-            let stored = *self.stored.borrow_and_update();
-            if stored.has_ended {
-                return Ok(None);
-            }
-            if let (true, Place::Elsewhere(_, stream)) = (stored.is_away, &self.place) {
-                let home = stream.home.clone();
-                return Err(StreamError::HomeAway { home });
-            }
-            match self.page_of(stored).await? {
-                Some(page) => self.ready.extend(page.messages),
-                // Ends with the stream.
-                None if self.stored.changed().await.is_err() => return Ok(None),
-                None => {}
-            }
-        }
-    }
-
-    /// Waits for the next page. At the end of the stream, returns an empty one once, and then waits for new messages.
-    /// `None` once the stream is deleted or this node stops.
-    ///
-    /// # Errors
-    /// As for [`next`](Self::next).
-    pub async fn next_page(&mut self) -> Result<Option<Page>, StreamError> {
-        loop {
-            let stored = *self.stored.borrow_and_update();
-            if stored.has_ended {
-                return Ok(None);
-            }
-            if let (true, Place::Elsewhere(_, stream)) = (stored.is_away, &self.place) {
-                let home = stream.home.clone();
-                return Err(StreamError::HomeAway { home });
-            }
-            if let Some(page) = self.page_of(stored).await? {
-                self.is_at_end = page.is_end;
-                return Ok(Some(page));
-            }
-            // Of a stream elsewhere, it is not known at first how far it is.
-            if !self.is_at_end {
-                let page = self.place.page(&self.read).await?;
-                self.read.after = page.through;
-                self.is_at_end = page.is_end;
-                return Ok(Some(page));
-            }
-            if self.stored.changed().await.is_err() {
-                return Ok(None);
-            }
-        }
-    }
-
-    /// Reads on without waiting. `None` if nothing was appended since.
-    pub(super) async fn page(&mut self, max: usize) -> Result<Option<Page>, StreamError> {
-        let stored = *self.stored.borrow_and_update();
-        self.read.max = max;
-        self.page_of(stored).await
-    }
-
-    /// All messages up to this number were read.
-    pub(super) fn after(&self) -> u64 {
-        self.read.after
-    }
-
-    async fn page_of(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
-        if stored.last <= self.read.after {
-            return Ok(None);
-        }
-        if self.read.last_per_topic {
-            // First the newest of each topic, as they are now, and then everything.
-            self.read.until = self.read.until.min(stored.last);
-            if self.read.after >= self.read.until {
-                (self.read.last_per_topic, self.read.until) = (false, u64::MAX);
-            }
-        }
-        let page = match &self.place {
-            Place::Here(stream) if self.read.last_per_topic => {
-                let stream = stream.clone();
-                self.next_newest(stream).await?
-            }
-            place => place.page(&self.read).await?,
-        };
-        self.read.after = page.through;
-        Ok(Some(page))
-    }
-
-    /// Waits for a change of the stream since the last page.
-    pub(super) async fn changed(&mut self) {
-        if self.stored.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    }
-
-    /// Everything selected up to this number was returned.
-    pub fn through(&self) -> u64 {
-        self.through
-    }
-
-    /// Reads the next of the newest messages of all topics.
-    async fn next_newest(&mut self, stream: Arc<Stream>) -> Result<Page, StreamError> {
-        let (reading, read) = (stream.clone(), self.read.clone());
-        let mut found = std::mem::take(&mut self.found);
-        let next = move || {
-            if found.rows.is_empty() {
-                found = reading.newest_of_topics(&read, read.until, TOPICS_AT_ONCE)?;
-                found.pending = if read.counts { reading.count(&read)? } else { 0 };
-            }
-            let mut page = reading.read_found(&mut found, read.max, read.until)?;
-            found.pending = found.pending.saturating_sub(page.messages.len() as u64);
-            page.pending = found.pending;
-            Ok((page, found))
-        };
-        let next = on_disk(&*stream.node.disk, next).await;
-        let (page, found) = next.map_err(|err| stream.storage_error(err))?;
-        self.found = found;
-        Ok(page)
-    }
 }

@@ -11,7 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::home::{Home, new_id, on_disk};
-use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER, Refused};
+use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER};
+use super::refused::Refused;
 use super::{SetStreamError, StreamError};
 
 /// Name of the list of definitions.
@@ -39,6 +40,10 @@ impl SharedRecords for Sharing {
                 digest.number(known.id.0);
                 digest.number(known.term);
                 digest.number(known.change);
+                // Two nodes may have taken it over at the same time.
+                if known.term > 1 {
+                    digest.text(known.home.as_str());
+                }
             }
             (digest.value(), table.definitions.all().next().is_none())
         })
@@ -80,18 +85,12 @@ impl Home {
             return;
         }
         self.changed.send_replace(());
+        self.surroundings().stored.send_replace(());
         let this = self.clone();
         self.surroundings().supervisor.spawn("store streams", async move {
             let home = this.clone();
-            let stored = learned.clone();
-            if let Err(err) = on_disk(&*this.surroundings().disk, move || home.store_all(stored)).await {
+            if let Err(err) = on_disk(&*this.surroundings().disk, move || home.store_all(learned)).await {
                 tracing::warn!(%err, "the streams of other nodes cannot be stored: after a restart, this node asks for them again");
-            }
-            // Deleted at another node, while this one was away.
-            for deleted in learned.iter().filter(|known| known.home == *this.own()) {
-                if deleted.settings.is_none() {
-                    this.end(deleted).await;
-                }
             }
             for renamed in renamed {
                 this.rename(renamed).await;
@@ -101,11 +100,15 @@ impl Home {
 
     /// Gives a stream of this node another name, because an older one has the same.
     async fn rename(self: &Arc<Self>, renamed: Definition) {
-        let (id, name) = (renamed.id, renamed.name.clone());
+        let name = renamed.name.clone();
         match self.store(renamed, None).await {
             Ok(true) => {
                 tracing::error!(stream = %name, "two nodes have created a stream of the same name while the mesh was divided: the one of this node has this name from now on");
-                self.on_renamed(id, &name);
+                let message = format!(
+                    "a stream was created on both sides of a partition: that of {} is now {name}",
+                    self.own()
+                );
+                self.raise_alert("stream_renamed", &name, &message);
             }
             // The next exchange of definitions finds it again.
             Ok(false) => {}
@@ -136,20 +139,63 @@ impl Home {
                     }
                 }
             };
-            if home == *self.own() {
-                return self.set_here(name, None, settings).await;
-            }
-            let question = Question::Set(name.clone(), settings.clone(), is_known);
-            let set: Result<Result<(bool, Option<Definition>), Refused>, _> = self.ask_home(&home, &question).await;
-            match set.and_then(|set| set.map_err(|refused| refused.of_stream(name, &home))) {
-                Ok((is_new, definition)) => {
-                    self.learn(definition);
-                    return Ok(is_new);
+            let set = match home == *self.own() {
+                true => self.set_here(name, None, settings.clone()).await,
+                false => {
+                    self.set_at(&home, name, &Question::Set(name.clone(), settings.clone(), is_known))
+                        .await
                 }
-                // It is about to create the stream, or has deleted it.
-                Err(StreamError::Unknown { .. }) if began.elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
-                Err(err) => return Err(err.into()),
+            };
+            match set {
+                // The home is about to create the stream, has deleted it, or hands it over.
+                Err(SetStreamError::Stream(StreamError::Unknown { .. } | StreamError::HomeAway { .. }))
+                    if began.elapsed() < AWAY_WITHIN =>
+                {
+                    sleep(RETRY_AFTER).await;
+                }
+                set => return set,
             }
+        }
+    }
+
+    /// Has a node create or change a stream. Returns whether it is new.
+    pub(super) async fn set_at(
+        self: &Arc<Self>,
+        node: &NodeId,
+        name: &StreamName,
+        question: &Question,
+    ) -> Result<bool, SetStreamError> {
+        let set: Result<(bool, Option<Definition>), Refused> = self.ask_home(node, question).await?;
+        let (is_new, definition) = set.map_err(|refused| refused.of_set(name, node))?;
+        self.learn(definition);
+        Ok(is_new)
+    }
+
+    /// The latest definition of a stream that any member knows.
+    pub(super) async fn latest(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
+        self.joined().await;
+        let mut asked = self.ask_others(|| Question::Known(id));
+        while let Some(answer) = asked.join_next().await {
+            self.learn(answer.ok().flatten());
+        }
+        self.present_definition(id)
+    }
+
+    /// Asks all other members for a definition.
+    fn ask_others(self: &Arc<Self>, question: impl Fn() -> Question) -> JoinSet<Option<Definition>> {
+        let members = living(self.surroundings().members()).into_iter();
+        let mut asked = JoinSet::new();
+        for (node, _) in members.filter(|(node, _)| node != self.own()) {
+            let (this, question) = (self.clone(), question());
+            asked.spawn(async move { this.ask_once(&node, &question).await.ok().flatten() });
+        }
+        asked
+    }
+
+    /// Waits for the first join of this node, some seconds at most.
+    async fn joined(&self) {
+        if let Some(mesh) = &self.surroundings().mesh {
+            let _ = timeout(JOINED_WITHIN, mesh.joined()).await;
         }
     }
 
@@ -158,14 +204,9 @@ impl Home {
         if let Some(known) = self.known(name)? {
             return Ok(known);
         }
-        let members = living(self.surroundings().members()).into_iter();
-        let mut asked = JoinSet::new();
-        for (node, _) in members.filter(|(node, _)| node != self.own()) {
-            let (this, question) = (self.clone(), Question::Find(name.clone()));
-            asked.spawn(async move { this.ask_once::<Option<Definition>>(&node, &question).await });
-        }
+        let mut asked = self.ask_others(|| Question::Find(name.clone()));
         while let Some(answer) = asked.join_next().await {
-            if let Ok(Ok(Some(found))) = answer {
+            if let Ok(Some(found)) = answer {
                 self.learn([found.clone()]);
                 return Ok(found);
             }
@@ -177,7 +218,7 @@ impl Home {
     /// another node has it, or is about to create it.
     async fn reserve(self: &Arc<Self>, name: &StreamName, id: StreamId) -> Option<NodeId> {
         let mesh = self.surroundings().mesh.as_ref()?;
-        let _ = timeout(JOINED_WITHIN, mesh.joined()).await;
+        self.joined().await;
         for node in mesh.ranked_for(name.as_str()) {
             if node == *self.own() {
                 return self.on_reserve(name, id, node);

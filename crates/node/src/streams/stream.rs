@@ -2,26 +2,25 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 
 use bellwether_lock::Mutex;
 use bellwether_message::Batch;
 use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
-use bellwether_streams::{Appended, Definition, Newest, Purge, Removed, StreamId, StreamName, StreamSettings, Usage};
-use serde::{Deserialize, Serialize};
-use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use bellwether_streams::{Definition, Newest, Purge, Removed, StreamId, StreamName, StreamSettings, Usage};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::copies::Copying;
 use super::exchange::Exchange;
-use super::home::Surroundings;
+use super::home::{Home, Surroundings};
+use super::queue::Queue;
 use super::reading::Bookmarks;
+use super::removing::Snapshot;
 use super::writer::Writer;
-use super::{Append, AppendError, PurgeError, SetStreamError, StreamError, StreamFigures};
+use super::{StreamError, StreamFigures, TooFewCopies};
 
-/// Appends are stored together up to this size in bytes. One that is larger is stored alone.
-const GROUP_BYTES: usize = 512 * 1024;
 /// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
 pub(super) const WRITTEN_ROWS: usize = 65_536;
 /// Maximum number of rows that may be in memory while others are being written. Then appending waits for that.
@@ -30,26 +29,25 @@ const MAX_UNWRITTEN: usize = 262_144;
 const TAIL_BYTES: usize = 256 * 1024;
 
 /// A stream.
-///
-/// Requests wait in a queue, whose size the senders limit ([`Home::space_for`](super::Home::space_for)). While there are
-/// any, one thread serves them, so an idle stream has none.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    /// Changes if an older stream of the same name is found.
-    name: Mutex<StreamName>,
     pub(super) id: StreamId,
     pub(super) log: StreamLog,
     pub(super) topics: StreamTopics,
+    pub(super) home: Weak<Home>,
     pub(super) node: Arc<Surroundings>,
     /// The purges on disk. `None` once the stream has ended.
-    journal: Mutex<Option<Journal>>,
+    pub(super) journal: Mutex<Option<Journal>>,
     state: Mutex<State>,
-    queue: Mutex<Queue>,
+    pub(super) queue: Mutex<Queue>,
     /// Locked by the thread that serves the queue.
-    writer: Mutex<Writer>,
+    pub(super) writer: Mutex<Writer>,
     pub(super) stored: watch::Sender<Stored>,
     pub(super) exchange: Exchange,
+    pub(super) copying: Copying,
     pub(super) bookmarks: Mutex<Bookmarks>,
+    /// Whether its tasks are started.
+    pub(super) is_started: AtomicBool,
 }
 
 /// How far a stream is stored.
@@ -57,7 +55,7 @@ pub(crate) struct Stream {
 pub(super) struct Stored {
     /// Number of the last message that can be read.
     pub(super) last: u64,
-    /// Whether nothing will follow, because the stream is deleted or the node stops.
+    /// Whether nothing will follow here, because the stream is deleted or has moved, or the node stops.
     pub(super) has_ended: bool,
     /// Whether its home is another node that does not answer.
     pub(super) is_away: bool,
@@ -74,99 +72,20 @@ pub(super) struct State {
     pub(super) last: u64,
     /// Number of purges that were stored.
     pub(super) purges: u64,
+    /// The last ones of these, for the copies.
+    pub(super) recent_purges: VecDeque<Purge>,
     /// The number up to which everything is removed, as it was stored last.
-    noted: u64,
+    pub(super) noted: u64,
     /// The newest messages.
     pub(super) tail: VecDeque<Batch>,
     pub(super) tail_bytes: usize,
-}
-
-/// The state of a stream at one moment, as JSON. It is written with the rows of the index, and with each purge. What was
-/// appended later is read from the log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Snapshot {
-    /// Number of the last message.
-    pub(super) last: u64,
-    /// Everything up to this number was removed.
-    pub(super) removed: u64,
-    /// Number of purges that were stored before.
-    pub(super) purges: u64,
-    /// Number and size of the messages that are not removed.
-    #[serde(flatten)]
-    pub(super) usage: Usage,
-}
-
-/// A purge on disk, in `streams/NODE/purges/ID-N.journal`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredPurge {
-    #[serde(flatten)]
-    pub(super) purge: Purge,
-    /// The state after it.
-    pub(super) then: Snapshot,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    waiting: VecDeque<Request>,
-    /// Whether a thread serves the queue.
-    is_served: bool,
-    /// Whether further requests are dropped.
-    is_closed: bool,
-}
-
-/// What the thread of a stream is asked for. A request that is dropped is answered by that.
-#[derive(Debug)]
-pub(super) enum Request {
-    Append(Waiting),
-    Purge(Purge, oneshot::Sender<Result<u64, PurgeError>>),
-    Change {
-        settings: StreamSettings,
-        answer: oneshot::Sender<Result<(), SetStreamError>>,
-    },
-    /// Removes messages that have become too old.
-    Expire,
-    /// Marks the end of the log, and closes the stream.
-    Stop(oneshot::Sender<()>),
-    /// Deletes the log, and closes the stream.
-    Delete(oneshot::Sender<io::Result<()>>),
-}
-
-/// An append that waits to be stored.
-#[derive(Debug)]
-pub(super) struct Waiting {
-    pub(super) append: Append,
-    /// Size in bytes, a little too high.
-    pub(super) bytes: usize,
-    pub(super) answer: oneshot::Sender<Result<Appended, AppendError>>,
-    /// Its space in the queues of all streams. `None` if its sender limits what waits.
-    pub(super) _space: Option<OwnedSemaphorePermit>,
-    /// Set once one of several captured messages is refused. `None` for appends.
-    pub(super) is_refused: Option<Arc<AtomicBool>>,
-}
-
-impl Waiting {
-    pub(super) fn new(
-        append: Append,
-        bytes: usize,
-        space: Option<OwnedSemaphorePermit>,
-    ) -> (Self, oneshot::Receiver<Result<Appended, AppendError>>) {
-        let (answer, answered) = oneshot::channel();
-        let waiting = Self {
-            append,
-            bytes,
-            answer,
-            _space: space,
-            is_refused: None,
-        };
-        (waiting, answered)
-    }
 }
 
 impl Stream {
     pub(super) fn new(
         definition: &Definition,
         (log, topics): (StreamLog, StreamTopics),
-        node: Arc<Surroundings>,
+        home: &Arc<Home>,
         (journal, exchange): (Journal, Exchange),
         state: State,
         writer: Writer,
@@ -176,104 +95,37 @@ impl Stream {
             ..Stored::default()
         };
         Self {
-            name: Mutex::new(definition.name.clone()),
             id: definition.id,
             log,
             topics,
-            node,
+            home: Arc::downgrade(home),
+            node: home.surroundings().clone(),
             journal: Mutex::new(Some(journal)),
             state: Mutex::new(state),
             queue: Mutex::default(),
             writer: Mutex::new(writer),
             stored: watch::Sender::new(stored),
             exchange,
+            copying: Copying::new(definition.clone()),
             bookmarks: Mutex::default(),
+            is_started: AtomicBool::new(false),
         }
     }
 
+    /// Changes if an older stream of the same name is found.
     pub(super) fn name(&self) -> StreamName {
-        self.name.lock().clone()
+        self.copying.definition.borrow().name.clone()
     }
 
-    pub(super) fn set_name(&self, name: &StreamName) {
-        *self.name.lock() = name.clone();
-    }
-
-    /// Adds a request to the queue, and starts a thread for it unless there is one.
-    pub(super) fn ask(self: &Arc<Self>, request: Request) {
-        {
-            let mut queue = self.queue.lock();
-            if queue.is_closed {
-                return;
+    /// Takes a later definition, unless that belongs to another term or deletes the stream.
+    pub(super) fn on_definition(&self, later: &Definition) {
+        self.copying.definition.send_if_modified(|known| {
+            let applies = later.has_term_of(known) && later.change > known.change && later.settings.is_some();
+            if applies {
+                known.clone_from(later);
             }
-            queue.waiting.push_back(request);
-            if std::mem::replace(&mut queue.is_served, true) {
-                return;
-            }
-        }
-        let this = self.clone();
-        match self.node.disk.may_block() {
-            true => drop(spawn_blocking(move || this.serve())),
-            false => this.serve(),
-        }
-    }
-
-    /// Removes messages for good. Returns their number.
-    pub(super) async fn purge(self: &Arc<Self>, purge: Purge) -> Result<u64, PurgeError> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(Request::Purge(purge, answer));
-        // Without an answer, the stream is deleted or the node stops.
-        answered.await.unwrap_or_else(|_| {
-            let name = self.name();
-            Err(StreamError::Unknown { name }.into())
-        })
-    }
-
-    /// Serves the queue until it is empty.
-    fn serve(self: &Arc<Self>) {
-        let run = AssertUnwindSafe(|| {
-            let mut writer = self.writer.lock();
-            while let Some(requests) = self.next_requests() {
-                writer.serve(self, requests);
-            }
+            applies
         });
-        if catch_unwind(run).is_err() {
-            self.close();
-            self.node
-                .supervisor
-                .fail(format!("the stream `{}` panicked", self.name()));
-        }
-    }
-
-    /// Takes the requests that are served together. `None` if there are none: then the next one needs a new thread.
-    fn next_requests(&self) -> Option<Vec<Request>> {
-        let mut queue = self.queue.lock();
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        while let Some(request) = queue.waiting.pop_front() {
-            let size = match &request {
-                Request::Append(waiting) => waiting.bytes,
-                _ => 0,
-            };
-            if bytes > 0 && bytes + size > GROUP_BYTES {
-                queue.waiting.push_front(request);
-                break;
-            }
-            bytes += size;
-            taken.push(request);
-        }
-        queue.is_served = !taken.is_empty();
-        (!taken.is_empty()).then_some(taken)
-    }
-
-    /// Ends the readers, and drops this and all later requests.
-    pub(super) fn close(&self) {
-        let waiting = {
-            let mut queue = self.queue.lock();
-            queue.is_closed = true;
-            std::mem::take(&mut queue.waiting)
-        };
-        drop(waiting);
-        self.stored.send_modify(|stored| stored.has_ended = true);
     }
 
     /// Waits until no other thread changes the files of the stream, and allows no further change: the next start may open
@@ -293,13 +145,14 @@ impl Stream {
     }
 
     pub(super) fn figures(&self) -> StreamFigures {
-        let file_bytes = self.log.bytes();
+        let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.missing());
         self.with_state(|state| StreamFigures {
             messages: state.usage.messages,
             bytes: state.usage.bytes,
             first: state.removed.through() + 1,
             last: state.last,
             file_bytes,
+            missing_copies,
         })
     }
 
@@ -329,8 +182,11 @@ impl Stream {
                 let first = removed.single().first_of(candidate.number).filter(|_| is_alone);
                 (is_removed, first)
             });
-            if !is_removed || last.version.saturating_sub(candidate.version) >= limit {
-                return Ok(row.filter(|_| !is_removed && last.version.saturating_sub(candidate.version) < limit));
+            if last.version.saturating_sub(candidate.version) >= limit {
+                return Ok(None);
+            }
+            if !is_removed {
+                return Ok(row);
             }
             row = match removed_from {
                 Some(first) => self.topics.newest_before(topic, first)?,
@@ -414,74 +270,25 @@ impl Stream {
         self.topics.merge(self.with_state(|state| state.removed.through()))
     }
 
-    /// Stores a purge, and then removes the messages. `purged` is how many there are.
-    pub(super) fn remove(&self, purge: Purge, purged: Usage) -> io::Result<()> {
-        let encode = |stored: &StoredPurge| serde_json::to_vec(stored).ok();
-        // Locked until the purge has its effect, so that the next one has the right state.
-        let mut journal = self.journal.lock();
-        let journal = journal
-            .as_mut()
-            .ok_or_else(|| io::Error::other("the stream has ended"))?;
-        let (mut then, known) = self.with_state(|state| {
-            let known: Vec<Purge> = match journal.wants_rewrite() {
-                true => state.removed.purges().collect(),
-                false => Vec::new(),
-            };
-            (state.snapshot(), known)
-        });
-        then.purges += 1;
-        then.usage = then.usage.without(purged);
-        if purge.pattern.is_none() && purge.from.is_none() {
-            then.removed = then.removed.max(purge.through);
-        }
-        let records = known
-            .into_iter()
-            .chain([purge.clone()])
-            .map(|purge| StoredPurge { purge, then });
-        let records: Vec<Vec<u8>> = records.filter_map(|stored| encode(&stored)).collect();
-        let written = match journal.wants_rewrite() {
-            true => journal.rewrite(records),
-            false => journal.append(records).and_then(|()| journal.sync()),
-        };
-        written.inspect_err(|_| journal.want_rewrite())?;
-        self.with_state(|state| {
-            state.removed.add(purge);
-            (state.purges, state.noted) = (then.purges, then.removed);
-            state.usage = state.usage.without(purged);
-        });
-        Ok(())
-    }
-
-    /// Stores what limits have removed. Otherwise it could be there again after a crash.
-    pub(super) fn note_removed(&self) -> io::Result<()> {
-        let (through, noted) = self.with_state(|state| (state.removed.through(), state.noted));
-        let purge = Purge {
-            pattern: None,
-            from: None,
-            through,
-        };
-        match through > noted {
-            true => self.remove(purge, Usage::default()),
-            false => Ok(()),
-        }
-    }
-
-    /// Stores what limits have removed, and deletes the oldest files if all of their messages are removed.
-    pub(super) fn delete_old_files(&self) -> io::Result<()> {
-        if self.stored.borrow().has_ended {
-            return Ok(());
-        }
-        self.note_removed()?;
-        let noted = self.with_state(|state| state.noted);
-        while self.log.oldest_file().is_some_and(|(_, last)| last <= noted) {
-            self.log.delete_oldest_file()?;
-        }
-        Ok(())
-    }
-
     /// Removes what exceeds a limit.
     pub(super) fn apply_limits(self: &Arc<Self>) {
         self.writer.lock().apply_limits(self);
+    }
+
+    /// Why the stream has dropped a request.
+    pub(super) fn gone(&self) -> StreamError {
+        let home = self.home.upgrade();
+        home.map_or(StreamError::Stopping, |home| home.gone(self.id, &self.name()))
+    }
+
+    pub(super) fn too_few_copies(&self, may_be_stored: bool) -> TooFewCopies {
+        let needed = self.copying.definition.borrow().copies().div_ceil(2).max(1);
+        TooFewCopies {
+            name: self.name(),
+            current: self.copying.current(),
+            needed,
+            may_be_stored,
+        }
     }
 
     pub(super) fn storage_error(&self, source: io::Error) -> StreamError {
@@ -501,6 +308,7 @@ impl State {
             usage: known.usage,
             last: known.last,
             purges: known.purges,
+            recent_purges: VecDeque::new(),
             noted: known.removed,
             tail: VecDeque::new(),
             tail_bytes: 0,
@@ -532,5 +340,6 @@ impl State {
     /// Frees the memory of an idle stream.
     pub(super) fn drop_tail(&mut self) {
         (self.tail, self.tail_bytes) = (VecDeque::new(), 0);
+        self.recent_purges = VecDeque::new();
     }
 }

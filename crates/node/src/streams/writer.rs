@@ -1,41 +1,55 @@
-//! Appends to a stream, and removes from it: what one thread at a time does.
+//! Serves the requests of a stream, one thread at a time, and appends to it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::error;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::StorageProblem;
 use bellwether_message::bucket::sets_value;
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, BatchBuilder, Sealer, Timestamp, Topic};
-use bellwether_store::{AgeClock, Retention, StreamWriter, WriteError};
-use bellwether_streams::{
-    Appended, AppendedKeys, Expect, KeysIncomplete, Newest, Numbering, Purge, StreamSettings, Usage, WhenFull,
-};
-use tokio::sync::oneshot;
+use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
+use bellwether_streams::{Appended, AppendedKeys, Expect, KeysIncomplete, Newest, Numbering, StreamSettings, Usage};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::home::HOME_BYTES;
-use super::oldest::Oldest;
+use super::queue::{Request, Waiting};
 use super::reading::version_of;
-use super::stream::{Request, State, Stream, Waiting};
-use super::{Append, AppendError, PurgeError, STREAM_VERSION, SetStreamError};
+use super::removing::Oldest;
+use super::stream::Stream;
+use super::{Append, AppendError, PurgeError, STREAM_VERSION, TooFewCopies};
 
 /// What the thread of a stream needs, beside the parts that it shares with readers.
 #[derive(Debug)]
 pub(super) struct Writer {
-    log: StreamWriter,
+    pub(super) log: StreamWriter,
     keys: AppendedKeys,
-    oldest: Oldest,
-    clock: AgeClock,
+    pub(super) oldest: Oldest,
+    pub(super) clock: AgeClock,
+    /// What was written last, as long as too few copies have it.
+    pub(super) uncopied: Option<Uncopied>,
     /// Set after an error after which it is unknown what the disk has.
     has_failed: bool,
     sealer: Arc<Sealer>,
 }
 
+/// Something that is on the disk of the home, and waits for copies.
+#[derive(Debug)]
+pub(super) enum Uncopied {
+    /// Messages, with their places. Nobody can read them yet.
+    Messages(Box<Group>, Vec<BodyPlace>),
+    /// A purge, and the number of its messages.
+    Purge(oneshot::Sender<Result<u64, PurgeError>>, u64),
+    /// Anything that nobody waits for: the files as they were opened, or a purge that is overdue.
+    Other,
+}
+
 /// Messages that are stored together, and the answers that wait for that.
-struct Group {
+#[derive(Debug)]
+pub(super) struct Group {
     numbering: Numbering,
     time: Timestamp,
     open: BatchBuilder,
@@ -46,11 +60,28 @@ struct Group {
     last_key: Option<Option<String>>,
     /// Keys of the appends in this group.
     keys: HashMap<String, Appended>,
-    answers: Vec<(oneshot::Sender<Answer>, Answer)>,
+    answers: Vec<Answering>,
 }
 
-/// What an append returns.
-type Answer = Result<Appended, AppendError>;
+/// The answer to an append, until its group is stored.
+#[derive(Debug)]
+struct Answering {
+    to: oneshot::Sender<Result<Appended, AppendError>>,
+    outcome: Result<Appended, AppendError>,
+    /// As in [`Waiting`].
+    is_refused: Option<Arc<AtomicBool>>,
+    _space: Option<OwnedSemaphorePermit>,
+}
+
+impl Answering {
+    /// Answers with an error instead.
+    fn refuse(self, err: AppendError) {
+        if let Some(is_refused) = self.is_refused {
+            is_refused.store(true, Ordering::Relaxed);
+        }
+        drop(self.to.send(Err(err)));
+    }
+}
 
 impl Writer {
     pub(super) fn new(log: StreamWriter, keys: AppendedKeys, clock: AgeClock, sealer: &Sealer) -> Self {
@@ -60,45 +91,76 @@ impl Writer {
             keys,
             oldest: Oldest::default(),
             clock,
+            uncopied: None,
             has_failed: false,
         }
     }
 
-    /// Serves requests in their order.
+    /// Serves appends, or one other request.
     pub(super) fn serve(&mut self, stream: &Arc<Stream>, requests: Vec<Request>) {
         let mut appends = Vec::new();
         for request in requests {
-            if let Request::Append(waiting) = request {
-                appends.push(waiting);
-                continue;
-            }
-            self.append(stream, std::mem::take(&mut appends));
             match request {
-                Request::Append(_) => {}
+                Request::Append(waiting) => appends.push(waiting),
                 // A caller that has gone needs no answer, here and below.
-                Request::Purge(purge, answer) => drop(answer.send(self.purge(stream, purge))),
+                Request::Purge(_, answer) if self.uncopied.is_some() => {
+                    drop(answer.send(Err(stream.too_few_copies(false).into())));
+                }
+                Request::Purge(purge, answer) => match self.purge(stream, purge) {
+                    Ok(purged) if stream.await_copies() => self.uncopied = Some(Uncopied::Purge(answer, purged)),
+                    purged => drop(answer.send(purged)),
+                },
                 Request::Change { settings, answer } => drop(answer.send(self.change(stream, settings))),
                 Request::Expire => self.apply_limits(stream),
-                // Later requests are dropped.
-                Request::Stop(answer) => {
-                    stream.close();
+                Request::Copied => match self.uncopied.take() {
+                    Some(Uncopied::Messages(group, places)) => self.finish(stream, *group, Ok(places)),
+                    Some(Uncopied::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
+                    _ => self.apply_limits(stream),
+                },
+                Request::Overdue => self.on_overdue(stream),
+                Request::Stop => {
                     self.stop(stream);
-                    let _ = answer.send(());
-                    return;
-                }
-                Request::Delete(answer) => {
                     stream.close();
-                    stream.end_files();
-                    drop(answer.send(self.log.delete_files()));
-                    return;
                 }
             }
         }
         self.append(stream, appends);
     }
 
+    /// Answers the callers that wait for copies. What they have written counts once enough copies have it.
+    fn on_overdue(&mut self, stream: &Arc<Stream>) {
+        let too_few = stream.too_few_copies(true);
+        match &mut self.uncopied {
+            None => return,
+            Some(Uncopied::Messages(group, _)) => {
+                // Captured messages go on waiting, or they would be added twice.
+                for answer in group.answers.extract_if(.., |answer| answer.is_refused.is_none()) {
+                    answer.refuse(too_few.clone().into());
+                }
+            }
+            Some(other) => {
+                if let Uncopied::Purge(answer, _) = std::mem::replace(other, Uncopied::Other) {
+                    drop(answer.send(Err(too_few.clone().into())));
+                }
+            }
+        }
+        if !stream.is_ending() {
+            let TooFewCopies { current, needed, .. } = too_few;
+            tracing::warn!(stream = %stream.name(), current, needed, "too few nodes keep a copy of a stream: appends are refused");
+        }
+    }
+
     /// Writes what the next start would otherwise have to find out.
     fn stop(&mut self, stream: &Arc<Stream>) {
+        self.uncopied = None;
+        if stream
+            .home
+            .upgrade()
+            .is_some_and(|home| home.home_of(stream.id).is_none())
+        {
+            // It is deleted.
+            return stream.end_files();
+        }
         if let Err(err) = self.log.finish() {
             let err = &err as &dyn error::Error;
             tracing::warn!(stream = %stream.name(), err, "cannot mark the end of a stream");
@@ -121,6 +183,9 @@ impl Writer {
         if appends.is_empty() {
             return;
         }
+        if let Some(uncopied) = &self.uncopied {
+            return refuse_all(stream, uncopied, appends);
+        }
         let settings = stream.settings();
         self.renew_sealer(stream, &settings);
         let now = stream.node.uptime();
@@ -136,12 +201,11 @@ impl Writer {
             keys: HashMap::new(),
             answers: Vec::new(),
         };
-        let mut spaces = Vec::with_capacity(appends.len());
         for Waiting {
             append,
             bytes,
             answer,
-            _space: space,
+            _space,
             is_refused,
         } in appends
         {
@@ -155,33 +219,38 @@ impl Writer {
             if let (Some(is_refused), Err(_)) = (&is_refused, &accepted) {
                 is_refused.store(true, Ordering::Relaxed);
             }
-            group.answers.push((answer, accepted));
-            spaces.push((space, is_refused));
+            group.answers.push(Answering {
+                to: answer,
+                outcome: accepted,
+                is_refused,
+                _space,
+            });
         }
         group.batches.extend(group.open.finish());
-        let stored = self.store(stream, &settings, &group);
-        match stored {
-            Ok(()) => {
-                for (key, appended) in &group.keys {
-                    self.keys.add(key, *appended, now);
-                }
-                // First, so that who has the answer finds no more than the stream may have.
-                self.apply_limits(stream);
-                for (answer, accepted) in group.answers {
-                    drop(answer.send(accepted));
-                }
+        match self.write(stream, &settings, &group) {
+            Ok(places) if !places.is_empty() && stream.await_copies() => {
+                self.uncopied = Some(Uncopied::Messages(Box::new(group), places));
             }
-            // All depend on it: a condition that was not met may be met without the messages before.
-            Err(problem) => {
-                for is_refused in spaces.iter().filter_map(|(_, is_refused)| is_refused.as_ref()) {
-                    is_refused.store(true, Ordering::Relaxed);
-                }
-                for (answer, _) in group.answers {
-                    drop(answer.send(Err(AppendError::NotStored(problem))));
-                }
-            }
+            written => self.finish(stream, group, written),
         }
-        drop(spaces);
+    }
+
+    /// Lets the messages of a group be read once they are written, and answers its appends.
+    fn finish(&mut self, stream: &Arc<Stream>, group: Group, written: Result<Vec<BodyPlace>, StorageProblem>) {
+        if let Err(problem) = written.and_then(|places| self.show(stream, &group, places)) {
+            // All depend on it: a condition that was not met may be met without the messages before.
+            let answers = group.answers.into_iter();
+            return answers.for_each(|answer| answer.refuse(AppendError::NotStored(problem)));
+        }
+        let now = stream.node.uptime();
+        for (key, appended) in &group.keys {
+            self.keys.add(key, *appended, now);
+        }
+        // First, so that who has the answer finds no more than the stream may have.
+        self.apply_limits(stream);
+        for answer in group.answers {
+            drop(answer.to.send(answer.outcome));
+        }
     }
 
     /// Numbers the messages of an append and adds them to the group, or finds out why not.
@@ -216,7 +285,7 @@ impl Writer {
         }
         self.check_last(stream, group, &append)?;
         for (draft, _) in &append.messages {
-            if !group.numbering.knows(&draft.topic) {
+            if !group.numbering.knows(&draft.topic) || is_planted(Planted::NewestMissingInCheck) {
                 let newest = stream
                     .newest(draft.topic.as_str())
                     .map_err(|err| stream.storage_error(err))?;
@@ -234,11 +303,11 @@ impl Writer {
                 .messages
                 .iter()
                 .all(|(draft, _)| !sets_value(draft.headers.view()));
-            let replaced = Self::replaced(stream, settings, &append).map_err(|err| stream.storage_error(err))?;
             has_space = match only_removes {
                 true => Ok(()),
                 false => {
-                    let left = group.usage.without(replaced);
+                    let replaced = Self::replaced(stream, settings, &append);
+                    let left = group.usage.without(replaced.map_err(|err| stream.storage_error(err))?);
                     left.check(more, settings).map_err(AppendError::Full)
                 }
             };
@@ -376,10 +445,15 @@ impl Writer {
         Ok(row.map(|row| row.number))
     }
 
-    /// Writes the messages of a group, and then lets them be read.
-    fn store(&mut self, stream: &Arc<Stream>, settings: &StreamSettings, group: &Group) -> Result<(), StorageProblem> {
+    /// Writes and syncs the messages of a group. Returns their places.
+    fn write(
+        &mut self,
+        stream: &Arc<Stream>,
+        settings: &StreamSettings,
+        group: &Group,
+    ) -> Result<Vec<BodyPlace>, StorageProblem> {
         if group.batches.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         if self.has_failed {
             return Err(StorageProblem::Failed);
@@ -390,6 +464,16 @@ impl Writer {
         }
         let places = self.log.append(&group.batches, group.time, settings.max_bytes);
         let places = places.map_err(|err| self.on_error(stream, &err))?;
+        let last = group.numbering.last();
+        stream.copying.written.send_modify(|written| written.last = last);
+        Ok(places)
+    }
+
+    /// Lets the messages of a group be read.
+    fn show(&mut self, stream: &Arc<Stream>, group: &Group, places: Vec<BodyPlace>) -> Result<(), StorageProblem> {
+        if places.is_empty() {
+            return Ok(());
+        }
         for ((topic, placed), place) in group.placed.iter().zip(places) {
             let row = place.row(placed.number, placed.version);
             if let Err(err) = stream.add(topic.as_str(), row) {
@@ -424,210 +508,25 @@ impl Writer {
             self.sealer = Arc::new(present.for_source(self.log.source()));
         }
     }
-
-    /// Removes the oldest messages as long as a limit is exceeded.
-    pub(super) fn apply_limits(&mut self, stream: &Arc<Stream>) {
-        if let Err(err) = self.remove_oldest(stream) {
-            tracing::warn!(stream = %stream.name(), %err, "the oldest messages of a stream cannot be read, and are not removed");
-        }
-    }
-
-    fn remove_oldest(&mut self, stream: &Arc<Stream>) -> io::Result<()> {
-        let settings = stream.settings();
-        let now = stream.node.broker.timestamp();
-        let max_age = settings.max_age.map(|age| {
-            let retention = Retention {
-                bytes: u64::MAX,
-                age,
-                messages: 0,
-            };
-            self.clock.limits(retention, now).age
-        });
-        loop {
-            let (usage, removed) = stream.with_state(|state| (state.usage, state.removed.through()));
-            let is_over = usage.exceeds(&settings).is_some() && settings.when_full == WhenFull::RemoveOldest;
-            if !is_over && max_age.is_none() {
-                return Ok(());
-            }
-            let Some(oldest) = self.oldest.first(&stream.log, removed)? else {
-                return Ok(());
-            };
-            if !is_over && max_age.is_none_or(|age| now.since(oldest.time) <= age) {
-                return Ok(());
-            }
-            let is_counted = stream.has(&oldest.topic, oldest.number, oldest.version)?;
-            stream.with_state(|state| {
-                if is_counted {
-                    state.usage.remove(oldest.bytes);
-                }
-                state.removed.add(Purge {
-                    pattern: None,
-                    from: None,
-                    through: oldest.number,
-                });
-            });
-        }
-    }
-
-    /// Removes messages for good. Returns their number.
-    fn purge(&mut self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
-        let last = stream.with_state(|state| {
-            state.removed.check(&purge)?;
-            Ok::<_, PurgeError>(state.last)
-        })?;
-        let purge = Purge {
-            through: purge.through.min(last),
-            ..purge
-        };
-        let storage = |err| PurgeError::Stream(stream.storage_error(err));
-        let purged = self.count(stream, &purge).map_err(storage)?;
-        // Work groups remove one message after the other. The files also show how far the topics were captured.
-        let is_single = purge.from.is_some();
-        stream.remove(purge, purged).map_err(storage)?;
-        let is_empty = stream.with_state(|state| state.usage.messages == 0 && state.last > 0) && !is_single;
-        if is_empty {
-            self.delete_all(stream, last).map_err(storage)?;
-        }
-        stream.node.on_stored();
-        // Work groups have read some of them.
-        stream.stored.send_modify(|_| {});
-        Ok(purged.messages)
-    }
-
-    /// Deletes all files of a stream without messages. The number of the last one is kept with the purges.
-    fn delete_all(&mut self, stream: &Arc<Stream>, last: u64) -> io::Result<()> {
-        let all = Purge {
-            pattern: None,
-            from: None,
-            through: last,
-        };
-        stream.remove(all, Usage::default())?;
-        stream.with_state(State::drop_tail);
-        self.log.delete_files()?;
-        stream.topics.clear(last + 1)
-    }
-
-    /// Counts the messages that a purge removes.
-    fn count(&self, stream: &Arc<Stream>, purge: &Purge) -> io::Result<Usage> {
-        let mut usage = Usage::default();
-        let (all, last) = stream.with_state(|state| (state.usage, state.last));
-        if let Some(from) = purge.from {
-            let mut scan = stream.scan(from)?;
-            while scan.next_number() <= purge.through
-                && let Some(part) = scan.next_part()?
-            {
-                let messages = part.messages.iter();
-                for (message, place) in messages.filter(|(message, _)| message.seq() <= purge.through) {
-                    if stream.has(message.topic(), message.seq(), version_of(message))? {
-                        usage.add(place.bytes.into());
-                    }
-                }
-            }
-            stream.remember(&scan);
-            return Ok(usage);
-        }
-        let Some(pattern) = &purge.pattern else {
-            if purge.through >= last {
-                return Ok(all);
-            }
-            // Those that stay are perhaps more, but they are not read for each purge of the oldest.
-            let removed = stream.with_state(|state| state.removed.through());
-            let (mut oldest, mut through) = (Oldest::default(), removed);
-            while let Some(first) = oldest.first(&stream.log, through)?
-                && first.number <= purge.through
-            {
-                through = first.number;
-                if stream.has(&first.topic, first.number, first.version)? {
-                    usage.add(first.bytes);
-                }
-            }
-            return Ok(usage);
-        };
-        let mut topics = HashSet::new();
-        stream
-            .topics
-            .for_each_topic(literal_beginning(pattern.as_str()), |topic, _| {
-                if pattern.matches(topic) {
-                    topics.insert(Box::<str>::from(topic));
-                }
-            })?;
-        for topic in topics {
-            let mut after = 0;
-            loop {
-                let rows = stream.topics.rows(&topic, after, ROWS_AT_ONCE)?;
-                let Some(last) = rows.last() else { break };
-                after = last.number;
-                for row in rows.iter().filter(|row| row.number <= purge.through) {
-                    if stream.has(&topic, row.number, row.version)? {
-                        usage.add(row.bytes.into());
-                    }
-                }
-                if after >= purge.through {
-                    break;
-                }
-            }
-        }
-        Ok(usage)
-    }
-
-    /// Changes the settings, except those that cannot be changed.
-    fn change(&mut self, stream: &Arc<Stream>, settings: StreamSettings) -> Result<(), SetStreamError> {
-        let before = stream.settings();
-        let storage = |err| stream.storage_error(err);
-        stream.note_removed().map_err(storage)?;
-        if let Some(limit) = settings.max_messages_per_topic
-            && before.max_messages_per_topic != Some(limit)
-        {
-            let replaced = self.count_above(stream, limit).map_err(storage)?;
-            stream.with_state(|state| state.usage = state.usage.without(replaced));
-        }
-        stream.with_state(|state| state.settings = Arc::new(settings));
-        stream.exchange.settings.send_replace(stream.node.broker.timestamp());
-        stream.node.on_stored();
-        self.apply_limits(stream);
-        Ok(())
-    }
-
-    /// Counts the messages that a lower limit for each topic removes.
-    fn count_above(&self, stream: &Arc<Stream>, limit: u64) -> io::Result<Usage> {
-        let (mut usage, mut topics) = (Usage::default(), Vec::new());
-        stream.topics.for_each_topic("", |topic, newest| {
-            if newest.version > limit {
-                topics.push((Box::<str>::from(topic), newest.version - limit));
-            }
-        })?;
-        for (topic, through) in topics {
-            let mut after = 0;
-            'topic: loop {
-                let rows = stream.topics.rows(&topic, after, ROWS_AT_ONCE)?;
-                let Some(last) = rows.last() else { break };
-                after = last.number;
-                for row in rows {
-                    let is_removed = stream.with_state(|state| state.removed.has(&topic, row.number));
-                    if !is_removed && row.version > through {
-                        break 'topic;
-                    }
-                    if !is_removed && stream.has(&topic, row.number, row.version)? {
-                        usage.add(row.bytes.into());
-                    }
-                }
-            }
-        }
-        Ok(usage)
-    }
 }
 
-/// Rows of a topic that are read together.
-const ROWS_AT_ONCE: usize = 1_024;
-
-/// The beginning that all topics of a pattern have.
-pub(super) fn literal_beginning(pattern: &str) -> &str {
-    let mut end = 0;
-    for level in pattern.split_inclusive(':') {
-        if matches!(level.trim_end_matches(':'), "*" | "+") {
-            break;
+/// Refuses appends, because copies have not got `uncopied` in time.
+fn refuse_all(stream: &Stream, uncopied: &Uncopied, appends: Vec<Waiting>) {
+    let too_few = stream.too_few_copies(false);
+    for waiting in appends {
+        // A request that is repeated may be among the messages that wait.
+        let may_be_stored = waiting.append.request_key().is_some_and(|key| match uncopied {
+            Uncopied::Messages(group, _) => group.keys.contains_key(&key),
+            _ => false,
+        });
+        let may_be_stored = may_be_stored || waiting.append.first_sent.is_some();
+        if let Some(is_refused) = waiting.is_refused {
+            is_refused.store(true, Ordering::Relaxed);
         }
-        end += level.len();
+        let refused = TooFewCopies {
+            may_be_stored,
+            ..too_few.clone()
+        };
+        drop(waiting.answer.send(Err(refused.into())));
     }
-    pattern.get(..end).unwrap_or_default()
 }

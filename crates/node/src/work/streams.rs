@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
-use bellwether_work::{StreamPart, Streams};
+use bellwether_work::{GroupStates, StreamPart, Streams};
 use tokio::sync::watch;
 
 use crate::streams::{Home, StreamFeed};
@@ -16,13 +16,25 @@ pub(super) struct HomeStreams(pub(super) Arc<Home>);
 
 #[async_trait]
 impl Streams for HomeStreams {
-    async fn feed(&self, id: StreamId) -> io::Result<Option<Box<dyn bellwether_work::StreamFeed>>> {
-        let feed = self.0.feed(id).await.map_err(io::Error::other)?;
+    async fn feed(&self, id: StreamId, term: u64) -> io::Result<Option<Box<dyn bellwether_work::StreamFeed>>> {
+        let feed = self.0.feed(id, term).await.map_err(io::Error::other)?;
         Ok(feed.map(|feed| Box::new(feed) as _))
     }
 
     fn home_of(&self, id: StreamId) -> Option<NodeId> {
         self.0.home_of(id)
+    }
+
+    fn term_here(&self, id: StreamId) -> Option<u64> {
+        self.0.term_here(id)
+    }
+
+    fn copied_states(&self, id: StreamId) -> GroupStates {
+        self.0.copied_groups(id)
+    }
+
+    fn on_progress(&self, id: StreamId) {
+        self.0.on_group_progress(id);
     }
 
     fn former_home_of(&self, id: StreamId) -> Option<NodeId> {
@@ -70,6 +82,10 @@ impl bellwether_work::StreamFeed for StreamFeed {
 
     async fn number_at(&self, time: Timestamp) -> u64 {
         Self::number_at(self, time).await
+    }
+
+    fn has_ended(&self) -> bool {
+        Self::has_ended(self)
     }
 
     fn removes_done(&self) -> bool {

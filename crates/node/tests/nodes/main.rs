@@ -21,6 +21,7 @@ mod reporting;
 #[cfg(feature = "otel")]
 mod spans;
 mod storage;
+mod stream_copies;
 mod streams;
 mod streams_of_the_mesh;
 mod subscription_health;

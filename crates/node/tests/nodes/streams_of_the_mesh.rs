@@ -10,17 +10,17 @@ use bellwether::{Delivery, Instance, Node};
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::embedded::*;
 
-const INSTANCE: Instance = Instance::Events;
+pub(crate) const INSTANCE: Instance = Instance::Events;
 
-fn orders() -> StreamName {
+pub(crate) fn orders() -> StreamName {
     StreamName::new("orders").unwrap()
 }
 
-fn settings() -> StreamSettings {
+pub(crate) fn settings() -> StreamSettings {
     StreamSettings::new(INSTANCE, [pattern("orders:*")])
 }
 
-async fn append(node: &Node, text: &str, expect: Expect) -> Result<u64, AppendError> {
+pub(crate) async fn append(node: &Node, text: &str, expect: Expect) -> Result<u64, AppendError> {
     let append = Append::new(draft("orders:1", text), expect);
     let appended = soon("an answer", node.streams().append(&orders(), append)).await;
     appended.map(|appended| appended.last)
@@ -35,7 +35,7 @@ fn text(message: &StreamMessage) -> String {
 }
 
 /// Everything in the stream, as `NUMBER TEXT`.
-async fn read(node: &Node) -> Vec<String> {
+pub(crate) async fn read(node: &Node) -> Vec<String> {
     let (mut all, mut next) = (Vec::new(), ReadStream::new([]));
     loop {
         let page = soon("a page", node.streams().read(&orders(), &next)).await.unwrap();
@@ -47,7 +47,7 @@ async fn read(node: &Node) -> Vec<String> {
     }
 }
 
-async fn next(reader: &mut StreamReader) -> String {
+pub(crate) async fn next(reader: &mut StreamReader) -> String {
     text(&soon("the next message", reader.next()).await.unwrap().unwrap())
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use bellwether_message::{ContentType, Draft, Sealer, Topic};
 
 use super::*;
+use crate::StreamCopy;
 use crate::recorded_disk::RecordedDisk;
 use crate::tests::{SALT, keyring};
 
@@ -181,4 +182,85 @@ fn old_files_are_deleted_but_for_the_last_one_unless_all_are() {
     assert_eq!(stream.read_from(1), [5]);
     assert_eq!(Open::new(&disk).last, 5);
     assert!(disk.list(Path::new(FOLDER)).unwrap().len() == 1);
+}
+
+fn open_copy(disk: &RecordedDisk) -> StreamCopy {
+    let writer = NodeId::new("stream-1").unwrap();
+    StreamCopy::open(Arc::new(disk.clone()), FOLDER.into(), writer, SALT + 1).unwrap()
+}
+
+/// Copies what follows the end of a copy, up to a number.
+fn copy_up_to(last: u64, from: &Open, to: &mut StreamCopy) {
+    let mut scan = StreamScan::new(from.log.clone(), to.last() + 1);
+    loop {
+        let mut copied = Vec::new();
+        let is_end = scan.copy_next(&mut copied, 100_000, last).unwrap();
+        to.append(copied.into(), Some(1)).unwrap();
+        if is_end {
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_copy_can_be_continued_and_become_the_log_after_any_power_failure() {
+    let (home, disk) = (RecordedDisk::default(), RecordedDisk::default());
+    let mut stream = Open::new(&home);
+    for _ in 0..2 {
+        stream = Open::new(&home);
+        [(1, 1), (5, 3), (2, 40_000), (1, 1_000_000), (3, 1)]
+            .into_iter()
+            .for_each(|(messages, size)| stream.append(messages, size));
+    }
+    let mut copy = open_copy(&disk);
+    copy_up_to(24, &stream, &mut copy);
+    assert_eq!((copy.last(), copy.log().epochs()), (24, stream.log.epochs()));
+    for operations in 0..=disk.operation_count() {
+        let mut nth = operations as u64;
+        let disk = disk.after_power_failure(operations, &mut |below| {
+            nth += 1;
+            nth % below
+        });
+        let mut copy = open_copy(&disk);
+        copy_up_to(24, &stream, &mut copy);
+        copy.cut(24).unwrap();
+        let mut next_home = Open::new(&disk);
+        next_home.append(1, 1);
+        assert_eq!(next_home.read_from(1), all(25), "after {operations} operations");
+    }
+}
+
+#[test]
+fn what_is_cut_off_a_copy_never_returns() {
+    let (home, disk) = (RecordedDisk::default(), RecordedDisk::default());
+    let mut stream = Open::new(&home);
+    (0..3).for_each(|_| stream.append(2, 1));
+    let mut stream = Open::new(&home);
+    stream.append(2, 1);
+    let mut copy = open_copy(&disk);
+    copy_up_to(8, &stream, &mut copy);
+    copy.cut(4).unwrap();
+    assert_eq!(open_copy(&disk).last(), 4);
+    assert_eq!(Open::new(&disk.copied()).read_from(1), all(4));
+    copy_up_to(8, &stream, &mut copy);
+    assert_eq!(read(&mut StreamScan::new(copy.log(), 1)), all(8));
+
+    copy.delete_before(6).unwrap();
+    assert_eq!(copy.log().first_in_files(), Some(5));
+    copy.delete_before(9).unwrap();
+    assert_eq!((copy.last(), copy.log().bytes()), (0, 0));
+}
+
+#[test]
+fn a_copy_refuses_groups_that_are_cut_off_or_repeated() {
+    let mut stream = Open::new(&RecordedDisk::default());
+    stream.append(2, 1);
+    let mut copied = Vec::new();
+    StreamScan::new(stream.log, 1).copy_next(&mut copied, 1, 2).unwrap();
+    let mut copy = open_copy(&RecordedDisk::default());
+    for length in 1..copied.len() {
+        assert!(copy.append(copied[..length].to_vec().into(), None).is_err(), "{length}");
+    }
+    copy.append(copied.clone().into(), None).unwrap();
+    assert!(copy.append(copied.into(), None).is_err());
 }

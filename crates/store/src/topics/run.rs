@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bellwether_message::Digest;
 use bytes::{Buf, BufMut};
 use crc32c::crc32c;
 
@@ -404,8 +405,7 @@ fn places(hash: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
 
 /// A hash that is the same in all versions of this program: FNV-1a, with its bits mixed at the end.
 fn hash(topic: &str) -> u64 {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    let hash = topic.bytes().fold(0xcbf2_9ce4_8422_2325, step);
+    let hash = Digest::of(topic.bytes());
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash ^ (hash >> 33)
 }

@@ -157,7 +157,10 @@ impl Disk {
         };
         // A file that cannot be written must not keep the others from being written.
         if checks_all {
-            let names: BTreeSet<&GroupName> = listed.iter().map(|group| &group.name).collect();
+            let names: BTreeSet<&GroupName> = {
+                let on_disk = listed.iter().filter(|group| group.lock().is_on_disk);
+                on_disk.map(|group| &group.name).collect()
+            };
             for (_, journal) in journals.states.extract_if(.., |name, _| !names.contains(name)) {
                 written = written.and(journal.delete());
             }

@@ -4,6 +4,7 @@ mod reading;
 mod takers;
 mod workers;
 
+use std::io;
 use std::sync::{Arc, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
@@ -26,6 +27,9 @@ use crate::rules::dispatcher::{Dispatcher, HandedOut, Start};
 use crate::rules::pool::Pool;
 use crate::rules::record::{Record, Restored};
 use crate::rules::{GroupFigures, GroupName, GroupSettings, Now, Selection};
+
+/// Shortest pause between two reports of progress to a stream. That asks for the state a second later, so it misses none.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A group on this node. Its [task](super::task::run) reads the feeds, and takes the steps that are due.
 #[derive(Debug)]
@@ -80,6 +84,10 @@ pub(super) struct State {
     /// since.
     pub(super) is_unchanged: bool,
     pub(super) is_on_disk: bool,
+    /// The term of its stream in which this node hands out the jobs; `None` if it is not the home.
+    pub(super) term: Option<u64>,
+    /// The home of its stream, and the one before. Workers may still have jobs of that.
+    pub(super) homes: [Option<NodeId>; 2],
     /// Whether the disk's thread knows that there are changes.
     pub(super) is_listed: bool,
     is_deleted: bool,
@@ -88,6 +96,8 @@ pub(super) struct State {
     scratch: Vec<HandedOut>,
     /// From then on, deleted messages are logged again.
     logs_at: Duration,
+    /// From then on, its stream is told of changes again.
+    reports_at: Duration,
     /// Nodes that take jobs.
     takers: Vec<TakerLink>,
 }
@@ -113,11 +123,14 @@ impl Group {
             change,
             is_unchanged,
             is_on_disk: false,
+            term: None,
+            homes: [None, None],
             is_listed: false,
             is_deleted: false,
             resting: None,
             scratch: Vec::new(),
             logs_at: Duration::ZERO,
+            reports_at: Duration::ZERO,
             takers: Vec::new(),
         };
         Self {
@@ -160,6 +173,13 @@ impl Group {
             state.pool.take_wakers(&mut wakers);
             state.signal_takers();
             self.store_changes(&mut state);
+            if let Some(stream) = self
+                .stream
+                .filter(|_| state.term.is_some() && now.elapsed >= state.reports_at)
+            {
+                state.reports_at = now.elapsed + REPORT_INTERVAL;
+                self.node.streams.on_progress(stream);
+            }
             (changed, state.wakes_task(), state.pool.has_workers() != had_workers)
         };
         wakers.into_iter().for_each(Waker::wake);
@@ -194,7 +214,10 @@ impl Group {
 
     /// Continues the state on disk, and keeps later changes there.
     pub(super) fn keep_on_disk(&self, restored: Option<Restored>) {
-        let mut state = self.lock();
+        self.continue_on_disk(&mut self.lock(), restored);
+    }
+
+    fn continue_on_disk(&self, state: &mut State, restored: Option<Restored>) {
         state.is_on_disk = true;
         state.dispatcher.record_changes();
         if let Some(restored) = restored {
@@ -209,6 +232,31 @@ impl Group {
                     Some((Start { place, since: None }, true))
                 }
             };
+        }
+    }
+
+    /// Drops the jobs of this node, because its stream has got a home. If that is this node, in `term`, the group continues
+    /// from `restored`, or begins at `start`. Its workers stay.
+    pub(super) fn begin_term(&self, term: Option<u64>, start: Start, restored: Option<Restored>) {
+        self.change(|state, _| {
+            state.dispatcher.rewind(start);
+            state.dispatcher.stop_collecting();
+            state.start = Some((start, false));
+            (state.next, state.has_begun, state.term) = (Place::FIRST, false, term);
+            match term {
+                Some(_) => self.continue_on_disk(state, restored),
+                None => state.is_on_disk = false,
+            }
+        });
+        self.wake.notify_one();
+    }
+
+    /// Reads its stream. `None` if it has none, or another node hands out the jobs.
+    pub(super) async fn feed(&self) -> io::Result<Option<Box<dyn StreamFeed>>> {
+        let term = self.lock().term;
+        match self.stream.zip(term) {
+            Some((stream, term)) => self.node.streams.feed(stream, term).await,
+            None => Ok(None),
         }
     }
 
@@ -255,8 +303,7 @@ impl Group {
     /// Like [`metrics`](Self::metrics), with all messages that its stream has at present. `None` if another node keeps
     /// the stream.
     pub(super) async fn metrics_of_stream(&self) -> Option<GroupFigures> {
-        let (streams, stream) = self.stream()?;
-        let feed = streams.feed(stream).await.ok().flatten()?;
+        let feed = self.feed().await.ok().flatten()?;
         loop {
             let begun = self.begun.notified();
             if self.lock().has_begun {

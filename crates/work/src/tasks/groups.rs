@@ -119,7 +119,7 @@ impl Groups {
                 supervisor.spawn_forever("restored messages of work groups", returned);
             }
         }
-        supervisor.spawn_forever("work groups of streams", this.clone().end_with_streams());
+        supervisor.spawn_forever("work groups of streams", this.clone().follow_streams());
         this
     }
 

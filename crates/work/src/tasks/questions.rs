@@ -43,13 +43,14 @@ impl Groups {
         serde_json::from_slice(&answer).ok()
     }
 
-    /// Deletes groups whose stream is deleted, for as long as the node runs. The home of the stream does that, or any
-    /// node once that is gone.
-    pub(super) async fn end_with_streams(self) {
+    /// Lets groups follow their stream, for as long as the node runs. Once it is deleted, its home deletes them, or any
+    /// node if that is gone.
+    pub(super) async fn follow_streams(self) {
         let streams = self.streams().clone();
         let mut changes = streams.changes();
         loop {
             changes.borrow_and_update();
+            self.follow_homes();
             let mut ended: Vec<GroupName> = Vec::new();
             for group in self.all() {
                 let Some((_, stream)) = group.stream() else { continue };

@@ -1,18 +1,17 @@
 //! The messages that a group works on at this node: those that it publishes, or a stream that it keeps.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_message::{Place, Timestamp};
-use bellwether_streams::{Ranges, StreamId};
+use bellwether_streams::Ranges;
 use tokio::time::{Instant, sleep_until};
 
 use super::LOG_TARGET;
 use super::feed::{OwnFeeds, Part};
 use super::group::Group;
-use super::streams::{StreamFeed, StreamPart, Streams};
+use super::streams::{StreamFeed, StreamPart};
 
 /// Maximum number of messages that are counted at once.
 const COUNTED_MESSAGES: usize = 256;
@@ -37,8 +36,6 @@ pub(super) enum Source {
 /// A stream, if this node is its home. Otherwise there is nothing to read.
 #[derive(Debug)]
 pub(super) struct GroupStream {
-    streams: Arc<dyn Streams>,
-    id: StreamId,
     next: Place,
     feed: Option<Box<dyn StreamFeed>>,
     /// Whether what was done before the start is removed.
@@ -59,9 +56,7 @@ impl Source {
                 feeds: OwnFeeds::new(broker.clone(), group.instance, next),
                 counting: None,
             },
-            Some((streams, id)) => Self::Stream(Box::new(GroupStream {
-                streams: streams.clone(),
-                id,
+            Some(_) => Self::Stream(Box::new(GroupStream {
                 next,
                 feed: None,
                 has_removed: false,
@@ -98,7 +93,7 @@ impl Source {
     }
 
     /// Moves to a place before which nothing was published at this time or later.
-    pub(super) async fn seek(self, time: Timestamp) -> Self {
+    pub(super) async fn seek(self, group: &Group, time: Timestamp) -> Self {
         match self {
             Self::Own { feeds, counting } => Self::Own {
                 feeds: feeds.seek(time).await,
@@ -106,7 +101,7 @@ impl Source {
             },
             Self::Stream(mut stream) => {
                 // Without the stream, the group begins with the first message, and leaves out the earlier ones.
-                if let Ok(Some(feed)) = stream.open().await {
+                if let Ok(Some(feed)) = stream.open(group).await {
                     let number = feed.number_at(time).await;
                     stream.next.seq = stream.next.seq.max(number);
                 }
@@ -174,10 +169,13 @@ impl Source {
     /// Removes what is done, if the stream is a queue.
     pub(super) async fn remove_done(&mut self, group: &Group) {
         let Self::Stream(stream) = self else { return };
-        let Some(feed) = &stream.feed else { return };
-        if !feed.removes_done() {
-            return group.lock().dispatcher.stop_collecting();
+        if stream.feed.is_some() {
+            // Otherwise the removal fails, and is tried again.
+            let _ = stream.open(group).await;
         }
+        let Some(feed) = stream.feed.as_ref().filter(|feed| feed.removes_done()) else {
+            return group.lock().dispatcher.stop_collecting();
+        };
         let finished = {
             let mut state = group.lock();
             let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
@@ -227,16 +225,16 @@ impl Source {
 }
 
 impl GroupStream {
-    async fn open(&mut self) -> io::Result<Option<&mut Box<dyn StreamFeed>>> {
-        if self.feed.is_none() {
-            self.feed = self.streams.feed(self.id).await?;
+    async fn open(&mut self, group: &Group) -> io::Result<Option<&mut Box<dyn StreamFeed>>> {
+        if self.feed.as_ref().is_none_or(|feed| feed.has_ended()) {
+            self.feed = group.feed().await?;
         }
         Ok(self.feed.as_mut())
     }
 
     async fn read(&mut self, group: &Group, max: usize) -> io::Result<Option<Part>> {
         let next = self.next.seq;
-        let Some(feed) = self.open().await? else {
+        let Some(feed) = self.open(group).await? else {
             return Ok(None);
         };
         let selection = group.selection();

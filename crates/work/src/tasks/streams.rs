@@ -1,5 +1,6 @@
 //! What groups need of streams with a home. The node, which keeps the streams, provides it.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 
@@ -8,14 +9,26 @@ use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
 use tokio::sync::watch;
 
+/// The progress of the groups of a stream: the encoded records of each, by its name.
+pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
+
 /// The streams that a node knows.
 #[async_trait]
 pub trait Streams: Debug + Send + Sync {
-    /// Reads a stream. `None` if this node is not its home.
-    async fn feed(&self, id: StreamId) -> io::Result<Option<Box<dyn StreamFeed>>>;
+    /// Reads a stream. `None` if this node is not its home in this term.
+    async fn feed(&self, id: StreamId, term: u64) -> io::Result<Option<Box<dyn StreamFeed>>>;
 
     /// The node that keeps a stream; `None` if there is no such stream.
     fn home_of(&self, id: StreamId) -> Option<NodeId>;
+
+    /// The term of a stream, if this node is its home. It rises whenever the stream gets a home.
+    fn term_here(&self, id: StreamId) -> Option<u64>;
+
+    /// The progress of the groups of a stream, as the previous home has passed it on. May block.
+    fn copied_states(&self, id: StreamId) -> GroupStates;
+
+    /// A group has made progress, which the copies of its stream are to get from [`Groups::states`](super::Groups::states).
+    fn on_progress(&self, id: StreamId);
 
     /// The node that has kept a stream, if the stream is deleted.
     fn former_home_of(&self, id: StreamId) -> Option<NodeId>;
@@ -55,6 +68,9 @@ pub trait StreamFeed: Debug + Send + Sync {
 
     /// Returns a number before which no message was stored at this time or later.
     async fn number_at(&self, time: Timestamp) -> u64;
+
+    /// Whether the stream has ended here. It may be opened again.
+    fn has_ended(&self) -> bool;
 
     /// Whether messages are removed once they are done.
     fn removes_done(&self) -> bool;

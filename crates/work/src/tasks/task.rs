@@ -35,7 +35,7 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
                 source = begin(start);
                 let (may_get_earlier, may_get_later) = source.may_get_more();
                 if let Some(since) = start.since {
-                    source = source.seek(since.time).await;
+                    source = source.seek(&group, since.time).await;
                 }
                 // Not earlier: after a restart, everything from there on is handed out that is not done.
                 may_get_more = group.begin(start, keeps_done, source.next(), may_get_earlier) || may_get_later;

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use bellwether_broker::{Delivery, GapCause, SubscribeError};
 use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, subscribe};
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
 use crate::streams::home::on_disk;
-use crate::streams::stream::{Request, Stream, Waiting};
-use crate::streams::{Append, AppendError, Appended, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};
+use crate::streams::queue::{Request, Waiting};
+use crate::streams::stream::Stream;
+use crate::streams::{APPENDED_AS, Append, AppendError, Appended, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};
 
 /// Messages that are captured together, at most: their number and their size in bytes.
 const TOGETHER: (usize, usize) = (1_000, 4 * 1024 * 1024);
@@ -135,6 +137,10 @@ impl Stream {
                     false => None,
                 };
             }
+            if is_planted(Planted::PositionBeforeMessages) {
+                self.note_position(&mut position);
+                self.exchange.is_needed.notify_one();
+            }
             if !self.add_captured(&messages).await {
                 return false;
             }
@@ -153,11 +159,38 @@ impl Stream {
         let own = self.node.broker.source();
         let others = messages
             .iter()
-            .filter(|message| !self.exchange.has_published(message, own));
+            .filter(|message| !self.exchange.has_published(message, own) && !self.is_of_earlier_home(message));
         let published = others.map(captured);
-        let mut left: Vec<Append> = published
-            .filter(|append| append.messages.iter().all(|(draft, _)| settings.has(&draft.topic)))
-            .collect();
+        let wanted = published.filter(|append| append.messages.iter().all(|(draft, _)| settings.has(&draft.topic)));
+        self.add_all(wanted.collect()).await
+    }
+
+    /// Whether a message is one of this stream that a node has published on its topic when it was the home.
+    fn is_of_earlier_home(&self, message: &Envelope) -> bool {
+        let stream = self.copying.definition.borrow();
+        let mut homes = stream.earlier_homes.iter();
+        let Some((_, last)) = homes.find(|(node, _)| *node == message.source().node) else {
+            return false;
+        };
+        let head = message.head();
+        let appended = head.headers().get(APPENDED_AS).and_then(|text| text.split_once('/'));
+        appended.is_some_and(|(name, number)| {
+            name == stream.name.as_str() && number.parse().is_ok_and(|number: u64| number <= *last)
+        })
+    }
+
+    /// Adds messages of another stream, and waits until they are on disk. Returns false if this one has ended.
+    pub(in crate::streams) async fn add_from_other_stream(self: &Arc<Self>, messages: &[Envelope]) -> bool {
+        // The messages of one append have the same key.
+        let appends = messages
+            .iter()
+            .map(captured)
+            .map(|append| Append { key: None, ..append });
+        self.add_all(appends.collect()).await
+    }
+
+    /// Adds messages in their order, however long the stream refuses them. Returns false if it has ended.
+    async fn add_all(self: &Arc<Self>, mut left: Vec<Append>) -> bool {
         let mut is_first = true;
         while !left.is_empty() {
             let is_refused = Arc::new(AtomicBool::new(false));

@@ -11,8 +11,10 @@ use tokio::sync::oneshot;
 use super::{Home, new_id, on_disk};
 use crate::streams::definitions::DefinitionFile;
 use crate::streams::opening::TOPICS;
-use crate::streams::questions::{Question, Refused};
-use crate::streams::stream::{Request, Stream};
+use crate::streams::questions::Question;
+use crate::streams::queue::Request;
+use crate::streams::refused::Refused;
+use crate::streams::stream::Stream;
 use crate::streams::{SetStreamError, StreamError};
 
 impl Home {
@@ -42,11 +44,6 @@ impl Home {
                 table.definitions.check(name, &settings)?;
                 table.definitions.get(name).cloned()
             };
-            if let Some(elsewhere) = known.as_ref().filter(|known| known.home != *self.own()) {
-                let home = elsewhere.home.clone();
-                let words = "another node keeps the stream now: try again".to_owned();
-                return Err(StreamError::Refused { home, words }.into());
-            }
             let before = known.as_ref().and_then(|known| known.settings.as_ref());
             if settings.extra.is_none() {
                 // Who does not know it keeps it.
@@ -57,18 +54,17 @@ impl Home {
                 let name = name.clone();
                 return Err(SetStreamError::MoreOnEachTopic { name, limit });
             }
+            let (copies, nodes) = (settings.copies, self.candidates(StreamId(0)).len());
+            if copies > nodes && copies > before.map_or(0, |before| before.copies) {
+                return Err(SetStreamError::TooFewNodes { copies, nodes });
+            }
             let stream = match &known {
                 Some(known) => Some(self.open(known).await?),
                 None => None,
             };
-            let definition = known.unwrap_or_else(|| Definition {
-                name: name.clone(),
-                id: id.unwrap_or_else(|| new_id(name)),
-                home: self.own().clone(),
-                term: 1,
-                change: 0,
-                created_at: self.node.broker.timestamp(),
-                settings: None,
+            let definition = known.unwrap_or_else(|| {
+                let (id, now) = (id.unwrap_or_else(|| new_id(name)), self.node.broker.timestamp());
+                Definition::new(name.clone(), id, self.own().clone(), now)
             });
             let changed = definition.changed(Some(settings.clone()));
             if !self.store(changed.clone(), stream.clone()).await? {
@@ -82,7 +78,8 @@ impl Home {
             };
             let (answer, answered) = oneshot::channel();
             stream.ask(Request::Change { settings, answer });
-            // If the stream was deleted meanwhile, this was the last change before that.
+            // If the stream was deleted meanwhile, this was the last change before that. If it has moved, it is opened with
+            // these settings.
             answered.await.unwrap_or(Ok(()))?;
             return Ok(false);
         }
@@ -101,18 +98,19 @@ impl Home {
             {
                 let table = this.table.lock();
                 let known = table.definitions.by_id(definition.id);
-                let is_next = known.map_or(0, |known| known.change) + 1 == definition.change;
+                let is_next = known.map_or(0, |known| known.change) + 1 == definition.change
+                    && known.is_none_or(|known| known.has_term_of(&definition) || known.term < definition.term);
                 let is_free = known.is_some() || table.definitions.get(&definition.name).is_none();
                 if !is_next || !is_free {
                     return Ok(false);
                 }
                 // A stream that only gets another name keeps its topics, also if an older one has them.
-                let has_changed = known.is_none_or(|known| known.settings != definition.settings);
+                let has_changed = known.map_or(!definition.is_branch, |known| known.settings != definition.settings);
                 if let Some(settings) = definition.settings.as_ref().filter(|_| has_changed) {
                     table.definitions.check(&definition.name, settings)?;
                 }
             }
-            let (disk, folder) = (&this.node.disk, this.folder_of(definition.id));
+            let (disk, folder) = (&this.node.disk, this.node.folder_of(definition.id));
             let noted = match (stream, definition.change) {
                 (Some(stream), _) => stream.note_removed(),
                 // Without its folder, a stream counts as lost.
@@ -127,8 +125,11 @@ impl Home {
                 .map_err(storage)?;
             let mut table = this.table.lock();
             table.definitions.learn([definition.clone()]);
-            table.to_publish.push(definition);
+            table.to_publish.push(definition.clone());
             drop(table);
+            if let Some(stream) = this.opened(definition.id) {
+                stream.on_definition(&definition);
+            }
             this.changed_here.notify_one();
             this.changed.send_replace(());
             Ok(true)
@@ -149,8 +150,8 @@ impl Home {
             found => found?,
         };
         let is_gone = !self.node.members().iter().any(|member| member.node == stream.home);
-        if stream.home == *self.own() || is_gone {
-            return self.delete_here(stream.id).await;
+        if is_gone && stream.home != *self.own() {
+            return self.delete_here(stream.id, true).await;
         }
         let question = Question::Delete(stream.id);
         let deleted: Result<Option<Definition>, Refused> = self.ask_home(&stream.home, &question).await?;
@@ -160,13 +161,20 @@ impl Home {
         Ok(was_there)
     }
 
-    /// Deletes a stream by its definition, and the files if they are here.
-    pub(in crate::streams) async fn delete_here(self: &Arc<Self>, id: StreamId) -> Result<bool, StreamError> {
+    /// Deletes a stream by its definition, and the files if they are here. Unless its home `is_gone`, this node must be that.
+    pub(in crate::streams) async fn delete_here(
+        self: &Arc<Self>,
+        id: StreamId,
+        is_gone: bool,
+    ) -> Result<bool, StreamError> {
         let this = self.clone();
         let deleting = async move {
             loop {
                 let known = this.by_id(id).filter(|known| known.settings.is_some());
                 let Some(definition) = known else { return Ok(false) };
+                if definition.home != *this.own() && !is_gone {
+                    return Err(StreamError::HomeAway { home: definition.home });
+                }
                 let deleted = definition.changed(None);
                 // From here on it is gone, also if the node ends before its files are.
                 match this.store(deleted.clone(), None).await {
@@ -184,7 +192,7 @@ impl Home {
     }
 
     /// Completes `work` even if the caller goes away.
-    pub(super) async fn complete<T: Send + 'static, E: From<StreamError> + Send + 'static>(
+    pub(in crate::streams) async fn complete<T: Send + 'static, E: From<StreamError> + Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, E>> + Send + 'static,
     ) -> Result<T, E> {
@@ -197,54 +205,39 @@ impl Home {
 
     /// Ends a deleted stream, and deletes its files.
     pub(in crate::streams) async fn end(self: &Arc<Self>, deleted: &Definition) {
-        let cell = self.table.lock().open.remove(&deleted.id);
+        // It stays there, so that whoever deletes the stream at the same time waits, too.
+        let cell = self.table.lock().open.get(&deleted.id).cloned();
         let stream = match cell {
             // Waits while it is being opened.
             Some(cell) => cell.get_or_try_init(async || Err(())).await.ok().cloned(),
             None => None,
         };
         if let Some(stream) = stream {
-            let (answer, answered) = oneshot::channel();
-            stream.ask(Request::Delete(answer));
-            let _ = answered.await;
-            stream.exchange.ended().await;
+            stream.stop();
+            stream.ended().await;
         }
-        let (this, deleted) = (self.clone(), deleted.clone());
-        on_disk(&*self.node.disk, move || this.remove_files(&deleted)).await;
+        self.table.lock().open.remove(&deleted.id);
+        let (this, id) = (self.clone(), deleted.id);
+        let removed = on_disk(&*self.node.disk, move || {
+            this.holdings.close(id, || this.remove_files(id))
+        });
+        if let Err(err) = removed.await {
+            let folder = self.node.folder_of(id);
+            tracing::warn!(folder = %folder.display(), %err, "the files of a deleted stream cannot be deleted: the next start tries again");
+        }
+        self.holdings.forget(id);
         self.node.on_stored();
     }
 
-    /// Deletes the files of a deleted stream, if there are any.
-    fn remove_files(&self, deleted: &Definition) {
-        let (disk, folder, id) = (&self.node.disk, self.folder_of(deleted.id), deleted.id.to_string());
-        let remove = || {
-            disk.list(&folder)?;
-            for states in [
-                StateFolder::purges(&self.node.folder),
-                StateFolder::exchanges(&self.node.folder),
-            ] {
-                Journal::open_if_there(disk.clone(), states, &id, |_| Some(()))?
-                    .0
-                    .delete()?;
-            }
-            for folder in [folder.join(TOPICS), folder.clone()] {
-                let files = match disk.list(&folder) {
-                    Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
-                    files => files?,
-                };
-                for (name, _) in files {
-                    disk.remove(&folder.join(name))?;
-                }
-                disk.remove_folder(&folder)?;
-            }
-            Ok::<_, io::Error>(())
-        };
-        match remove() {
-            Err(err) if err.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(folder = %folder.display(), %err, "the files of a deleted stream cannot be deleted: the next start tries again");
-            }
-            _ => {}
+    /// Deletes the files of a stream, if there are any. Its folder goes last: it shows that something is left.
+    pub(in crate::streams) fn remove_files(&self, id: StreamId) -> io::Result<()> {
+        for states in StateFolder::of_streams(&self.node.folder) {
+            let (journal, _) = Journal::open_if_there(self.node.disk.clone(), states, &id.to_string(), |_| Some(()))?;
+            journal.delete()?;
         }
+        let folder = self.node.folder_of(id);
+        self.node.remove_folder(&folder.join(TOPICS))?;
+        self.node.remove_folder(&folder)
     }
 }
 

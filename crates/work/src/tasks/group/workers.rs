@@ -133,6 +133,9 @@ impl Group {
         let (origin, job) = (&*origin, job_ref(job));
         // Before the check below: also if the origin is gone, the worker can take another job.
         let is_held = state.release(origin, job, &outcome, now);
+        if let Some(earlier) = state.homes[1].clone() {
+            state.release(&earlier, job, &outcome, now);
+        }
         if *origin == self.node.own().node {
             if !is_held || outcome == Outcome::Answered(Answer::Working) {
                 let own = self.node.own();
@@ -170,6 +173,9 @@ impl Group {
 
     /// Reports the outcome of a job to its origin.
     fn report(&self, state: &mut State, origin: &NodeId, job: JobRef, outcome: Outcome, now: Now) {
+        // The stream may have moved since.
+        let moved = state.homes[0].clone().filter(|home| home != origin);
+        let origin = moved.as_ref().unwrap_or(origin);
         match *origin == self.node.own().node {
             true => drop(state.dispatcher.on_outcome(job, outcome, now)),
             false => self.call(origin, Request::Outcome(job, outcome), None),

@@ -1,5 +1,6 @@
 //! Runs the groups of a node as they are defined.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bellwether_mesh::Mesh;
@@ -9,10 +10,10 @@ use bellwether_streams::StreamId;
 use super::{Groups, Table};
 use crate::rules::definitions::Started;
 use crate::rules::dispatcher::Start;
-use crate::rules::record::Restored;
+use crate::rules::record::{Record, Restored};
 use crate::rules::{GroupBegin, GroupName, GroupSettings, Selection};
 use crate::tasks::group::Group;
-use crate::tasks::task;
+use crate::tasks::{GroupStates, task};
 
 /// A group that this node serves.
 #[derive(Debug)]
@@ -100,6 +101,51 @@ impl Groups {
         }
     }
 
+    /// Lets the groups of streams follow these to other homes.
+    pub(in crate::tasks) fn follow_homes(&self) {
+        let mut states = BTreeMap::new();
+        for Running { group, started } in self.lock().running.values() {
+            let Some((streams, id)) = group.stream() else { continue };
+            let (home, term) = (streams.home_of(id), streams.term_here(id));
+            let mut state = group.lock();
+            if state.homes[0] != home {
+                state.homes[1] = std::mem::replace(&mut state.homes[0], home);
+            }
+            if state.term == term {
+                continue;
+            }
+            drop(state);
+            let restored = term.and_then(|_| {
+                let states = states.entry(id).or_insert_with(|| streams.copied_states(id));
+                copied(states, &group.name, started.change)
+            });
+            let start = self.start_of((group.instance, Some(id)), started, ChangeFrom::Mesh);
+            group.begin_term(term, start, restored);
+            self.0.node.disk.raise(self);
+        }
+    }
+
+    /// Returns the progress of the groups of a stream in a term; `None` while they have not begun that term here. The function
+    /// does not keep the groups alive.
+    pub fn states(&self) -> impl Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync + use<> {
+        let this = Arc::downgrade(&self.0);
+        move |stream, term| {
+            let mut states = GroupStates::new();
+            let all = Self(this.upgrade()?).all().into_iter();
+            for group in all.filter(|group| group.stream().is_some_and(|(_, id)| id == stream)) {
+                let state = group.lock();
+                // Until a group has found its beginning, its definition has all there is.
+                let has_begun = (state.term == Some(term)).then(|| !state.dispatcher.is_beginning())?;
+                drop(state);
+                if has_begun {
+                    let records = group.all_records().iter().map(Record::encode).collect();
+                    states.insert(group.name.to_string(), records);
+                }
+            }
+            Some(states)
+        }
+    }
+
     /// Creates a group, with its state on disk.
     fn create(
         &self,
@@ -111,14 +157,19 @@ impl Groups {
     ) -> Group {
         let feed = (settings.instance, settings.stream_id);
         let node = self.0.node.clone();
+        let term = settings.stream_id.and_then(|stream| self.streams().term_here(stream));
         let is_on_disk = match settings.stream_id {
-            Some(stream) => self.streams().home_of(stream).as_ref() == Some(&self.broker().source().node),
+            Some(_) => term.is_some(),
             None => self.broker().store(settings.instance).is_some(),
         };
-        let restored = match from == ChangeFrom::Disk && is_on_disk {
+        let mut restored = match from == ChangeFrom::Disk && is_on_disk {
             true => self.restored(name, started.change),
             false => None,
         };
+        // The stream may have come here before this node knew the group.
+        if let (None, Some(stream)) = (&restored, settings.stream_id.filter(|_| term > Some(1))) {
+            restored = copied(&self.streams().copied_states(stream), name, started.change);
+        }
         let start = self.start_of(feed, started, from);
         let group = Group::new(
             name.clone(),
@@ -127,6 +178,8 @@ impl Groups {
             selection,
             (start, started.change, is_unchanged),
         );
+        let home = group.home();
+        group.change(|state, _| (state.term, state.homes) = (term, [home, None]));
         if is_on_disk {
             group.keep_on_disk(restored);
         }
@@ -169,4 +222,10 @@ impl Groups {
             (GroupBegin::Time(time), newest) => Start::since(time, newest.filter(|_| time <= broker.timestamp())),
         }
     }
+}
+
+/// The state of a group among those of its stream.
+fn copied(states: &GroupStates, name: &GroupName, change: u64) -> Option<Restored> {
+    let records = states.get(name.as_str())?.iter();
+    Restored::read(records.filter_map(|record| Record::decode(record)), change)
 }
