@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::fault::{Damage, Fault, FaultPlan, REPLACEMENT};
 use crate::net::{Condition, HostSockets, Hosts, Impairment, address_of};
-use crate::outage;
 use crate::plan::{PROBE_TOPIC, PROBES, name};
 use crate::subscriber::Pace;
 use crate::world::{NodeSlot, World};
+use crate::{outage, streams};
 
 /// Time after the last fault within which all nodes must agree on the membership.
 pub(crate) const VIEWS_WITHIN: Duration = Duration::from_secs(10);
@@ -31,9 +31,9 @@ const PROBES_DELIVERED: Duration = Duration::from_secs(3);
 const TASKS_PER_PAIR: u64 = 30;
 /// Highest number of tasks of a node by itself, such as publishing later messages, each with the task that supervises
 /// it.
-const TASKS_PER_NODE: u64 = 30;
-/// Highest number of tasks of a stream with a home, of the clients that use it, and of their jobs at each node.
-const TASKS_PER_STREAM: u64 = 32;
+const TASKS_PER_NODE: u64 = 32;
+/// Highest number of tasks of a stream with its copies and branches, of the clients that use it, and of their jobs at each node.
+const TASKS_PER_STREAM: u64 = 64;
 /// Highest number of tasks for a copy of a node's messages: at that node, at the one that keeps it, and for looking
 /// after all of them.
 const TASKS_PER_COPY: u64 = 10;
@@ -60,7 +60,12 @@ pub async fn run(world: &Arc<World>) -> Duration {
     }
     let began = Instant::now();
     tokio::time::sleep(world.plan.warm_up).await;
-    let is_last = |plan: &FaultPlan| matches!(plan.fault, Fault::LostDisk { .. } | Fault::DamagedDisk { .. });
+    let is_last = |plan: &FaultPlan| {
+        matches!(
+            plan.fault,
+            Fault::LostDisk { .. } | Fault::DamagedDisk { .. } | Fault::LostHome { .. }
+        )
+    };
     let (last, others): (Vec<_>, Vec<_>) = world.plan.faults.iter().cloned().partition(is_last);
     let mut faults = JoinSet::new();
     for plan in &last {
@@ -211,6 +216,11 @@ pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
             tokio::time::sleep(VIEWS_WITHIN + SPARE).await;
             world.read_all(None).await;
         }
+        Fault::LostHome {
+            node,
+            loses_files,
+            successor,
+        } => lose_home(world, node, (loses_files, successor), plan.duration).await,
         Fault::CrashLoop { node, times } => {
             for turn in 0..times {
                 let (shortest, longest) = LOOP_UPTIME;
@@ -310,6 +320,45 @@ async fn start_again(world: &Arc<World>, killed: Killed<'_>) {
     for (node, mut slot) in killed {
         world.start_in(node, &mut slot).await;
     }
+}
+
+/// Kills the home of the stream, after its copies have taken nothing for the time `stalled`.
+async fn lose_home(
+    world: &Arc<World>,
+    home: usize,
+    (loses_files, successor): (bool, Option<usize>),
+    stalled: Duration,
+) {
+    let Some((node, _)) = world.node(home).await else {
+        return;
+    };
+    let Some(holders) = world.stream.bring_home(&node, &world.record).await else {
+        return;
+    };
+    let mut disks = Vec::new();
+    for holder in world
+        .numbers()
+        .into_iter()
+        .filter(|number| holders.contains(&name(*number)))
+    {
+        disks.push(world.slot(holder).await.disk().clone());
+    }
+    disks.iter().for_each(|disk| disk.set_full(true));
+    tokio::time::sleep(stalled).await;
+    drop(node);
+    let mut killed = kill(world, &[home]).await;
+    disks.iter().for_each(|disk| disk.set_full(false));
+    for (_, slot) in killed.iter_mut().filter(|_| loses_files) {
+        let folder = world.data_dir(slot.host()).join("streams");
+        slot.lose_files(&folder);
+        world.record.reached("home of a stream started without its files");
+    }
+    if let Some(successor) = successor
+        && let Some((successor, _)) = world.node(successor).await
+    {
+        streams::take_over(&successor, &world.record).await;
+    }
+    start_again(world, killed).await;
 }
 
 async fn replace(world: &Arc<World>, node: usize, clock_ms: i64, away: Duration) {

@@ -4,7 +4,7 @@ mod draw;
 
 use std::time::Duration;
 
-pub(crate) use self::draw::{draw_all, draw_damaged_disk, draw_full_disk, draw_lost_disk, draw_outage};
+pub(crate) use self::draw::{draw_all, draw_damaged_disk, draw_full_disk, draw_lost_disk, draw_lost_home, draw_outage};
 use crate::net::{Condition, Hosts, Impairment};
 
 /// Offset from a host's number to that of its replacement.
@@ -100,6 +100,16 @@ pub enum Fault {
         /// The damage.
         damage: Damage,
     },
+    /// F5: the stream is moved to a node, and the power of that fails while the disks of the holders take nothing. This
+    /// begins once all faults of other kinds are over.
+    LostHome {
+        /// The node.
+        node: usize,
+        /// Whether it comes back without its files of streams.
+        loses_files: bool,
+        /// The node that takes the stream over before it comes back, if any.
+        successor: Option<usize>,
+    },
     /// F6: a node is killed and started repeatedly.
     CrashLoop {
         /// The node.
@@ -176,6 +186,7 @@ impl Fault {
             Self::Replace { .. } => "replace",
             Self::LostDisk { .. } => "lost_disk",
             Self::DamagedDisk { .. } => "damaged_disk",
+            Self::LostHome { .. } => "lost_home",
             Self::CrashLoop { .. } => "crash_loop",
             Self::Suspend { .. } => "suspend",
             Self::Clock { .. } => "clock",
@@ -202,6 +213,7 @@ impl Fault {
             Self::Narrow { node, .. }
             | Self::Lane { node, .. }
             | Self::Replace { node, .. }
+            | Self::LostHome { node, .. }
             | Self::CrashLoop { node, .. }
             | Self::Suspend { node }
             | Self::Clock { node, .. }

@@ -140,7 +140,10 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
         Planted::CopiesNotCompared | Planted::CutFeedNotContinued => {
             has_fault(|fault| matches!(fault, Fault::DamagedDisk { damage, .. } if *damage != Damage::FlippedByte))
         }
-        _ if Planted::STREAMS.contains(&bug) => plan.stream.is_some() && !plan.faults.is_empty(),
+        Planted::OwnMessageCaptured | Planted::CapturedAgain => plan.stream.is_some() && !plan.faults.is_empty(),
+        // Otherwise the feeds would show it.
+        Planted::StoredBeforeSync => plan.stream.is_some() && plan.on_disk.is_none() && !plan.faults.is_empty(),
+        _ if Planted::STREAMS.contains(&bug) => has_fault(|fault| matches!(fault, Fault::LostHome { .. })),
         _ => plan.outage.is_some(),
     }
 }

@@ -6,7 +6,7 @@ use bellwether_history::{Event, Kind};
 use serde::{Deserialize, Serialize};
 
 /// The names of all markers.
-const ALL: [&str; 40] = [
+const ALL: [&str; 44] = [
     "a member is suspect",
     "append at the wrong version refused",
     "back after it was down",
@@ -26,6 +26,7 @@ const ALL: [&str; 40] = [
     "gap: link_overrun",
     "gap: slow_subscriber",
     "gap of several messages from another node",
+    "home of a stream started without its files",
     "link lost to a member that is not down",
     "messages restored after the loss of a disk",
     "node considered down",
@@ -44,6 +45,9 @@ const ALL: [&str; 40] = [
     "started with an older backup",
     "started with half of a file",
     "stream complete at a node",
+    "stream moved",
+    "stream taken over from a lost home",
+    "stream with a branch",
     "stream worked on",
     "subscribed before the first join",
     "subscribed with some not confirmed",

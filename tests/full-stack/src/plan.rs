@@ -59,8 +59,19 @@ pub struct Plan {
     pub faults: Vec<FaultPlan>,
     /// What fails after all other faults are over.
     pub outage: Option<Outage>,
-    /// The instance of a stream with a home, if there is one. Nothing else uses this instance.
-    pub stream: Option<Instance>,
+    /// A stream with a home, if there is one.
+    pub stream: Option<StreamPlan>,
+}
+
+/// The plan of a stream.
+#[derive(Debug, Clone, Copy)]
+pub struct StreamPlan {
+    /// Its instance, which nothing else uses.
+    pub instance: Instance,
+    /// Number of its copies.
+    pub copies: usize,
+    /// Whether clients move it from node to node.
+    pub moves: bool,
 }
 
 /// The plan of one node, over all its epochs.
@@ -180,9 +191,14 @@ impl Plan {
         let is_possible = !is_calm && !forgets && !instances.contains(&Instance::System);
         let has_outage = is_possible && outages.in_thousand(OUTAGE_SEEDS);
         let outage = has_outage.then(|| Outage::draw(outages, count, &instances));
+        let streams = &mut Rng::of(seed, "stream");
+        let stream = draw_stream(streams, &instances, &faults, outage.as_ref());
+        if stream.is_some_and(|stream| stream.copies > 0) && !is_calm && !forgets {
+            faults.extend((0..2).map(|_| crate::fault::draw_lost_home(streams, count)));
+        }
         Self {
             seed,
-            stream: draw_stream(&mut Rng::of(seed, "stream"), &instances, &faults, outage.as_ref()),
+            stream,
             outage,
             nodes,
             on_disk,
@@ -220,14 +236,14 @@ fn draw_on_disk(rng: &mut Rng, instances: &[Instance], faults: &[FaultPlan]) -> 
     (rng.in_thousand(500) && is_possible).then(|| *rng.pick(instances))
 }
 
-/// Draws the instance of a stream.
+/// Draws a stream.
 fn draw_stream(
     rng: &mut Rng,
     instances: &[Instance],
     faults: &[FaultPlan],
     outage: Option<&Outage>,
-) -> Option<Instance> {
-    // Its home must not lose its disk. Nodes that know a stream publish on `system`, which the history does not contain.
+) -> Option<StreamPlan> {
+    // No disk is lost while its copy may be behind. Nodes that know a stream publish on `system`, which the history does not contain.
     let keeps_disks = |plan: &FaultPlan| {
         let is_lost = matches!(plan.fault, Fault::LostDisk { .. } | Fault::DamagedDisk { .. });
         plan.fault.moved().is_none() && !is_lost
@@ -238,7 +254,11 @@ fn draw_stream(
         !is_used && outage.is_none_or(|outage| ![outage.asked, outage.subscribed].contains(instance))
     };
     let free: Vec<Instance> = Instance::ALL.into_iter().filter(is_free).collect();
-    (is_possible && rng.in_thousand(500)).then(|| *rng.pick(&free))
+    (is_possible && rng.in_thousand(500)).then(|| StreamPlan {
+        instance: *rng.pick(&free),
+        copies: *rng.pick(&[0, 1, 1, 2]),
+        moves: rng.in_thousand(600),
+    })
 }
 
 /// Draws one to three instances, except that of the probes. Over many seeds this covers every lane.

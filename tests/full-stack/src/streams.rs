@@ -1,21 +1,22 @@
-//! A stream with a home, used from all nodes while these fail: clients read, decide and append, publish on its topics, and
-//! work on it.
+//! A stream with a home, used from all nodes while these fail: clients read, decide and append, publish on its topics, remove
+//! messages, work on it and move it.
 //!
-//! In the end, its numbers are 1, 2, 3, …, and so are the versions of each topic. What was appended is there, each
-//! message found the version that it expected, and nothing is there twice or differs from what was read before. A
-//! published message is there once if its node still has it. Each message was worked on.
+//! In the end, its numbers are 1, 2, 3, …, and so are the versions of each topic. What was appended is there unless it was
+//! removed, each message found the version that it expected, and nothing is there twice or differs from what was read
+//! before. A published message is there once if its node still has it. Each message was worked on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::streams::{Append, AppendError, Expect, ORIGIN, ReadStream, StreamName, StreamSettings};
+use bellwether::streams::{Append, AppendError, Expect, MoveError, ORIGIN, ReadStream, StreamName, StreamSettings};
 use bellwether::work::{AnswerError, GroupBegin, GroupName, GroupSettings, Job};
-use bellwether::{Draft, Instance, Node, Pattern, Topic};
+use bellwether::{Draft, Node, Pattern, Topic};
 use bellwether_lock::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::plan::StreamPlan;
 use crate::record::Record;
 use crate::rng::Rng;
 
@@ -26,6 +27,8 @@ const PATTERN: &str = "kept:*";
 const PAUSE: Duration = Duration::from_millis(300);
 /// Time after the last fault within which all messages are worked on.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
+/// Time in a sound mesh within which a stream has moved and has all its copies.
+const MOVED_WITHIN: Duration = Duration::from_secs(30);
 
 /// What the clients of a run know of the stream. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -39,6 +42,10 @@ struct Inner {
     read: BTreeMap<u64, String>,
     /// Numbers of the messages that workers have done.
     done: BTreeSet<u64>,
+    /// Messages that clients have asked to remove, by number: the topic, and whether that was answered.
+    removed: BTreeMap<u64, (&'static str, bool)>,
+    /// Whether clients leave the stream where it is.
+    stays: bool,
 }
 
 /// The outcome of a message.
@@ -61,8 +68,8 @@ enum Sent {
 pub struct Client {
     /// The node.
     pub node: Node,
-    /// The instance of the stream.
-    pub instance: Instance,
+    /// The plan of the stream.
+    pub plan: StreamPlan,
     /// Whether it creates the stream.
     pub creates: bool,
     /// What all clients know.
@@ -85,7 +92,8 @@ impl Client {
     /// Appends, publishes and reads until the load ends.
     pub async fn run(mut self, mut load: watch::Receiver<bool>) {
         let streams = self.node.streams();
-        let settings = StreamSettings::new(self.instance, [pattern(PATTERN)]);
+        let mut settings = StreamSettings::new(self.plan.instance, [pattern(PATTERN)]);
+        settings.copies = self.plan.copies;
         if self.creates {
             while streams.set(&name(), settings.clone()).await.is_err() {
                 sleep(PAUSE).await;
@@ -96,6 +104,8 @@ impl Client {
         }
         let (node, known, record) = (self.node.clone(), self.known.clone(), self.record.clone());
         let working = work(self.node.clone(), self.known.clone());
+        let moves = self.plan.moves.then(|| Rng::of(self.rng.next(), "moves"));
+        let moving = move_around(node.clone(), known.clone(), record.clone(), moves);
         let writing = async {
             for nth in 0.. {
                 sleep(Duration::from_millis(self.rng.within(20, 250))).await;
@@ -106,6 +116,7 @@ impl Client {
             () = writing => {}
             () = follow(node, known, record) => {}
             () = working => {}
+            () = moving => {}
             _ = load.wait_for(|goes_on| !goes_on) => {}
         }
     }
@@ -117,7 +128,7 @@ impl Client {
         // Without an answer, nothing is known of it.
         self.known.set(&text, Sent::Unknown);
         if self.rng.in_thousand(300) {
-            if self.node.publish(self.instance, &draft).is_ok() {
+            if self.node.publish(self.plan.instance, &draft).is_ok() {
                 self.known.set(&text, Sent::Published(format!("{node}/{epoch}")));
             }
             return;
@@ -142,6 +153,7 @@ impl Client {
                 self.record.reached("outcome of an append unknown");
                 Sent::Unknown
             }
+            Err(AppendError::TooFewCopies(too_few)) if too_few.may_be_stored => Sent::Unknown,
             Err(err) => {
                 if matches!(err, AppendError::WrongVersion(_)) {
                     self.record.reached("append at the wrong version refused");
@@ -149,7 +161,41 @@ impl Client {
                 Sent::Refused(err.to_string())
             }
         };
-        self.known.set(&text, outcome);
+        self.known.set(&text, outcome.clone());
+        if let Sent::Appended { number, .. } = outcome
+            && self.rng.in_thousand(50)
+        {
+            self.known.0.lock().removed.insert(number, (topic, false));
+            let is_answered = streams.remove_message(&name(), number).await.is_ok();
+            self.known.0.lock().removed.insert(number, (topic, is_answered));
+        }
+    }
+}
+
+/// Moves the stream to the node every now and then, as long as that runs. Does nothing without `rng`.
+async fn move_around(node: Node, known: Known, record: Record, mut rng: Option<Rng>) {
+    while let Some(rng) = &mut rng {
+        sleep(Duration::from_millis(rng.within(1_000, 40_000))).await;
+        if !known.0.lock().stays && node.streams().move_to(&name(), node.id()).await.is_ok() {
+            record.reached("stream moved");
+        }
+    }
+    std::future::pending().await
+}
+
+/// Makes a node the home of the stream, as soon as it has noticed that the old one is lost.
+pub async fn take_over(node: &Node, record: &Record) {
+    let taking = async {
+        loop {
+            match node.streams().move_lost_to(&name(), node.id()).await {
+                Err(MoveError::HomeIsRunning { .. }) => sleep(PAUSE).await,
+                moved => return moved,
+            }
+        }
+    };
+    match timeout(MOVED_WITHIN, taking).await {
+        Ok(Ok(())) => record.reached("stream taken over from a lost home"),
+        failed => record.violation(format!("{} does not take the stream over: {failed:?}", node.id())),
     }
 }
 
@@ -193,6 +239,26 @@ async fn work(node: Node, known: Known) {
 }
 
 impl Known {
+    /// Moves the stream to a node of a sound mesh for good, and waits until it has all its copies. Returns their nodes.
+    pub async fn bring_home(&self, node: &Node, record: &Record) -> Option<Vec<String>> {
+        self.0.lock().stays = true;
+        // Moves that have begun come to an end.
+        sleep(Duration::from_secs(5)).await;
+        let (streams, name) = (node.streams(), name());
+        let moving = async {
+            streams.move_to(&name, node.id()).await?;
+            while streams.figures(&name).await?.missing_copies > 0 {
+                sleep(PAUSE).await;
+            }
+            Ok::<_, MoveError>(streams.find(&name).await?.holders)
+        };
+        match timeout(MOVED_WITHIN, moving).await {
+            Ok(Ok(holders)) => return Some(holders.iter().map(ToString::to_string).collect()),
+            failed => record.violation(format!("the stream does not move to {}: {failed:?}", node.id())),
+        }
+        None
+    }
+
     /// Reports a job as done. Each seventh delivery is dropped.
     async fn answer(&self, job: Job) {
         let Some(number) = job
@@ -225,8 +291,9 @@ impl Known {
             return record.violation("messages of the stream are still not worked on".to_owned());
         }
         let last = node.streams().figures(&name()).await.map_or(0, |figures| figures.last);
-        let done = self.0.lock().done.clone();
-        if let Some(missing) = (1..=last).find(|number| !done.contains(number)) {
+        let known = self.0.lock();
+        let is_open = |number: &u64| !known.done.contains(number) && !known.removed.contains_key(number);
+        if let Some(missing) = (1..=last).find(is_open) {
             record.violation(format!("message {missing} of {last} in the stream was never worked on"));
         }
         record.reached("stream worked on");
@@ -240,7 +307,8 @@ impl Known {
     pub async fn check(&self, node: &Node, running: &[String], record: &Record) {
         let violation = |text: String| record.violation(format!("stream at {}: {text}", node.id()));
         let (mut found, mut versions) = (BTreeMap::new(), BTreeMap::<String, u64>::new());
-        let mut read = ReadStream::new([]).max(100);
+        let (mut read, mut before) = (ReadStream::new([]).max(100), 0);
+        let removed = self.0.lock().removed.clone();
         loop {
             let page = match node.streams().read(&name(), &read).await {
                 Ok(page) => page,
@@ -248,16 +316,20 @@ impl Known {
             };
             for message in &page.messages {
                 let text = String::from_utf8_lossy(message.envelope.payload()).into_owned();
+                while let Some((topic, _)) = removed.get(&(before + 1)).filter(|_| before + 1 < message.number) {
+                    *versions.entry((*topic).to_owned()).or_default() += 1;
+                    before += 1;
+                }
                 let version = versions.entry(message.envelope.topic().to_owned()).or_default();
                 *version += 1;
-                if message.number != found.len() as u64 + 1 || message.version != *version {
-                    violation(format!(
-                        "{}, version {}, comes after {}",
-                        message.number,
-                        message.version,
-                        found.len()
-                    ));
+                let number = message.number;
+                if number != before + 1 || message.version != *version {
+                    violation(format!("{number}, version {}, comes after {before}", message.version));
                 }
+                if removed.get(&number).is_some_and(|(_, is_answered)| *is_answered) {
+                    violation(format!("{number} was removed, and is there"));
+                }
+                before = number;
                 if let Some((first, _)) = found.insert(text.clone(), (message.number, message.version)) {
                     let head = message.envelope.head();
                     let origin = head.headers().get(ORIGIN).unwrap_or("an append");
@@ -271,7 +343,7 @@ impl Known {
         }
         let known = self.0.lock();
         for (number, text) in &known.read {
-            if found.get(text).is_none_or(|(present, _)| present != number) {
+            if found.get(text).is_none_or(|(present, _)| present != number) && !removed.contains_key(number) {
                 violation(format!("{number} was read as `{text}`, and is not there"));
             }
         }
@@ -279,6 +351,7 @@ impl Known {
             let present = found.remove(text);
             let is_right = match sent {
                 Sent::Unknown => true,
+                Sent::Appended { number, .. } if present.is_none() && removed.contains_key(number) => true,
                 Sent::Appended {
                     number,
                     version,
@@ -293,6 +366,9 @@ impl Known {
         }
         if let Some((text, _)) = found.first_key_value() {
             violation(format!("nobody has sent `{text}`"));
+        }
+        if node.streams().list().len() > 1 {
+            record.reached("stream with a branch");
         }
         record.reached("stream complete at a node");
     }

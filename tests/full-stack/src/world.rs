@@ -126,11 +126,11 @@ impl World {
                 self.record.reached("epoch above the clock");
             }
             process.start_clients(&slot.plan, &self.plan, &self.load.subscribe());
-            if let Some(instance) = self.plan.stream {
+            if let Some(plan) = self.plan.stream {
                 process.start_stream_client(
                     Client {
                         node: process.node.clone(),
-                        instance,
+                        plan,
                         creates: number == 1,
                         known: self.stream.clone(),
                         record: self.record.clone(),

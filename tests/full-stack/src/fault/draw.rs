@@ -73,6 +73,20 @@ pub(crate) fn draw_lost_disk(rng: &mut Rng, count: usize) -> FaultPlan {
     }
 }
 
+/// Draws the loss of the home of a stream.
+pub(crate) fn draw_lost_home(rng: &mut Rng, count: usize) -> FaultPlan {
+    let [node, after] = [count, count - 1].map(|most| usize::try_from(rng.within(1, most as u64)).unwrap_or(1));
+    FaultPlan {
+        after: Duration::ZERO,
+        duration: Duration::from_millis(rng.within(200, 1_500)),
+        fault: Fault::LostHome {
+            node,
+            loses_files: rng.in_thousand(400),
+            successor: rng.in_thousand(500).then_some((node - 1 + after) % count + 1),
+        },
+    }
+}
+
 /// Draws a fault of the network that mostly ends shortly before or after one of the mesh's time limits. `after` is not
 /// used.
 pub(crate) fn draw_outage(rng: &mut Rng, count: usize) -> FaultPlan {

@@ -97,6 +97,13 @@ impl NodeSlot {
         Ok(true)
     }
 
+    /// Deletes the files below a folder. The node is not running.
+    pub(crate) fn lose_files(&mut self, folder: &Path) {
+        let mut files = self.disk.files();
+        files.retain(|name, _| !Path::new(name).starts_with(folder));
+        self.disk = RecordedDisk::with_files(files);
+    }
+
     /// Whether the node runs with an epoch that is not higher than all earlier ones.
     pub(super) fn is_stale(&self) -> bool {
         self.process.is_some() && self.has_stale_epoch
