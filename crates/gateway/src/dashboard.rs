@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 30] = files![
+const FILES: [File; 31] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -68,6 +68,7 @@ const FILES: [File; 30] = files![
     "publish_form.js": SCRIPT,
     "series.js": SCRIPT,
     "snapshots.js": SCRIPT,
+    "streams.js": SCRIPT,
     "subscriptions.js": SCRIPT,
     "tail.js": SCRIPT,
     "theme.js": SCRIPT,

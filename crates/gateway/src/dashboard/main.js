@@ -16,6 +16,7 @@ import { Mesh, instanceTotals } from './mesh.js';
 import { getJson } from './node.js';
 import { PublishForm } from './publish_form.js';
 import { watchSnapshots } from './snapshots.js';
+import { Streams } from './streams.js';
 import { Subscriptions } from './subscriptions.js';
 import { Tail } from './tail.js';
 import { Topology } from './topology.js';
@@ -52,6 +53,7 @@ const folds = new Folds();
 const gaps = new Gaps();
 const alerts = new Alerts(invalidate);
 const subscriptions = new Subscriptions(invalidate, () => tail.subscriptions);
+const streams = new Streams(invalidate);
 const endpoints = new Endpoints(invalidate);
 const members = new Members(choose);
 const topology = new Topology(choose);
@@ -98,6 +100,7 @@ async function loadData() {
   if (document.hidden || connection.state !== 'open') return;
   alerts.load();
   subscriptions.load();
+  streams.load();
   endpoints.load();
   publishForm.load();
   try {
@@ -161,6 +164,7 @@ function drawRest() {
   subscriptions.show(mesh.viewer);
   fold('subscriptions', false);
   fold('groups', groups.show(mesh, scope));
+  fold('streams', streams.show());
   fold('endpoints', endpoints.show());
 }
 

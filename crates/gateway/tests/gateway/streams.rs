@@ -431,3 +431,30 @@ async fn a_work_group_takes_the_events_of_a_stream_in_their_order() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_stream_is_given_a_home_and_copies_and_is_moved() {
+    let [a, _b] = TestServer::pair().await;
+    let mut client = a.client().await;
+    let settings = r#"{"instance":"events","patterns":["orders:*"],"copies":1}"#;
+    let created = client.call(&format!("PUT /v1/streams/orders?home=b {settings}")).await;
+    created.json().assert_has(json!({"home": "b", "copies": 1}));
+    assert_eq!(append(&mut client, "orders:7", "text/plain", "x").await.status, 200);
+    let moved = client.call("POST /v1/streams/orders/move?to=a").await.json();
+    moved.assert_has(json!({"home": "a", "holders": ["b"], "last": 1}));
+    let bucket = client.call(r#"PUT /v1/kv/settings?home=b {"copies":1}"#).await.json();
+    bucket.assert_has(json!({"home": "b", "copies": 1}));
+    let errors = r#"
+        POST /v1/streams/orders/move | 400 bad_query | `to`
+        POST /v1/streams/orders/move?to=c | 400 bad_field | `c` is no node of the mesh
+        POST /v1/streams/orders/move?to=a%20b | 400 bad_field | `to`:
+        POST /v1/streams/orders/move?to=b&lost=perhaps | 400 bad_query | `lost` must be true or false
+        POST /v1/streams/orders/move?to=b&lost | 409 stream_conflict | `a`, which keeps the stream, is running
+        POST /v1/streams/other/move?to=b | 404 unknown_stream | `other`
+        PUT /v1/streams/orders?home=b {"instance":"events","patterns":["orders:*"]} | 409 stream_conflict | move the stream
+        PUT /v1/streams/other?home=c {"instance":"events","patterns":["x"]} | 400 bad_field | `c` is no node of the mesh
+        PUT /v1/streams/other {"instance":"events","patterns":["x"],"copies":2} | 409 stream_conflict | has 1 other
+        PUT /v1/streams/other {"instance":"events","patterns":["x"],"copies":5} | 400 bad_field | from 0 to 4
+    "#;
+    client.expect_errors(errors).await;
+}

@@ -131,6 +131,13 @@ async fn a_webhook_can_be_tested_and_paused_in_the_dashboard() {
 }
 
 #[tokio::test]
+async fn the_dashboard_shows_streams_with_their_copies() {
+    let lab = Lab::default();
+    let nodes = lab.two().await;
+    NodeController::new(lab, nodes).run_program("dashboard_streams.mjs", &[]).await;
+}
+
+#[tokio::test]
 async fn the_dashboard_asks_for_a_token_when_the_node_requires_one() {
     let lab = Lab::default();
     let policy = lab.write("policy.toml", "[access]\n");

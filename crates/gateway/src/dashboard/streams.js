@@ -1,0 +1,81 @@
+// Streams and buckets: where they are kept, what they have, and whether their copies are up to date.
+
+import { Children, byId, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { bytes, count, list, plural } from './format.js';
+import { getJson } from './node.js';
+
+/**
+ * A stream as the node lists it. It has a `problem` in place of its figures if its home does not answer.
+ * @typedef {{stream: string, home: string, instance: string, patterns: string[], copies?: number, holders?: string[],
+ *   messages?: number, bytes?: number, last?: number, missing_copies?: number, problem?: string}} Stream
+ */
+
+const LABELS = ['Stream', 'Topics', 'Home', 'Copies', 'Messages', 'Size', 'Last number', 'Problem'];
+const NUMBERS = ['Messages', 'Size', 'Last number'];
+
+export class Streams {
+  /** @type {Stream[]} */
+  #known = [];
+  /** @type {string | null} */
+  #error = null;
+  /** The node waits some seconds for a home that is away. */
+  #isLoading = false;
+  #rows = new Children(byId('streams-table').tBodies[0], createStream);
+  #invalidate;
+
+  /** @param {() => void} invalidate */
+  constructor(invalidate) {
+    this.#invalidate = invalidate;
+  }
+
+  async load() {
+    if (this.#isLoading) return;
+    this.#isLoading = true;
+    try {
+      this.#known = await getJson('v1/streams');
+      this.#error = null;
+    } catch (err) {
+      this.#error = err.message;
+    }
+    this.#isLoading = false;
+    this.#invalidate();
+  }
+
+  /** @returns {boolean} whether a stream has a problem */
+  show() {
+    this.#rows.show(this.#known, ({ stream }) => stream);
+    setHidden(byId('streams-table'), this.#known.length === 0);
+    const words = this.#known.length === 0 ? 'There are no streams.' : `${plural(this.#known.length, 'stream')}.`;
+    setText(byId('streams-note'), this.#error === null ? words : `Cannot load streams: ${this.#error}`);
+    return this.#known.some((stream) => problemOf(stream) !== null);
+  }
+}
+
+/**
+ * @param {Stream} stream
+ * @returns {string | null}
+ */
+function problemOf({ problem, missing_copies: missing }) {
+  return problem ?? (missing > 0 ? `${plural(missing, 'copy is', 'copies are')} missing or behind` : null);
+}
+
+function createStream() {
+  const { element, cells } = tableRow(LABELS, NUMBERS);
+  const [name, topics, home, copies, messages, size, last, problem] = cells;
+  return {
+    element,
+    /** @param {Stream} stream */
+    update(stream) {
+      const isKnown = stream.problem === undefined;
+      setAttribute(element, 'data-stream', stream.stream);
+      setText(name, stream.stream);
+      setText(topics, `${stream.instance}: ${list(stream.patterns)}`);
+      setText(home, stream.home);
+      setText(copies, stream.holders ? `on ${list(stream.holders)}` : 'none');
+      setText(messages, isKnown ? count(stream.messages) : '–');
+      setText(size, bytes(stream.bytes));
+      setText(last, isKnown ? count(stream.last) : '–');
+      setText(problem, problemOf(stream) ?? '–');
+    },
+  };
+}

@@ -1,0 +1,22 @@
+// The page of a node lists a stream with its copy, and shows when that is missing: dashboard_streams.mjs A B
+import assert from 'node:assert/strict';
+import { open, order, screenshot, until } from './dashboard_page.mjs';
+
+const [node] = process.argv.slice(2);
+const settings = { instance: 'events', patterns: ['orders:*', '<b>'], copies: 1 };
+assert.equal((await fetch(`${node}/v1/streams/orders`, { method: 'PUT', body: JSON.stringify(settings) })).status, 201);
+assert.equal((await fetch(`${node}/v1/append/orders/orders:7?expect=0`, { method: 'POST', body: 'x' })).status, 200);
+const { browser, page, watch } = await open(node);
+try {
+  const row = page.locator('#streams-table tr[data-stream=orders]');
+  /** @type {(what: string, words: RegExp) => Promise<void>} */
+  const shows = (what, words) => until(what, async () => words.test(await row.innerText()));
+  await page.getByRole('navigation').getByRole('link', { name: 'Streams' }).click();
+  await shows('the stream is listed', /events: orders:\* and <b>\s+a\s+on b\s+1\s/);
+  await order('kill b');
+  await shows('its copy is missing', /1 copy is missing or behind/);
+  await screenshot(page, 'streams-1440-light');
+  watch.expectClean();
+} finally {
+  await browser.close();
+}
