@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether::{Member, MemberState, Node};
@@ -22,6 +23,8 @@ pub struct Watcher {
     seen: Arc<Mutex<BTreeMap<String, Member>>>,
     /// Members that were away at some time since [`begin_stop`](Self::begin_stop).
     missed: Arc<Mutex<BTreeSet<String>>>,
+    /// A node that stops closes its links itself.
+    is_stopping: Arc<AtomicBool>,
 }
 
 impl Watcher {
@@ -33,6 +36,7 @@ impl Watcher {
             record: record.clone(),
             seen: Arc::default(),
             missed: Arc::default(),
+            is_stopping: Arc::default(),
         }
     }
 
@@ -48,6 +52,7 @@ impl Watcher {
     pub fn begin_stop(&self) {
         self.missed.lock().clear();
         self.record_changes();
+        self.is_stopping.store(true, Ordering::Relaxed);
         let away = |member: &Member| member.state == MemberState::Down;
         let seen = self.seen.lock();
         let missed = seen
@@ -102,7 +107,10 @@ impl Watcher {
         if let Some(before) = before {
             if before.epoch != member.epoch {
                 self.record.reached("restart seen");
-            } else if (before.inbound && !member.inbound || before.outbound && !member.outbound) && !is_down {
+            } else if (before.inbound && !member.inbound || before.outbound && !member.outbound)
+                && !is_down
+                && !self.is_stopping.load(Ordering::Relaxed)
+            {
                 self.record.reached("link lost to a member that is not down");
             }
             if before.state == MemberState::Down && !is_down && before.epoch == member.epoch {
