@@ -122,17 +122,6 @@ impl StreamLog {
         Ok((Self(log), writer, last.map_or(0, |last| last.record.last)))
     }
 
-    /// Returns the last number that [`open`](Self::open) would find, and changes no file.
-    ///
-    /// # Errors
-    /// Any error of the file system, and files of a later program.
-    pub fn last_in(disk: Arc<dyn Disk>, folder: PathBuf, writer: NodeId) -> io::Result<u64> {
-        // After all epochs that have files. The very last one stands for a copy.
-        let (node, epoch) = (writer, Epoch(u64::MAX - 1));
-        let log = FeedLog::open(disk, folder, Arc::new(Source { node, epoch }))?;
-        Ok(log.last_group()?.map_or(0, |last| last.record.last))
-    }
-
     /// The epochs that have files, each with its first number, the oldest first.
     pub fn epochs(&self) -> Vec<(Epoch, u64)> {
         let mut epochs: Vec<_> = self.0.all_segments().iter().map(Segment::place).collect();

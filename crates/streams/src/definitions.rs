@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use bellwether_message::{Instance, NodeId, Pattern, Timestamp, Topic, string_conversions};
+use bellwether_message::{Digest, Epoch, Instance, NodeId, Pattern, Timestamp, Topic, string_conversions};
 use serde::{Deserialize, Serialize};
 
 use crate::name::{MAX_STREAM_NAME_BYTES, StreamName};
@@ -128,6 +128,17 @@ impl Definition {
     /// Whether both name the same home in the same term.
     pub fn has_term_of(&self, other: &Self) -> bool {
         (self.term, &self.home) == (other.term, &other.home)
+    }
+
+    /// The epoch in which its home writes, `lowest` or up to four seconds later. Logs are compared by their epochs, so two
+    /// homes must not choose the same one: its last digits stand for the term and the home.
+    pub fn epoch_from(&self, lowest: Epoch) -> Epoch {
+        const EACH: u64 = 64;
+        if self.term == 1 && self.copies() == 0 {
+            return lowest;
+        }
+        let mark = self.term % EACH * EACH + Digest::of(self.home.as_str().bytes()) % EACH;
+        Epoch(lowest.0.saturating_add(mark.wrapping_sub(lowest.0) % (EACH * EACH)))
     }
 
     /// Number of copies that the settings ask for.
@@ -383,6 +394,9 @@ mod tests {
             assert_eq!(all.get(&name("orders")), Some(&c));
         }
         let restored = c.moved(c.home.clone(), vec![b.home], 12);
+        let epochs = [&c, &restored, &changed_at_b].map(|stream| stream.epoch_from(Epoch(5_000)).0);
+        assert!(epochs.iter().all(|epoch| (5_000..9_096).contains(epoch)), "{epochs:?}");
+        assert!(epochs[0] != epochs[1] && epochs[0] != epochs[2], "{epochs:?}");
         let text = serde_json::to_string(&restored).unwrap();
         assert!(
             text.ends_with(r#""holders":["b"],"earlier_homes":[["a",12],["c",12]]}"#),

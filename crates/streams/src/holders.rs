@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 /// A holder that appends wait for is replaced when it has been away this long. A restart takes about a second.
 const REPLACE_NEEDED_AFTER: Duration = Duration::from_secs(2);
-/// Any other holder is replaced after this time: a new copy costs the whole stream.
+/// Any other holder is replaced after this time: a new copy costs the whole stream. So is one that has not answered yet: the
+/// whole mesh may be starting, and the home from an older backup.
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
 /// Number of holders that must answer before a node continues a stream from their copies.
@@ -28,12 +29,15 @@ pub struct Written {
     pub last: u64,
     /// Number of purges.
     pub purges: u64,
+    /// Number of the change to its definition. A holder counts only once it knows the list that names it, so that it can
+    /// tell the next home.
+    pub change: u64,
 }
 
 impl Written {
     /// Whether this includes everything that `other` has.
     pub fn covers(self, other: Self) -> bool {
-        self.last >= other.last && self.purges >= other.purges
+        self.last >= other.last && self.purges >= other.purges && self.change >= other.change
     }
 }
 
@@ -46,12 +50,21 @@ struct Holder {
     /// `None` until its copy has caught up.
     has: Option<Written>,
     away_since: Option<Duration>,
+    /// Whether it has answered since the home has opened the stream.
+    was_seen: bool,
 }
 
 impl Holders {
     /// A node has answered. `has` is what it has synced, or `None` while it catches up.
     pub fn on_answer(&mut self, node: &NodeId, has: Option<Written>) {
-        self.0.insert(node.clone(), Holder { has, away_since: None });
+        self.0.insert(
+            node.clone(),
+            Holder {
+                has,
+                away_since: None,
+                was_seen: true,
+            },
+        );
     }
 
     /// A node does not answer, or cannot write.
@@ -92,11 +105,12 @@ impl Holders {
     pub fn targets(&self, listed: &[NodeId], copies: usize, candidates: &[NodeId], now: Duration) -> Vec<NodeId> {
         let is_away = |node: &NodeId, time| self.away_for(node, now).is_some_and(|away| away >= time);
         let present = listed.iter().filter(|node| !is_away(node, Duration::ZERO)).count();
-        let patience = match present < copies.div_ceil(2) {
-            true => REPLACE_NEEDED_AFTER,
-            false => REPLACE_AFTER,
+        let are_needed = present < copies.div_ceil(2);
+        let stays = |node: &&NodeId| match self.0.get(*node).is_some_and(|holder| holder.was_seen) && are_needed {
+            true => !is_away(node, REPLACE_NEEDED_AFTER),
+            false => !is_away(node, REPLACE_AFTER),
         };
-        let mut missing = copies.saturating_sub(listed.iter().filter(|node| !is_away(node, patience)).count());
+        let mut missing = copies.saturating_sub(listed.iter().filter(stays).count());
         let mut targets = listed.to_vec();
         for candidate in candidates.iter().filter(|node| !listed.contains(node)) {
             if missing == 0 {
@@ -106,6 +120,13 @@ impl Holders {
             targets.push(candidate.clone());
         }
         targets
+    }
+
+    /// The next time at which the [targets](Self::targets) may change although nothing happens.
+    pub fn next_due(&self, now: Duration) -> Option<Duration> {
+        let away = self.0.values().filter_map(|holder| holder.away_since);
+        let due = away.flat_map(|since| [since + REPLACE_NEEDED_AFTER, since + REPLACE_AFTER]);
+        due.filter(|due| *due > now).min()
     }
 
     /// The list of holders that is to replace `listed`, sorted; `None` if it stays. Everything up to `answered` was
@@ -148,6 +169,13 @@ impl LogOutline {
         number
     }
 
+    /// Whether this log begins after a message that `other` has, and that is not removed. Everything up to the number
+    /// `removed` is.
+    pub fn lacks_beginning_of(&self, other: &Self, removed: u64) -> bool {
+        let firsts = self.epochs.first().zip(other.epochs.first());
+        firsts.is_some_and(|((_, first), (_, other))| first > other && *first > removed + 1)
+    }
+
     fn part_of(&self, number: u64) -> Option<(Epoch, u64)> {
         self.epochs.iter().rev().find(|(_, first)| *first <= number).copied()
     }
@@ -167,7 +195,10 @@ mod tests {
     }
 
     fn at(last: u64) -> Written {
-        Written { last, purges: 0 }
+        Written {
+            last,
+            ..Written::default()
+        }
     }
 
     #[test]
@@ -179,7 +210,8 @@ mod tests {
         holders.on_answer(&nodes("d")[0], Some(at(5)));
         assert!(holders.are_enough(&listed, 2, at(5)));
         assert!(!holders.are_enough(&listed, 2, at(6)));
-        assert!(!holders.are_enough(&listed, 2, Written { last: 5, purges: 1 }));
+        assert!(!holders.are_enough(&listed, 2, Written { purges: 1, ..at(5) }));
+        assert!(!holders.are_enough(&listed, 2, Written { change: 1, ..at(5) }));
         assert!(!holders.are_enough(&listed, 3, at(5)), "d is not listed");
     }
 
@@ -187,6 +219,14 @@ mod tests {
     fn a_holder_that_is_away_is_replaced_soon_only_if_appends_wait_for_it() {
         let (mut holders, all) = (Holders::default(), nodes("d e b c"));
         let after = Duration::from_secs;
+        holders.on_away(&nodes("b")[0], after(0));
+        assert_eq!(
+            holders.targets(&nodes("b"), 1, &all, after(59)),
+            nodes("b"),
+            "it may be starting"
+        );
+        assert_eq!(holders.next_due(after(2)), Some(after(60)));
+        holders.on_answer(&nodes("b")[0], None);
         holders.on_away(&nodes("b")[0], after(0));
         assert_eq!(holders.targets(&nodes("b"), 1, &all, after(1)), nodes("b"));
         assert_eq!(holders.targets(&nodes("b"), 1, &all, after(2)), nodes("b d"));
@@ -221,6 +261,8 @@ mod tests {
             assert_eq!(home.agreed_with(&other), agreed, "{other:?}");
             assert_eq!(other.agreed_with(&home), agreed, "{other:?}");
         }
+        let end = log(&[(7, 25)], 30);
+        assert!(end.lacks_beginning_of(&home, 23) && !end.lacks_beginning_of(&home, 24));
     }
 
     proptest! {

@@ -207,7 +207,17 @@ impl Home {
             let is_lost = matches!(answer, Err(NoAnswer::Lost));
             match answer.ok().and_then(|answer| unframe::<Outcomes>(&answer)) {
                 Some((outcomes, _)) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
-                    return Ok(outcomes);
+                    // Then the home could not look whether it has them.
+                    let is_closed = |outcome: &_| {
+                        matches!(
+                            outcome,
+                            Err(Refused::CopiesAway(..) | Refused::Lost | Refused::Storage(_))
+                        )
+                    };
+                    return match may_have_arrived && outcomes.iter().all(is_closed) {
+                        true => Err(true),
+                        false => Ok(outcomes),
+                    };
                 }
                 // Some of them were stored before the home has stopped.
                 Some((outcomes, _)) => {

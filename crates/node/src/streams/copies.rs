@@ -53,6 +53,8 @@ enum CopyQuestion {
     State(StreamId, u64),
     /// Returns the groups of the copy from a number on, and whether they are the last ones.
     Fetch(StreamId, u64, u64),
+    /// Returns whether the node has a copy that has caught up. Changes nothing.
+    IsWhole(StreamId),
     /// A node that is not listed has this log. The home returns the number up to which it is right, and whether the node
     /// is to keep it.
     Compare(StreamId, NodeId, LogOutline),
@@ -76,6 +78,9 @@ struct Update {
     /// In the first update of a session: the log ends at this number, and `purges` replace all earlier ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     cut: Option<u64>,
+    /// With `cut`: the copy lacks its beginning, and is begun again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    empties: bool,
     /// The home has no files with messages before this number.
     first: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -158,6 +163,7 @@ impl Home {
                         Ok((is_end, groups)) => [framed(Ok(is_end)), groups].concat(),
                         Err(err) => framed(Err::<bool, _>(err)),
                     },
+                    CopyQuestion::IsWhole(id) => framed(this.has_whole_copy(id).await),
                     CopyQuestion::Compare(id, node, log) => framed(this.on_compare(id, &node, &log)),
                 })
             }

@@ -34,11 +34,19 @@ impl DefinitionFile {
         &self.all
     }
 
-    /// Stores new definitions and changes.
+    /// Stores new definitions and changes. After an error, also without any, it writes all of them again.
     ///
     /// # Errors
     /// Any error of the file system. The changes may be there after a restart.
     pub(super) fn store(&mut self, definitions: impl IntoIterator<Item = Definition>) -> io::Result<()> {
+        let mut definitions = definitions.into_iter().peekable();
+        while definitions
+            .next_if(|next| self.all.by_id(next.id) == Some(next))
+            .is_some()
+        {}
+        if definitions.peek().is_none() && !self.journal.wants_rewrite() {
+            return Ok(());
+        }
         let before = self.all.clone();
         let changed = self.all.learn(definitions);
         self.write(&changed).inspect_err(|_| self.all = before)

@@ -343,17 +343,25 @@ impl Home {
 
     /// Starts the tasks of a stream, once [it is found](Self::opened).
     fn start_tasks(self: &Arc<Self>, stream: &Arc<Stream>) {
-        // It may have been renamed, or got another home, while it was opened.
-        if let Some(known) = self.by_id(stream.id) {
-            stream.on_definition(&known);
-            if !known.has_term_of(&stream.copying.definition.borrow()) {
-                self.changed.send_replace(());
-            }
+        if self.is_outdated_here(stream) {
+            self.changed.send_replace(());
         }
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", stream.clone().run_exchange());
         supervisor.spawn("copies of a stream", self.clone().copy(stream.clone()));
         self.node.on_stored();
+    }
+
+    /// Whether an open stream has to be closed, because its definition has changed elsewhere: it has another home, or this
+    /// node was started from an older backup.
+    pub(super) fn is_outdated_here(&self, stream: &Stream) -> bool {
+        let table = self.table.lock();
+        let known = table
+            .definitions
+            .by_id(stream.id)
+            .filter(|known| known.settings.is_some());
+        let open = stream.copying.definition.borrow();
+        known.is_some_and(|known| !known.has_term_of(&open) || known.change != open.change)
     }
 
     /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.

@@ -5,8 +5,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_message::Epoch;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_store::{StreamLog, StreamOrigin, StreamScan, StreamTopics};
+use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 use bellwether_streams::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
 
 use super::exchange::Exchange;
@@ -36,11 +37,13 @@ impl Home {
         let (journal, mut removed, after_purge) = StoredPurge::read_all(&node, id)?;
 
         let folder = node.folder_of(id);
+        let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
+        let lowest = node.broker.source().epoch.max(Epoch(newest.0.saturating_add(1)));
         let origin = StreamOrigin {
             cluster: self.cluster().to_owned(),
             instance,
             writer: id.writer(),
-            epoch: node.broker.source().epoch,
+            epoch: definition.epoch_from(lowest),
         };
         let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
         // If all messages were purged, there are no files.
@@ -83,8 +86,8 @@ impl Home {
         stream.with_state(|state| state.last = last);
         stream.apply_limits();
         stream.stored.send_modify(|stored| stored.last = last);
-        let purges = stream.with_state(|state| state.purges);
-        stream.copying.written.send_replace(Written { last, purges });
+        let (purges, change) = (stream.with_state(|state| state.purges), definition.change);
+        stream.copying.written.send_replace(Written { last, purges, change });
         // The last messages may have been on their way to the copies when the node ended.
         stream.writer.lock().uncopied = stream.await_copies().then_some(Uncopied::Other);
         Ok(stream)

@@ -122,7 +122,7 @@ impl Home {
         name: &StreamName,
         settings: StreamSettings,
     ) -> Result<bool, SetStreamError> {
-        let began = Instant::now();
+        let (began, mut has_asked) = (Instant::now(), false);
         loop {
             let known = self.with_table(|table| {
                 table.check_running()?;
@@ -132,6 +132,11 @@ impl Home {
             let (home, is_known) = match known {
                 Some(home) => (home, true),
                 None => {
+                    // This node may be its home, and have lost its disk.
+                    self.joined().await;
+                    if !std::mem::replace(&mut has_asked, true) && self.find(name).await.is_ok() {
+                        continue;
+                    }
                     let id = new_id(name);
                     match self.reserve(name, id).await {
                         None => return self.set_here(name, Some(id), settings).await,
@@ -218,7 +223,6 @@ impl Home {
     /// another node has it, or is about to create it.
     async fn reserve(self: &Arc<Self>, name: &StreamName, id: StreamId) -> Option<NodeId> {
         let mesh = self.surroundings().mesh.as_ref()?;
-        self.joined().await;
         for node in mesh.ranked_for(name.as_str()) {
             if node == *self.own() {
                 return self.on_reserve(name, id, node);

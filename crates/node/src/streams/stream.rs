@@ -117,15 +117,13 @@ impl Stream {
         self.copying.definition.borrow().name.clone()
     }
 
-    /// Takes a later definition, unless that belongs to another term or deletes the stream.
-    pub(super) fn on_definition(&self, later: &Definition) {
-        self.copying.definition.send_if_modified(|known| {
-            let applies = later.has_term_of(known) && later.change > known.change && later.settings.is_some();
-            if applies {
-                known.clone_from(later);
-            }
-            applies
-        });
+    /// Takes a definition that this node has stored, if it follows the present one in the same term.
+    pub(super) fn on_definition(&self, next: &Definition) {
+        let applies = |known: &Definition| next.has_term_of(known) && next.change == known.change + 1;
+        if applies(&self.copying.definition.borrow()) && next.settings.is_some() {
+            self.copying.definition.send_replace(next.clone());
+            self.copying.written.send_modify(|written| written.change = next.change);
+        }
     }
 
     /// Waits until no other thread changes the files of the stream, and allows no further change: the next start may open

@@ -104,7 +104,9 @@ impl Writer {
                 Request::Append(waiting) => appends.push(waiting),
                 // A caller that has gone needs no answer, here and below.
                 Request::Purge(_, answer) if self.uncopied.is_some() => {
-                    drop(answer.send(Err(stream.too_few_copies(false).into())));
+                    // The request may be a repetition of the purge that waits.
+                    let may_be_stored = !matches!(self.uncopied, Some(Uncopied::Messages(..)));
+                    drop(answer.send(Err(stream.too_few_copies(may_be_stored).into())));
                 }
                 Request::Purge(purge, answer) => match self.purge(stream, purge) {
                     Ok(purged) if stream.await_copies() => self.uncopied = Some(Uncopied::Purge(answer, purged)),
@@ -183,8 +185,8 @@ impl Writer {
         if appends.is_empty() {
             return;
         }
-        if let Some(uncopied) = &self.uncopied {
-            return refuse_all(stream, uncopied, appends);
+        if self.uncopied.is_some() {
+            return self.refuse_all(stream, appends);
         }
         let settings = stream.settings();
         self.renew_sealer(stream, &settings);
@@ -232,6 +234,27 @@ impl Writer {
                 self.uncopied = Some(Uncopied::Messages(Box::new(group), places));
             }
             written => self.finish(stream, group, written),
+        }
+    }
+
+    /// Refuses appends, because too few copies have got what was written last.
+    fn refuse_all(&mut self, stream: &Stream, appends: Vec<Waiting>) {
+        let (too_few, now) = (stream.too_few_copies(false), stream.node.uptime());
+        for waiting in appends {
+            // A request that is repeated may be among the messages that wait, also since before a restart.
+            let is_known = waiting.append.request_key().is_some_and(|key| {
+                let waits =
+                    matches!(&self.uncopied, Some(Uncopied::Messages(group, _)) if group.keys.contains_key(&key));
+                waits || matches!(self.keys.find(&key, None, now), Ok(Some(_)))
+            });
+            if let Some(is_refused) = waiting.is_refused {
+                is_refused.store(true, Ordering::Relaxed);
+            }
+            let refused = TooFewCopies {
+                may_be_stored: is_known || waiting.append.first_sent.is_some(),
+                ..too_few.clone()
+            };
+            drop(waiting.answer.send(Err(refused.into())));
         }
     }
 
@@ -507,26 +530,5 @@ impl Writer {
         if present.key() != self.sealer.key() {
             self.sealer = Arc::new(present.for_source(self.log.source()));
         }
-    }
-}
-
-/// Refuses appends, because copies have not got `uncopied` in time.
-fn refuse_all(stream: &Stream, uncopied: &Uncopied, appends: Vec<Waiting>) {
-    let too_few = stream.too_few_copies(false);
-    for waiting in appends {
-        // A request that is repeated may be among the messages that wait.
-        let may_be_stored = waiting.append.request_key().is_some_and(|key| match uncopied {
-            Uncopied::Messages(group, _) => group.keys.contains_key(&key),
-            _ => false,
-        });
-        let may_be_stored = may_be_stored || waiting.append.first_sent.is_some();
-        if let Some(is_refused) = waiting.is_refused {
-            is_refused.store(true, Ordering::Relaxed);
-        }
-        let refused = TooFewCopies {
-            may_be_stored,
-            ..too_few.clone()
-        };
-        drop(waiting.answer.send(Err(refused.into())));
     }
 }

@@ -53,6 +53,21 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
+/// Stops the node `a`, keeps a backup of its streams, and starts it again.
+async fn back_up(lab: &Lab, a: Node, seed: &Node) -> Node {
+    a.shutdown().await;
+    copy_folder(&lab.folder().join("a/streams"), &lab.folder().join("backup"));
+    lab.start("a", &[seed]).await
+}
+
+/// Stops the node `a`, and puts the backup in place of its streams.
+async fn go_back(lab: &Lab, a: Node) {
+    a.shutdown().await;
+    let streams = lab.folder().join("a/streams");
+    fs::remove_dir_all(&streams).unwrap();
+    fs::rename(lab.folder().join("backup"), streams).unwrap();
+}
+
 fn billing() -> GroupName {
     GroupName::new("billing").unwrap()
 }
@@ -110,22 +125,52 @@ async fn a_home_with_an_empty_or_older_disk_gets_its_stream_back() {
     append(&a, "one", Expect::Version(0)).await.unwrap();
     lose(&lab, a).await;
     let a = lab.start("a", &[&b]).await;
-    wait_until_linked([&a, &b]).await;
+    // As a program does at each start.
+    assert!(!a.streams().set(&orders(), with_copies(1)).await.unwrap());
     assert_eq!(append(&a, "two", Expect::Version(1)).await.unwrap(), 2);
 
-    a.shutdown().await;
-    let (streams, backup) = (lab.folder().join("a/streams"), lab.folder().join("backup"));
-    copy_folder(&streams, &backup);
-    let a = lab.start("a", &[&b]).await;
+    let a = back_up(&lab, a, &b).await;
     assert_eq!(append(&a, "three", Expect::Version(2)).await.unwrap(), 3);
-    a.shutdown().await;
-    fs::remove_dir_all(&streams).unwrap();
-    copy_folder(&backup, &streams);
-    let a = lab.start("a", &[&b]).await;
-    wait_until_linked([&a, &b]).await;
+    go_back(&lab, a).await;
+    // The holder starts later than the home waits for it.
+    b.shutdown().await;
+    let a = lab.start("a", &[]).await;
+    assert_eq!(read(&a).await, ["1 one", "2 two"]);
+    let b = lab.start("b", &[&a]).await;
+    eventually("it is restored", async || read(&a).await.len() == 3).await;
     assert_eq!(append(&b, "four", Expect::Version(3)).await.unwrap(), 4);
-    assert_eq!(read(&a).await, ["1 one", "2 two", "3 three", "4 four"]);
+
+    let a = back_up(&lab, a, &b).await;
+    assert!(a.streams().remove_message(&orders(), 2).await.unwrap());
+    go_back(&lab, a).await;
+    let a = lab.start("a", &[&b]).await;
+    assert_eq!(read(&a).await, ["1 one", "3 three", "4 four"]);
+
+    let a = back_up(&lab, a, &b).await;
+    append(&a, "five", Expect::Any).await.unwrap();
+    a.streams().purge(&orders(), None, None).await.unwrap();
+    go_back(&lab, a).await;
+    let a = lab.start("a", &[&b]).await;
+    assert_eq!(append(&a, "six", Expect::Version(0)).await.unwrap(), 6);
+    assert_eq!(read(&a).await, ["6 six"]);
     assert_eq!(a.streams().list().len(), 1, "nothing has branched");
+    a.shutdown().await;
+    b.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_backup_from_before_a_stream_had_copies_is_completed_from_them() {
+    let lab = Lab::default();
+    let [a, b] = lab.pair().await;
+    a.streams().set(&orders(), settings()).await.unwrap();
+    let a = back_up(&lab, a, &b).await;
+    wait_until_linked([&a, &b]).await;
+    a.streams().set(&orders(), with_copies(1)).await.unwrap();
+    append(&a, "one", Expect::Version(0)).await.unwrap();
+    go_back(&lab, a).await;
+    let a = lab.start("a", &[&b]).await;
+    eventually("it is restored", async || read(&a).await == ["1 one"]).await;
+    assert_eq!(append(&a, "two", Expect::Version(1)).await.unwrap(), 2);
     a.shutdown().await;
     b.shutdown().await;
 }
@@ -153,6 +198,11 @@ async fn a_copy_that_was_begun_again_is_not_taken_for_the_stream() {
     assert!(
         matches!(err, MoveError::Stream(StreamError::CopiesAway { present: 1, .. })),
         "{err}"
+    );
+    assert_eq!(
+        c.streams().get(&orders()).unwrap().home.as_str(),
+        "a",
+        "it could still return"
     );
     b.shutdown().await;
     c.shutdown().await;

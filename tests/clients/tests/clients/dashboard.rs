@@ -134,7 +134,9 @@ async fn a_webhook_can_be_tested_and_paused_in_the_dashboard() {
 async fn the_dashboard_shows_streams_with_their_copies() {
     let lab = Lab::default();
     let nodes = lab.two().await;
-    NodeController::new(lab, nodes).run_program("dashboard_streams.mjs", &[]).await;
+    NodeController::new(lab, nodes)
+        .run_program("dashboard_streams.mjs", &[])
+        .await;
 }
 
 #[tokio::test]

@@ -45,6 +45,11 @@ impl CopyState {
         Ok(has_folder(node, stream.id)? && state.map_or(Some(1), |state| state.home_in) == Some(stream.term))
     }
 
+    /// Whether this node has a copy of a stream that has caught up. May block.
+    pub(super) fn is_whole(node: &Surroundings, id: StreamId) -> io::Result<bool> {
+        Ok(has_folder(node, id)? && Self::read(node, id)?.1.is_some_and(|state| state.is_whole))
+    }
+
     /// Stores the state with a change. May block.
     pub(super) fn change(node: &Surroundings, id: StreamId, change: impl FnOnce(&mut Self)) -> io::Result<()> {
         let (mut journal, state) = Self::read(node, id)?;
@@ -162,6 +167,9 @@ impl Held {
     pub(super) fn apply(&mut self, update: Update, groups: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
         if let Some(last) = update.cut {
             self.cut(last)?;
+            if update.empties {
+                self.empty()?;
+            }
             self.removed = Removed::default();
             self.purges.want_rewrite();
             self.exchange.want_rewrite();

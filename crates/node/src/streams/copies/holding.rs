@@ -164,6 +164,11 @@ impl Home {
         .await
     }
 
+    pub(super) async fn has_whole_copy(&self, id: StreamId) -> Result<bool, CopyError> {
+        let node = self.surroundings().clone();
+        Ok(on_disk(&*self.surroundings().disk, move || CopyState::is_whole(&node, id)).await?)
+    }
+
     pub(super) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<Update, CopyError> {
         self.in_session((id, session), |held, _, _| Ok(held.state())).await
     }

@@ -5,13 +5,13 @@
 //! has lost its disk: the holders that it asks answer the old home no more.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_mesh::{Mesh, living};
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_store::StreamLog;
 use bellwether_streams::{Definition, Removed, StreamId, StreamName, majority};
 use bytes::Bytes;
 use tokio::task::JoinSet;
@@ -23,7 +23,6 @@ use super::{CopyError, CopyQuestion, Surveyed, Update};
 use crate::streams::home::{Home, on_disk};
 use crate::streams::questions::{AWAY_WITHIN, Question, RETRY_AFTER};
 use crate::streams::refused::Refused;
-use crate::streams::removing::StoredPurge;
 use crate::streams::stream::Stream;
 use crate::streams::{MoveError, StreamError, StreamFigures};
 
@@ -39,8 +38,14 @@ struct Offer {
     node: NodeId,
     surveyed: Surveyed,
     state: Update,
+    removed: Removed,
+}
+
+impl Offer {
     /// Number of its last message, which may be removed.
-    last: u64,
+    fn last(&self) -> u64 {
+        self.surveyed.log.last.max(self.removed.through())
+    }
 }
 
 impl Home {
@@ -149,9 +154,20 @@ impl Home {
         holders.push(self.own().clone());
         holders.truncate(known.copies());
         let moved = known.moved(to.clone(), holders, written.last);
-        match self.store(moved.clone(), None).await.map_err(CopyError::failed)? {
-            true => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
-            false => return Err(CopyError::failed("the stream was changed at the same time")),
+        match self.store(moved.clone(), None).await {
+            Ok(true) => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
+            Ok(false) => return Err(CopyError::failed("the stream was changed at the same time")),
+            Err(err) => {
+                // The disk may have the definition. Until it is certain that it has not, nothing more may be appended here.
+                while !self.is_stopping() {
+                    let this = self.clone();
+                    match on_disk(&*stream.node.disk, move || this.store_all(Vec::new())).await {
+                        Ok(()) => break,
+                        Err(_) => sleep(PAUSES.0).await,
+                    }
+                }
+                return Err(CopyError::failed(err));
+            }
         }
         Ok(moved)
     }
@@ -177,12 +193,24 @@ impl Home {
             if stream.home == *self.own() {
                 return Ok(stream);
             }
-            let members = living(self.surroundings().members());
-            let is_there = |node: &&NodeId| members.iter().any(|(member, _)| member == *node);
-            if is_there(&&stream.home) {
+            if living(self.surroundings().members())
+                .iter()
+                .any(|(node, _)| *node == stream.home)
+            {
                 return Err(MoveError::HomeIsRunning { home: stream.home });
             }
-            let present = stream.holders.iter().filter(is_there).count();
+            // Once the term has begun, the old home could no longer go on with what it has.
+            let mut present = 0;
+            for node in &stream.holders {
+                let is_whole = match node == self.own() {
+                    true => self.has_whole_copy(id).await,
+                    false => self
+                        .ask_about_copy(node, &CopyQuestion::IsWhole(id), &[])
+                        .await
+                        .map(|(is_whole, _)| is_whole),
+                };
+                present += usize::from(is_whole.unwrap_or(false));
+            }
             if present < majority(stream.holders.len()) {
                 return Err(too_few(&stream, present).into());
             }
@@ -211,26 +239,30 @@ impl Home {
         let stream = self.own_definition(id)?;
         let (this, known) = (self.clone(), stream.clone());
         let look = move || {
-            let node = this.surroundings();
-            this.holdings.close(id, || match CopyState::is_home(node, &known)? {
-                false => Ok(None),
-                true if known.holders.is_empty() => Ok(Some((u64::MAX, Removed::default()))),
-                true => {
-                    let last = StreamLog::last_in(node.disk.clone(), node.folder_of(id), id.writer())?;
-                    let (_, removed, _) = StoredPurge::read_all(node, id)?;
-                    Ok(Some((last.max(removed.through()), removed)))
-                }
-            })
+            this.holdings
+                .close(id, || CopyState::is_home(this.surroundings(), &known))
         };
-        let own = on_disk(&*self.surroundings().disk, look).await;
-        let removed = match own.map_err(|source| storage(&stream, source))? {
+        let is_home = on_disk(&*self.surroundings().disk, look).await;
+        let mut removed = Removed::default();
+        if is_home.map_err(|source| storage(&stream, source))? {
+            if stream.holders.is_empty() {
+                return Ok(stream);
+            }
+            let own = self.offer(self.own().clone(), &stream).await;
+            self.close_copy(id).await;
+            let own = own.map_err(|err| storage(&stream, io::Error::other(err.to_string())))?;
             // This also tells a home that was replaced while it was away.
-            Some((last, removed)) => match self.survey(&stream).await.iter().any(|(_, has)| has.log.last > last) {
-                true => removed,
-                false => return self.own_definition(id).and_then(|now| same_term(now, &stream)),
-            },
-            None => Removed::default(),
-        };
+            let offers = self.offers(&stream).await;
+            let has_more = |offer: &Offer| {
+                let log = &offer.surveyed.log;
+                log.last > own.surveyed.log.agreed_with(log).max(own.removed.through())
+                    || !own.removed.covers(&offer.removed)
+            };
+            if !offers.iter().any(has_more) {
+                return self.own_definition(id).and_then(|now| same_term(now, &stream));
+            }
+            removed = own.removed;
+        }
         self.latest(id).await?;
         let stream = self.own_definition(id)?;
         if stream.holders.is_empty() {
@@ -252,25 +284,22 @@ impl Home {
         restored.map_err(|err| match self.own_definition(id) {
             Ok(_) => storage(
                 &stream,
-                std::io::Error::other(format!("its copies cannot be fetched: {err}")),
+                io::Error::other(format!("its copies cannot be fetched: {err}")),
             ),
             Err(err) => err,
         })
     }
 
-    /// Begins a session with the holders of a stream. A node that has just started waits a moment for its links.
-    async fn survey(self: &Arc<Self>, stream: &Definition) -> Vec<(NodeId, Surveyed)> {
+    /// What the holders of a stream have, as far as they answer and their copies are whole. A node that has just started
+    /// waits a moment for its links.
+    async fn offers(self: &Arc<Self>, stream: &Definition) -> Vec<Offer> {
         let mut asked = JoinSet::new();
         for node in stream.holders.clone() {
             let (this, stream) = (self.clone(), stream.clone());
             asked.spawn(async move {
-                if node == *this.own() {
-                    return Some((node, this.begin_session(stream).await.ok()?));
-                }
-                let question = CopyQuestion::Survey(stream);
                 loop {
-                    match timeout(SURVEY_WITHIN, this.ask_about_copy(&node, &question, &[])).await {
-                        Ok(Ok((surveyed, _))) => return Some((node, surveyed)),
+                    match timeout(SURVEY_WITHIN, this.offer(node.clone(), &stream)).await {
+                        Ok(Ok(offer)) => return offer.surveyed.is_whole.then_some(offer),
                         Ok(Err(CopyError::Failed(_))) if this.surroundings().uptime() < AWAY_WITHIN => {
                             sleep(RETRY_AFTER).await;
                         }
@@ -282,26 +311,37 @@ impl Home {
         asked.join_all().await.into_iter().flatten().collect()
     }
 
-    /// What the holders of a stream have, as far as they answer and their copies are whole.
-    async fn offers(self: &Arc<Self>, stream: &Definition) -> Vec<Offer> {
-        let mut offers = Vec::new();
-        for (node, surveyed) in self.survey(stream).await.into_iter().filter(|(_, has)| has.is_whole) {
-            let question = CopyQuestion::State(stream.id, surveyed.session);
-            let state = match node == *self.own() {
-                true => self.state_of_copy(stream.id, surveyed.session).await,
-                false => self.ask_about_copy(&node, &question, &[]).await.map(|(state, _)| state),
-            };
-            let Ok(state) = state else { continue };
-            let of_all = state.purges.iter().filter(|purge| purge.pattern.is_none());
-            let last = of_all.map(|purge| purge.through).fold(surveyed.log.last, u64::max);
-            offers.push(Offer {
-                node,
-                surveyed,
-                state,
-                last,
-            });
-        }
-        offers
+    /// Begins a session with a node, which may be this one, and asks what it has.
+    async fn offer(self: &Arc<Self>, node: NodeId, stream: &Definition) -> Result<Offer, CopyError> {
+        let surveyed: Surveyed = match node == *self.own() {
+            true => self.begin_session(stream.clone()).await?,
+            false => {
+                self.ask_about_copy(&node, &CopyQuestion::Survey(stream.clone()), &[])
+                    .await?
+                    .0
+            }
+        };
+        let mut state: Update = match node == *self.own() {
+            true => self.state_of_copy(stream.id, surveyed.session).await?,
+            false => {
+                self.ask_about_copy(&node, &CopyQuestion::State(stream.id, surveyed.session), &[])
+                    .await?
+                    .0
+            }
+        };
+        let mut removed = Removed::default();
+        state.purges.drain(..).for_each(|purge| removed.add(purge));
+        Ok(Offer {
+            node,
+            surveyed,
+            state,
+            removed,
+        })
+    }
+
+    async fn close_copy(self: &Arc<Self>, id: StreamId) {
+        let this = self.clone();
+        on_disk(&*self.surroundings().disk, move || this.holdings.close(id, || ())).await;
     }
 
     /// Completes the files of this node from the longest copy, with the purges of all, and begins the next term.
@@ -313,16 +353,13 @@ impl Home {
     ) -> Result<Definition, CopyError> {
         let id = stream.id;
         offers.sort_by_key(|offer| (offer.surveyed.log.last, offer.node == *self.own()));
-        let purges = offers.iter().flat_map(|offer| &offer.state.purges);
-        purges.for_each(|purge| removed.add(purge.clone()));
+        let purges = offers.iter().flat_map(|offer| offer.removed.purges());
+        purges.for_each(|purge| removed.add(purge));
         let progress = offers.iter().filter_map(|offer| offer.state.progress.clone());
         let progress = progress.max_by_key(|progress| progress.order());
-        let last = offers.iter().map(|offer| offer.last).max().unwrap_or_default();
-        let is_complete = |offer: &&Offer| {
-            let mut has = Removed::default();
-            offer.state.purges.iter().for_each(|purge| has.add(purge.clone()));
-            offer.node != *self.own() && offer.surveyed.log.last.max(has.through()) >= last && has.covers(&removed)
-        };
+        let last = offers.iter().map(Offer::last).max().unwrap_or_default();
+        let is_complete =
+            |offer: &&Offer| offer.node != *self.own() && offer.last() >= last && offer.removed.covers(&removed);
         let holders = offers
             .iter()
             .filter(is_complete)
@@ -332,16 +369,23 @@ impl Home {
 
         let own = self.begin_session(stream.clone()).await?;
         let first = source.state.first;
-        let mut next = own.log.agreed_with(&source.surveyed.log) + 1;
+        // Files with removed messages are deleted, not saved in a branch.
+        let is_removed = own.log.last <= removed.through();
+        let agreed = if is_removed {
+            own.log.last
+        } else {
+            own.log.agreed_with(&source.surveyed.log)
+        };
         let beginning = Update {
-            cut: Some(next - 1),
+            cut: Some(agreed),
+            empties: is_removed || own.log.lacks_beginning_of(&source.surveyed.log, removed.through()),
             first,
             purges: removed.purges().collect(),
             progress,
             groups: source.state.groups,
             ..Update::default()
         };
-        self.update_copy(id, own.session, beginning, Bytes::new()).await?;
+        let mut next = self.update_copy(id, own.session, beginning, Bytes::new()).await? + 1;
         while next <= source.surveyed.log.last {
             let question = CopyQuestion::Fetch(id, source.surveyed.session, next);
             let (is_end, groups) = self.ask_about_copy(&source.node, &question, &[]).await?;
@@ -356,8 +400,7 @@ impl Home {
             ..Update::default()
         };
         self.update_copy(id, own.session, end, Bytes::new()).await?;
-        let this = self.clone();
-        on_disk(&*self.surroundings().disk, move || this.holdings.close(id, || ())).await;
+        self.close_copy(id).await;
         let restored = stream.moved(self.own().clone(), holders, last);
         match self.store(restored.clone(), None).await.map_err(CopyError::failed)? {
             true => {
@@ -376,13 +419,8 @@ impl Home {
         let (mut pause, mut logged) = (PAUSES.0, BTreeSet::new());
         loop {
             changes.mark_unchanged();
-            for stream in self.all_open() {
-                let known = self.by_id(stream.id).filter(|known| known.settings.is_some());
-                let is_replaced = known.is_some_and(|known| !known.has_term_of(&stream.copying.definition.borrow()));
-                if is_replaced && stream.stop() {
-                    stream.ended().await;
-                    self.forget_open(&stream);
-                }
+            for stream in self.all_open().iter().filter(|stream| self.is_outdated_here(stream)) {
+                self.reopen(stream);
             }
             let (mut steps, mut is_done) = (JoinSet::new(), true);
             let mut left = self.unsettled().into_iter();
@@ -407,6 +445,17 @@ impl Home {
                 () = changed(&mut members), if !is_done => PAUSES.0,
                 () = sleep(pause), if !is_done => PAUSES.1.min(pause * 2),
             };
+        }
+    }
+
+    /// Ends a stream. It is opened again if this node is still its home.
+    pub(super) fn reopen(self: &Arc<Self>, stream: &Arc<Stream>) {
+        if stream.stop() {
+            let (this, stream) = (self.clone(), stream.clone());
+            self.surroundings().supervisor.spawn("end of a stream", async move {
+                stream.ended().await;
+                this.forget_open(&stream);
+            });
         }
     }
 
@@ -455,7 +504,7 @@ fn too_few(stream: &Definition, present: usize) -> StreamError {
     }
 }
 
-fn storage(stream: &Definition, source: std::io::Error) -> StreamError {
+fn storage(stream: &Definition, source: io::Error) -> StreamError {
     let name = stream.name.clone();
     StreamError::Storage { name, source }
 }

@@ -23,9 +23,10 @@ use crate::streams::stream::Stream;
 /// The progress of the exchange and of work groups is sent this long after it has changed. What they do meanwhile is done
 /// again after the loss of the home.
 const PROGRESS_AFTER: Duration = Duration::from_secs(1);
-/// Longest pause before a holder that has failed is tried again, and before the choice of holders is made again then.
-const MAX_PAUSE: Duration = Duration::from_millis(500);
-
+/// Longest pause before a holder that has failed is tried again. Any change of the members ends it.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// Pause before a list of holders is stored again after an error.
+const STORE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Type of the alert about missing copies.
 const MISSING: &str = "stream_copies_missing";
 /// It is raised when they have been missing this long: by then, a holder that is away has been replaced.
@@ -129,8 +130,12 @@ impl Home {
                     senders.insert(target.clone(), self.spawn_sender(&stream, target));
                 }
             }
-            let is_away = |node| copying.holders.lock().away_for(node, now).is_some();
-            let again_at = (is_list_stale || targets.iter().any(is_away)).then(|| Instant::now() + MAX_PAUSE);
+            let again_in = copying.holders.lock().next_due(now).map(|due| due - now);
+            let again_in = again_in
+                .into_iter()
+                .chain(is_list_stale.then_some(STORE_AGAIN_AFTER))
+                .min();
+            let again_at = again_in.map(|time| Instant::now() + time);
             let is_used = copies > 0 || !targets.is_empty();
             copying.targets.send_replace(targets);
 
@@ -211,7 +216,7 @@ impl Home {
         if !stream.exchange.progress().has_position() {
             stream.exchange.live().await;
         }
-        let mut pause = RETRY_AFTER;
+        let (mut pause, mut members) = (RETRY_AFTER, self.surroundings().mesh.as_ref().map(Mesh::watch_members));
         loop {
             let Err(err) = self.send_session(&stream, &to).await;
             let now = self.surroundings().uptime();
@@ -226,8 +231,10 @@ impl Home {
                 pause = RETRY_AFTER;
             }
             stream.copying.wake.notify_one();
-            sleep(pause).await;
-            pause = MAX_PAUSE.min(pause * 2);
+            pause = tokio::select! {
+                () = sleep(pause) => MAX_PAUSE.min(pause * 2),
+                () = changed(&mut members) => RETRY_AFTER,
+            };
         }
     }
 
@@ -240,7 +247,7 @@ impl Home {
         let copying = &stream.copying;
         let mut members = self.surroundings().mesh.as_ref().map(Mesh::watch_members);
         let epoch = epoch_of(&mut members, to);
-        let (mut written, mut definition) = (copying.written.subscribe(), copying.definition.subscribe());
+        let mut written = copying.written.subscribe();
         let mut progressed = copying.progressed.subscribe();
         let mut session = Session::begin(self, stream, to).await?;
         let mut progress_at = Some(Instant::now());
@@ -252,7 +259,6 @@ impl Home {
             while has.is_some_and(|has| has.covers(*written.borrow_and_update())) {
                 tokio::select! {
                     _ = written.changed() => {}
-                    _ = definition.changed() => break,
                     _ = progressed.changed(), if progress_at.is_none() => {
                         progress_at = Some(Instant::now() + PROGRESS_AFTER);
                     }
@@ -290,6 +296,8 @@ pub(super) struct Session<'a> {
     scan: Option<StreamScan>,
     /// The end of what the holder has in common with the home, until it is sent.
     cut: Option<u64>,
+    /// Whether the copy is begun again then.
+    empties: bool,
     /// What was sent last: the number of the definition's change, the number of purges, the progress of the exchange.
     change: u64,
     purges: Option<u64>,
@@ -299,16 +307,29 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(super) async fn begin(home: &'a Arc<Home>, stream: &'a Arc<Stream>, to: &'a NodeId) -> Result<Self, CopyError> {
         let definition = stream.copying.definition.borrow().clone();
-        let change = definition.change;
+        let (change, is_listed) = (definition.change, definition.holders.contains(to));
         let (surveyed, _): (Surveyed, _) = home.ask_about_copy(to, &CopyQuestion::Survey(definition), &[]).await?;
-        let agreed = stream.outline().agreed_with(&surveyed.log);
+        let own = stream.outline();
+        let agreed = own.agreed_with(&surveyed.log);
+        if is_listed && surveyed.is_whole && surveyed.log.last > agreed {
+            // A listed holder gets only what the home has synced. So the home has lost that, and restores it.
+            home.reopen(stream);
+            return Err(CopyError::failed("it has more than the home"));
+        }
+        let empties = surveyed
+            .log
+            .lacks_beginning_of(&own, stream.with_state(|state| state.removed.through()));
         Ok(Self {
             home,
             stream,
             to,
             number: surveyed.session,
-            scan: Some(StreamScan::new(stream.log.clone(), agreed + 1)),
+            scan: Some(StreamScan::new(
+                stream.log.clone(),
+                if empties { 1 } else { agreed + 1 },
+            )),
             cut: Some(agreed),
+            empties,
             change,
             purges: None,
             progress: None,
@@ -354,6 +375,7 @@ impl<'a> Session<'a> {
         let update = Update {
             definition,
             cut: self.cut.take(),
+            empties: std::mem::take(&mut self.empties),
             first: stream.log.first_in_files().unwrap_or(u64::MAX),
             purges,
             progress: is_due.then(|| self.progress.insert(progress).clone()),
@@ -364,7 +386,11 @@ impl<'a> Session<'a> {
         let question = CopyQuestion::Update(stream.id, self.number, update);
         self.home.ask_about_copy::<u64>(self.to, &question, &groups).await?;
         (self.scan, self.purges) = (Some(scan), Some(count));
-        Ok(is_whole.then_some(Written { last, purges: count }))
+        Ok(is_whole.then_some(Written {
+            last,
+            purges: count,
+            change: self.change,
+        }))
     }
 }
 

@@ -125,11 +125,12 @@ impl Home {
                 .map_err(storage)?;
             let mut table = this.table.lock();
             table.definitions.learn([definition.clone()]);
-            table.to_publish.push(definition.clone());
-            drop(table);
-            if let Some(stream) = this.opened(definition.id) {
+            // Under the lock: an open stream with another definition than the table is opened again.
+            if let Some(stream) = table.open.get(&definition.id).and_then(|cell| cell.get()) {
                 stream.on_definition(&definition);
             }
+            table.to_publish.push(definition);
+            drop(table);
             this.changed_here.notify_one();
             this.changed.send_replace(());
             Ok(true)
