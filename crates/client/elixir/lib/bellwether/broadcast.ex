@@ -1,0 +1,102 @@
+defmodule Bellwether.Broadcast do
+  @moduledoc false
+  # A broadcast of Phoenix.PubSub as a message of the mesh.
+  #
+  # Event and payload are for programs in other languages. The exact term is beside them, in base64: in a header, or, if
+  # it is too long for that, under a key of the payload.
+
+  alias Bellwether.{Error, Plain, Routes, Settings, Signature, Term}
+
+  @sender_header "elixir-sender"
+  @term_header "elixir-term"
+  @term_key "elixir_term"
+  # All headers of a message have 4,096 bytes.
+  @max_header_bytes 3800
+  @max_event_bytes 128
+
+  @enforce_keys [:topic, :message, :dispatcher, :target]
+  defstruct @enforce_keys
+
+  @typedoc "`target` is the node name of a direct broadcast."
+  @type t :: %__MODULE__{topic: binary(), message: term(), dispatcher: module() | String.t(), target: String.t() | nil}
+  @typedoc "The message in the mesh. `json` is its line in a batch."
+  @type encoded :: %{topic: String.t(), event: String.t(), payload: term(), json: binary()}
+
+  @spec encode(t(), Settings.t()) :: {:ok, encoded()} | {:error, Error.t()}
+  def encode(%__MODULE__{} = broadcast, settings) do
+    with :ok <- check(broadcast.message) do
+      dispatcher = if broadcast.dispatcher != Phoenix.PubSub, do: broadcast.dispatcher
+      term = Base.encode64(Term.encode({broadcast.topic, broadcast.message, dispatcher, broadcast.target}))
+      topic = Routes.topic(settings.instance, broadcast.topic)
+      {event, payload} = plain(broadcast.message)
+      {header, body} = place(term, payload)
+      bytes = IO.iodata_length(body)
+
+      if bytes <= settings.max_payload_bytes do
+        json = [
+          [~s({"instance":"), Atom.to_string(settings.instance), ~s(","topic":), JSON.encode_to_iodata!(topic)],
+          [~s(,"event":"), event, ~s(","headers":{"#{@sender_header}":"), settings.sender],
+          [~s(","#{@term_header}":"), header, ~s("},"payload":), body, "}"]
+        ]
+
+        {:ok, %{topic: topic, event: event, payload: payload, json: IO.iodata_to_binary(json)}}
+      else
+        words =
+          "the message has #{bytes} bytes as JSON and term, but max_payload_bytes is #{settings.max_payload_bytes}"
+
+        {:error, Error.new(:too_large, words)}
+      end
+    end
+  end
+
+  @doc "The `Bellwether.Settings.sender` of a message that an adapter has published, else `nil`."
+  @spec sender(map()) :: String.t() | nil
+  def sender(%{"headers" => %{@sender_header => sender, @term_header => _}}) when is_binary(sender), do: sender
+  def sender(_message), do: nil
+
+  @doc "Reads a message that has a `sender/1`."
+  @spec decode(map()) :: {:ok, t()} | :error
+  def decode(message) do
+    writer = if String.starts_with?(sender(message), Signature.vm_id()), do: :this_vm, else: :another_vm
+
+    with text when is_binary(text) <- term(message),
+         {:ok, bytes} <- Base.decode64(text),
+         {:ok, {topic, term, dispatcher, target}} when is_binary(topic) <- Term.decode(bytes, writer) do
+      {:ok, %__MODULE__{topic: topic, message: term, dispatcher: dispatcher || Phoenix.PubSub, target: target}}
+    else
+      _ -> :error
+    end
+  end
+
+  defp check(message) do
+    with {:error, words} <- Term.check(message),
+         do: {:error, Error.new(:bad_message, "the message cannot be sent to other hosts: #{words}")}
+  end
+
+  defp plain({:secure_message, _signature, message}), do: plain(message)
+  defp plain({:unsecured_message, message}), do: plain(message)
+
+  defp plain({tag, payload} = message) when is_atom(tag) do
+    event = Atom.to_string(tag)
+
+    if byte_size(event) in 1..@max_event_bytes and simple?(event),
+      do: {event, Plain.from(payload)},
+      else: {"message", Plain.from(message)}
+  end
+
+  defp plain(message), do: {"message", Plain.from(message)}
+
+  # Needs no escape in JSON.
+  defp simple?(<<char, rest::binary>>) when char in ?!..?~ and char not in [?", ?\\], do: simple?(rest)
+  defp simple?(rest), do: rest == ""
+
+  defp place(term, payload) when byte_size(term) <= @max_header_bytes, do: {term, JSON.encode_to_iodata!(payload)}
+
+  defp place(term, payload) do
+    object = if is_map(payload) and not is_map_key(payload, @term_key), do: payload, else: %{"value" => payload}
+    {"payload", JSON.encode_to_iodata!(Map.put(object, @term_key, term))}
+  end
+
+  defp term(%{"headers" => %{@term_header => "payload"}, "payload" => %{@term_key => text}}), do: text
+  defp term(%{"headers" => %{@term_header => text}}), do: text
+end

@@ -1,0 +1,92 @@
+defmodule Bellwether.PubSub do
+  @moduledoc """
+  An adapter that carries the broadcasts of `Phoenix.PubSub` over a Bellwether mesh, through the node on this host.
+
+      {Phoenix.PubSub, name: :ex_esdb_health, adapter: Bellwether.PubSub}
+
+  The README of the package has the options, the forms in which messages arrive, and the notices about lost ones.
+  """
+
+  # The public functions but `subscribers/2` are the callbacks of `Phoenix.PubSub.Adapter`. That is not declared, so that
+  # the package compiles without it.
+  use Supervisor
+
+  alias Bellwether.{Broadcast, Dispatch, Error, Outbox, Receiver, Routes, Settings}
+
+  require Logger
+
+  @doc "The processes of this VM that subscribe to `topic`, written exactly so."
+  @spec subscribers(atom(), binary()) :: [pid()]
+  def subscribers(pubsub, topic), do: for({pid, _metadata} <- Registry.lookup(pubsub, topic), do: pid)
+
+  @doc false
+  @spec child_spec(keyword()) :: Supervisor.child_spec()
+  def child_spec(options) do
+    # Checked here, so that reports of supervisors print the settings, which hide the token, instead of the options.
+    start = {__MODULE__, :start_link, [Keyword.fetch!(options, :adapter_name), Settings.new!(options)]}
+    %{id: __MODULE__, start: start, type: :supervisor}
+  end
+
+  @doc false
+  @spec start_link(atom(), Settings.t()) :: Supervisor.on_start()
+  def start_link(adapter, settings), do: Supervisor.start_link(__MODULE__, {adapter, settings})
+
+  @impl true
+  def init({adapter, settings}) do
+    :persistent_term.put({__MODULE__, adapter}, settings)
+    on_unsent = &Dispatch.unsent(settings, &1, &2, &3)
+    outbox = {Outbox, name: adapter, address: settings.address, max_items: settings.max_outbox, on_unsent: on_unsent}
+
+    Supervisor.init(if(settings.patterns == [], do: [outbox], else: [outbox, {Receiver, settings}]),
+      strategy: :one_for_one
+    )
+  end
+
+  @doc false
+  @spec node_name(atom()) :: atom() | String.t()
+  def node_name(adapter), do: settings(adapter).node_name
+
+  @doc false
+  @spec broadcast(atom(), binary(), term(), module()) :: :ok | {:error, Error.t()}
+  def broadcast(adapter, topic, message, dispatcher) do
+    settings = settings(adapter)
+    broadcast = %Broadcast{topic: topic, message: message, dispatcher: dispatcher, target: nil}
+
+    # Phoenix.PubSub delivers to the subscribers of the topic itself once this has returned.
+    with {:ok, encoded} <- publish(adapter, settings, broadcast),
+         do: Dispatch.local(settings, names(settings, encoded) -- [topic], broadcast)
+  end
+
+  @doc false
+  @spec direct_broadcast(atom(), atom() | String.t(), binary(), term(), module()) :: :ok | {:error, Error.t()}
+  def direct_broadcast(adapter, node_name, topic, message, dispatcher) do
+    settings = settings(adapter)
+    broadcast = %Broadcast{topic: topic, message: message, dispatcher: dispatcher, target: to_string(node_name)}
+
+    if broadcast.target == to_string(settings.node_name) do
+      with {:ok, encoded} <- Broadcast.encode(broadcast, settings),
+           do: Dispatch.local(settings, Enum.uniq([topic | names(settings, encoded)]), broadcast)
+    else
+      with {:ok, _encoded} <- publish(adapter, settings, broadcast), do: :ok
+    end
+  end
+
+  defp settings(adapter), do: :persistent_term.get({__MODULE__, adapter})
+
+  defp names(settings, encoded), do: Routes.names(settings.instance, encoded.topic, encoded.event, encoded.payload)
+
+  # Logged, since few callers look at the result of a broadcast.
+  defp publish(adapter, settings, broadcast) do
+    with {:ok, encoded} <- Broadcast.encode(broadcast, settings),
+         :ok <- Outbox.publish(adapter, broadcast.topic, encoded.json) do
+      {:ok, encoded}
+    else
+      {:error, error} ->
+        Logger.warning(
+          "#{inspect(settings.pubsub)} refuses a broadcast on #{inspect(broadcast.topic)}: #{error.message}"
+        )
+
+        {:error, error}
+    end
+  end
+end
