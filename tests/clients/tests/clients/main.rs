@@ -14,6 +14,7 @@ mod browser_phoenix;
 mod browser_sse;
 mod curl;
 mod dashboard;
+mod elixir;
 mod jetstream;
 mod nats_js;
 mod nats_nodes;

@@ -1,0 +1,178 @@
+defmodule Bellwether.ResumeTest do
+  use ExUnit.Case, async: true
+
+  import Bellwether.Test.Lab
+
+  alias Bellwether.Error
+  alias Bellwether.Test.Relay
+  alias Phoenix.PubSub
+
+  defp numbers(node, range), do: publish(node, for(n <- range, do: %{instance: "events", topic: "t", payload: n}))
+  defp expect(range), do: for(n <- range, do: assert(next() == {:message, n}))
+
+  defp subscribed(node, options \\ []) do
+    name = pubsub(node, options)
+    for topic <- ["t", "$bellwether"], do: PubSub.subscribe(name, topic)
+    name
+  end
+
+  for signal <- ["TERM", "KILL"] do
+    test "a subscriber gets each message once when its node is restarted after #{signal}" do
+      {a, b} = two()
+      PubSub.subscribe(pubsub(a), "t")
+      numbers(b, 1..100)
+      a = stop(a, unquote(signal))
+      numbers(b, 101..200)
+      join(a, b)
+      numbers(b, 201..300)
+      expect(1..300)
+    end
+
+    test "broadcasts wait while their node is restarted after #{signal}" do
+      {a, b} = two()
+      name = pubsub(a)
+      PubSub.subscribe(pubsub(b), "t")
+      a = stop(a, unquote(signal))
+      for n <- 1..2500, do: :ok = PubSub.broadcast(name, "t", {:message, n})
+      join(a, b)
+      expect(1..2500)
+    end
+  end
+
+  test "while nodes are restarted under load, each message arrives once and in order, or is reported as unsent" do
+    {a, b} = two()
+    name = pubsub(a)
+    PubSub.subscribe(name, "$bellwether")
+    PubSub.subscribe(pubsub(b), "t")
+
+    publisher =
+      Task.async(fn ->
+        Enum.find(Stream.iterate(1, &(&1 + 1)), fn n ->
+          :ok = PubSub.broadcast(name, "t", n)
+          receive do: (:enough -> true), after: (2 -> false)
+        end)
+      end)
+
+    assert next() == 1
+    a = a |> stop("TERM") |> join(b)
+    b |> stop("TERM") |> join(a)
+    send(publisher.pid, :enough)
+    last = Task.await(publisher, 30_000)
+    PubSub.broadcast(name, "t", :end)
+    {arrived, notices} = Enum.split_with([1 | until(:end)], &is_integer/1)
+    unsent = Enum.sum_by(notices, fn {:bellwether_unsent, %{reason: :unknown_outcome, count: count}} -> count end)
+    assert arrived == Enum.dedup(Enum.sort(arrived))
+    assert length(arrived) in (last - unsent)..last
+  end
+
+  test "what was missed beyond the backlog is a notice with its number, in its place" do
+    node = one("[instances.events]\nbacklog_messages = 100")
+    relay = Relay.start(node)
+    name = subscribed(relay)
+    numbers(node, 1..10)
+    expect(1..10)
+    Relay.set(relay, :cut)
+    numbers(node, 11..1000)
+    Relay.set(relay, :open)
+    assert {:bellwether_missed, %{pubsub: ^name, cause: :backlog_overrun, count: count}} = next()
+    expect((11 + count)..1000)
+  end
+
+  test "a node that is killed is a notice, but only for those who ask for notices" do
+    {a, b} = two()
+    name = subscribed(b)
+    test = self()
+
+    spawn_link(fn ->
+      PubSub.subscribe(name, "*") && send(test, :subscribed) && send(test, {:other, until({:message, 2})})
+    end)
+
+    assert next() == :subscribed
+    numbers(a, [1])
+    expect([1])
+    a |> stop("KILL") |> join(b) |> numbers([2])
+    assert next() == {:bellwether_missed, %{pubsub: name, cause: :node_lost, count: :unknown}}
+    assert_receive {:other, [{:message, 1}]}
+  end
+
+  test "an application that starts before its node gets what was published since" do
+    b = start(plan("b"))
+    numbers(b, [0])
+    published = DateTime.utc_now(:millisecond)
+    eventually(fn -> DateTime.diff(DateTime.utc_now(), published, :millisecond) > 20 end)
+    a = plan("a")
+    subscribed(a)
+    started = DateTime.utc_now(:millisecond)
+    eventually(fn -> DateTime.diff(DateTime.utc_now(), started, :millisecond) > 20 end)
+    numbers(b, 1..10)
+    join(a, b)
+    numbers(b, 11..20)
+    expect(1..20)
+  end
+
+  test "a receiver that crashes continues where it was" do
+    node = one()
+    name = subscribed(node)
+    numbers(node, 1..10)
+    expect(1..10)
+    {:links, links} = Process.info(Process.whereis(Module.concat(name, "Adapter")), :links)
+    supervisor = Enum.find(links, &match?({:supervisor, _, _}, :proc_lib.initial_call(&1)))
+    [receiver] = for {Bellwether.Receiver, pid, _, _} <- Supervisor.which_children(supervisor), do: pid
+    :sys.suspend(receiver)
+    numbers(node, 11..20)
+    Process.exit(receiver, :kill)
+    expect(11..20)
+  end
+
+  test "a broadcast whose answer is lost is published once" do
+    node = one()
+    relay = Relay.start(node)
+    name = pubsub(relay, patterns: [])
+    subscribed(node)
+    Relay.set(relay, :lose_answer)
+    for n <- 1..50, do: PubSub.broadcast(name, "t", {:message, n})
+    expect(1..50)
+    PubSub.broadcast(name, "t", :end)
+    assert next() == :end
+    assert Relay.mode(relay) == :open
+  end
+
+  test "a full outbox makes callers wait while the node is there, and refuses them while it is away" do
+    node = one()
+    relay = Relay.start(node)
+    name = pubsub(relay, max_outbox: 3)
+    subscribed(node)
+    for n <- 1..200, do: :ok = PubSub.broadcast(name, "t", {:message, n})
+    expect(1..200)
+
+    Relay.set(relay, :cut)
+    away = pubsub(relay, max_outbox: 3)
+    for n <- 1..3, do: :ok = PubSub.broadcast(away, "t", {:message, n})
+    assert {:error, %Error{reason: :outbox_full, message: "3 messages with " <> _}} = PubSub.broadcast(away, "t", 4)
+    Relay.set(relay, :open)
+    expect(1..3)
+  end
+
+  test "an application that stops sends the rest of its outbox" do
+    node = one()
+    name = pubsub(node)
+    subscribed(node)
+    outbox = Module.concat(name, "Adapter")
+    %{courier: courier} = :sys.get_state(outbox)
+    :erlang.suspend_process(courier)
+    for n <- 1..100, do: PubSub.broadcast(name, "t", {:message, n})
+    stopping = Task.async(fn -> GenServer.stop(outbox) end)
+    eventually(fn -> match?({_, {_, :flush, _}}, Process.info(Process.whereis(outbox), :current_function)) end)
+    :erlang.resume_process(courier)
+    Task.await(stopping, 30_000)
+    expect(1..100)
+  end
+
+  test "an application that stops while its node is away reports the rest of its outbox" do
+    name = pubsub(plan("a"))
+    PubSub.subscribe(name, "$bellwether")
+    for n <- 1..7, do: PubSub.broadcast(name, "t", n)
+    GenServer.stop(Module.concat(name, "Adapter"))
+    assert next() == {:bellwether_unsent, %{pubsub: name, topic: "t", reason: :not_running, count: 7}}
+  end
+end
