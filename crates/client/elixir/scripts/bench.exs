@@ -32,8 +32,7 @@ defmodule Bellwether.Bench do
     trip = fn n -> elem(:timer.tc(fn -> PubSub.broadcast(here, "orders:new", order.(n)) && next() end), 0) end
     times = Enum.sort(Enum.map(1..@round_trips, trip))
 
-    IO.puts(
-      "latency: median #{Enum.at(times, div(@round_trips, 2))} µs, 99 % #{Enum.at(times, div(@round_trips * 99, 100))} µs"
-    )
+    [median, high] = for percent <- [50, 99], do: Enum.at(times, div(@round_trips * percent, 100))
+    IO.puts("latency: median #{median} µs, 99 % #{high} µs")
   end
 end

@@ -90,7 +90,7 @@ defmodule Bellwether.CatalogueTest do
   end
 
   defp messages("health", topic) when topic in ~w(component_health x:health) do
-    for payload <- [1, %{}, %{component: "x", details: %{store_id: "y"}}, %{check_name: "y", details: %{store_id: "x"}}],
+    for payload <- [1, %{}, %{component: "x", details: %{store_id: "y"}}, %{check_name: "y"}],
         do: %{instance: "health", topic: topic, payload: payload}
   end
 

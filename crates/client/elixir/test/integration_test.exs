@@ -63,6 +63,44 @@ defmodule ExESDB.PubSubIntegrationTest do
     assert [{_, %{event: :started, version: "unknown"}}, {_, %{event: :stopped}}] = [next(), next()]
   end
 
+  test "a call that takes long returns, is published later, and leaves no message with its caller" do
+    alerts(one())
+    %{courier: courier} = :sys.get_state(Module.concat(:ex_esdb_alerts, "Adapter"))
+    :erlang.suspend_process(courier)
+    assert broadcast_alert(:a, :info, "late") == :ok
+    :erlang.resume_process(courier)
+    assert broadcast_alert(:a, :info, "next") == :ok
+    assert [{:system_alert, %{message: "late"}}, {:system_alert, %{message: "next"}}] = [next(), next()]
+  end
+
+  defmodule Handler do
+    def log(_event, %{config: %{test: test}}) do
+      if self() == test, do: send(test, PubSub.broadcast(:ex_esdb_logging, "log_entry", &File.cwd/0))
+    end
+  end
+
+  test "a handler of the log whose broadcast is refused does not loop" do
+    pubsub(one(), name: :ex_esdb_logging)
+    :ok = :logger.add_handler(:broadcasting, Handler, %{config: %{test: self()}})
+    on_exit(fn -> :logger.remove_handler(:broadcasting) end)
+    assert {:error, _} = PubSub.broadcast(:ex_esdb_logging, "log_entry", &File.cwd/0)
+    assert_received {:error, %Error{reason: :bad_message}}
+    refute_received _
+  end
+
+  test "a log entry that a filter excludes is not reported as unsent" do
+    node = one()
+    command(node, ~w(say logging LogFilter {"filter_type":"level","filter_value":"debug","action":"exclude"}))
+    eventually(fn -> match?({:ok, [_]}, request(node, "GET", "/v1/log_filters")) end)
+    name = pubsub(node, instance: :logging)
+    PubSub.subscribe(name, "$bellwether")
+    PubSub.subscribe(pubsub(node, instance: :logging), "log_entry")
+    for level <- [:debug, :error], do: PubSub.broadcast(name, "log_entry", {:log_entry, %{level: level}})
+    assert next() == {:log_entry, %{level: :error}}
+    GenServer.stop(Module.concat(name, "Adapter"))
+    refute_received _
+  end
+
   test "the switch is that of the application and of its node, and holds over a restart of the node" do
     node = alerts(one())
     assert enabled?()
@@ -105,9 +143,9 @@ defmodule ExESDB.PubSubIntegrationTest do
     node = alerts(one())
 
     source = """
-    Application.stop(:bellwether)
+    System.put_env("BELLWETHER_NODE", "somewhere")
+    {:error, %{reason: :bad_configuration}} = ExESDB.PubSubIntegration.broadcast_alert(:a, :info, "lost")
     System.put_env("BELLWETHER_NODE", url)
-    Application.start(:bellwether)
     ExESDB.PubSubIntegration.broadcast_alert(:a, :info, "alone")
     """
 

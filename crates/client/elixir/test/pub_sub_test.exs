@@ -62,7 +62,8 @@ defmodule Bellwether.PubSubTest do
     name = unknown()
 
     source = """
-    Supervisor.start_link([{Phoenix.PubSub, name: :ex_esdb_events, adapter: Bellwether.PubSub, node: url}], strategy: :one_for_one)
+    child = {Phoenix.PubSub, name: :ex_esdb_events, adapter: Bellwether.PubSub, node: url}
+    Supervisor.start_link([child], strategy: :one_for_one)
     Phoenix.PubSub.broadcast(:ex_esdb_events, "t", {:started, %{who: :#{name}, pid: self()}})
     Node.alive?()
     """

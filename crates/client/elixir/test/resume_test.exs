@@ -16,6 +16,22 @@ defmodule Bellwether.ResumeTest do
     name
   end
 
+  defp receiver(name) do
+    {:links, links} = Process.info(Process.whereis(Module.concat(name, "Adapter")), :links)
+    supervisor = Enum.find(links, &match?({:supervisor, _, _}, :proc_lib.initial_call(&1)))
+    [receiver] = for {Bellwether.Receiver, pid, _, _} <- Supervisor.which_children(supervisor), do: pid
+    receiver
+  end
+
+  # The next receiver starts at `from`.
+  defp restart_receiver(name, from) do
+    receiver = receiver(name)
+    :sys.suspend(receiver)
+    {:ok, {_from, seen}} = Registry.meta(name, Bellwether.Receiver)
+    Registry.put_meta(name, Bellwether.Receiver, {from, seen})
+    Process.exit(receiver, :kill)
+  end
+
   for signal <- ["TERM", "KILL"] do
     test "a subscriber gets each message once when its node is restarted after #{signal}" do
       {a, b} = two()
@@ -115,13 +131,52 @@ defmodule Bellwether.ResumeTest do
     name = subscribed(node)
     numbers(node, 1..10)
     expect(1..10)
-    {:links, links} = Process.info(Process.whereis(Module.concat(name, "Adapter")), :links)
-    supervisor = Enum.find(links, &match?({:supervisor, _, _}, :proc_lib.initial_call(&1)))
-    [receiver] = for {Bellwether.Receiver, pid, _, _} <- Supervisor.which_children(supervisor), do: pid
+    receiver = receiver(name)
     :sys.suspend(receiver)
     numbers(node, 11..20)
     Process.exit(receiver, :kill)
     expect(11..20)
+  end
+
+  test "messages that a resume repeats are left out" do
+    node = one()
+    name = subscribed(node)
+    numbers(node, 1..10)
+    expect(1..10)
+    restart_receiver(name, "earliest")
+    numbers(node, 11..20)
+    expect(11..20)
+  end
+
+  test "a resume token that the node refuses is a notice" do
+    node = one()
+    name = subscribed(node)
+    numbers(node, [1])
+    expect([1])
+    restart_receiver(name, "id:!")
+    assert next() == {:bellwether_missed, %{pubsub: name, cause: :cannot_resume, count: :unknown}}
+    numbers(node, [2])
+    expect([2])
+  end
+
+  test "a subscription that the node ends for its full buffer is resumed without a loss" do
+    node = one("[instances.events]\noverflow = \"disconnect\"\nqueue_messages = 100")
+    receiver = receiver(subscribed(node))
+    :sys.suspend(receiver)
+    numbers(node, 1..10_000)
+    :sys.resume(receiver)
+    expect(1..10_000)
+  end
+
+  test "broadcasts that have waited for a node without seeds arrive once its peers have found it again" do
+    a = start(plan("a"), listen: free_address())
+    b = join(plan("b"), a)
+    name = pubsub(a)
+    PubSub.subscribe(pubsub(b), "t")
+    a = stop(a, "TERM")
+    for n <- 1..100, do: :ok = PubSub.broadcast(name, "t", {:message, n})
+    start(a, listen: a.gossip)
+    expect(1..100)
   end
 
   test "a broadcast whose answer is lost is published once" do

@@ -20,7 +20,8 @@ defmodule Bellwether.Catalogue do
 
   # Text in the catalogue, but atoms in the structs of ExESDB Gater.
   names =
-    ~w(alert_type check_name component error_type event_type feature metric_name module name operation supervisor system_name)
+    ~w(alert_type check_name component error_type event_type feature metric_name
+       module name operation supervisor system_name)
 
   {types, spellings} = file |> File.stream!() |> Enum.map(&JSON.decode!/1) |> Enum.split_with(&is_map_key(&1, "tag"))
 

@@ -1,7 +1,7 @@
 defmodule Bellwether.Courier do
   @moduledoc false
-  # The process that takes the items of an outbox to the node, and repeats a request until its outcome is known. It never
-  # publishes a message twice: where the node cannot tell, the message fails with `:unknown_outcome`.
+  # The process that takes the items of an outbox to the node, and repeats a request until its outcome is known. It
+  # never publishes a message twice: where the node cannot tell, the message fails with `:unknown_outcome`.
   #
   # It reports to the outbox with `{courier, report}`.
 
@@ -49,25 +49,25 @@ defmodule Bellwether.Courier do
     state = connect(state)
 
     case HTTP.request(state.socket, state.address, {"POST", "/v1/broadcast/" <> helper, [], json}) do
-      {:ok, 200, body} ->
-        done(state, if(JSON.decode(body) == {:ok, %{"disabled" => true}}, do: :disabled, else: :ok), [])
-
       {:ok, status, body} ->
-        error = Error.from_response(status, body)
-
-        if error.reason in @passing,
-          do: state |> pause(error) |> call(call),
-          else: done(close(state), {:error, error}, [{call, error}])
+        case JSON.decode(body) do
+          {:ok, %{"id" => _}} when status == 200 -> done(state, :ok, [])
+          {:ok, %{"disabled" => true}} -> done(state, :disabled, [])
+          _ -> on_refusal(state, call, Error.from_response(status, body))
+        end
 
       {:error, %Error{reason: :no_token} = error} ->
         state |> pause(error) |> call(call)
 
       # Helpers take no idempotency key.
       {:error, error} ->
-        error = Error.new(:unknown_outcome, "the message may or may not be published: #{error.message}")
-        done(close(state), {:error, error}, [{call, error}])
+        words = "the message may or may not be published: #{error.message}"
+        on_refusal(state, call, Error.new(:unknown_outcome, words))
     end
   end
+
+  defp on_refusal(state, call, error) when error.reason in @passing, do: state |> pause(error) |> call(call)
+  defp on_refusal(state, call, error), do: done(close(state), {:error, error}, [{call, error}])
 
   # The key of a message is that of the batch and the number of its line, so finished items stay as empty lines.
   defp publish(state, batch) do
@@ -115,12 +115,13 @@ defmodule Bellwether.Courier do
   defp errors(status, body, items),
     do: {:ok, Map.from_keys(Enum.to_list(1..length(items)), Error.from_response(status, body))}
 
+  # A log entry that a filter has `excluded` is no failure.
   defp settle(state, batch, errors) do
     outcomes = Enum.with_index(batch.items, fn item, index -> {item, item && errors[index + 1]} end)
 
     failures =
       batch.failures ++
-        for {item, %Error{reason: reason} = error} <- outcomes, reason not in @passing, do: {item, error}
+        for {item, %Error{reason: reason} = error} <- outcomes, reason not in [:excluded | @passing], do: {item, error}
 
     case for {_item, %Error{reason: reason} = error} <- outcomes, reason in @passing, do: error do
       [] ->

@@ -83,7 +83,8 @@ defmodule Bellwether.Dispatch do
 
       {:allowed, false, dispatcher} ->
         words =
-          "#{id} needs the dispatcher #{inspect(dispatcher, limit: 5, printable_limit: 255)}, which is not in the option :dispatchers"
+          "#{id} needs the dispatcher #{inspect(dispatcher, limit: 5, printable_limit: 255)}, " <>
+            "which is not in the option :dispatchers"
 
         missed(settings, mailboxes, :unreadable, 1, words)
 
@@ -110,7 +111,8 @@ defmodule Bellwether.Dispatch do
 
     for pid <- full do
       Logger.warning(
-        "#{inspect(settings.pubsub)}: #{inspect(pid)} has #{settings.max_mailbox} unread messages, and gets no more for now"
+        "#{inspect(settings.pubsub)}: #{inspect(pid)} has #{settings.max_mailbox} unread messages, " <>
+          "and gets no more for now"
       )
     end
 

@@ -3,6 +3,8 @@ defmodule Bellwether.Error do
   Why a message was not published. Programs match on `reason`; `message` says what was wrong, and what to do.
   """
 
+  require Logger
+
   defexception [:reason, :message]
 
   @type t :: %__MODULE__{reason: atom(), message: String.t()}
@@ -19,6 +21,18 @@ defmodule Bellwether.Error do
   @doc false
   @spec new(atom(), String.t()) :: t()
   def new(reason, message), do: %__MODULE__{reason: reason, message: message}
+
+  # A handler of the log may broadcast in the process that logs, and be refused as well. That must not go on for ever.
+  @doc false
+  @spec log(t(), String.t()) :: {:error, t()}
+  def log(error, what) do
+    if Process.put({__MODULE__, :is_logging}, true) == nil do
+      Logger.warning("#{what}: #{error.message}")
+      Process.delete({__MODULE__, :is_logging})
+    end
+
+    {:error, error}
+  end
 
   @doc false
   @spec from_node(map()) :: t()

@@ -2,8 +2,8 @@ defmodule Bellwether.Outbox do
   @moduledoc false
   # The broadcasts and calls of helpers that the node has not accepted yet, in their order.
   #
-  # When it is full, callers wait while the node is there, and are refused while it is away. Nothing that was accepted is
-  # dropped without a line in the log.
+  # When it is full, callers wait while the node is there, and are refused while it is away. Nothing that was accepted
+  # is dropped without a line in the log.
 
   use GenServer, shutdown: 6000
 
@@ -25,6 +25,7 @@ defmodule Bellwether.Outbox do
           {:message, topic :: binary(), json :: binary()} | {:call, helper :: String.t(), json :: binary(), reference()}
   @type option ::
           {:name, atom()}
+          | {:pubsub, atom()}
           | {:address, Address.t()}
           | {:max_items, pos_integer()}
           | {:on_unsent, (binary(), Error.t(), pos_integer() -> any())}
@@ -83,7 +84,8 @@ defmodule Bellwether.Outbox do
 
     {:ok,
      %{
-       name: options[:name],
+       # For the log.
+       name: options[:pubsub] || ExESDB.PubSubIntegration,
        address: options[:address],
        max_items: options[:max_items] || @max_items,
        on_unsent: options[:on_unsent],
@@ -142,7 +144,6 @@ defmodule Bellwether.Outbox do
     advance(%{state | problem: error})
   end
 
-  # Told before a request, so that a caller who has seen its effect is not told that the node is away.
   defp on_report(state, :connected), do: %{state | problem: nil}
 
   defp on_report(state, {:done, answer, failures}) do
@@ -164,7 +165,8 @@ defmodule Bellwether.Outbox do
       first = inspect(elem(item, 1))
 
       Logger.warning(
-        "#{inspect(state.name)} could not publish messages (#{error.reason}, count #{length(all)}, first #{first}): #{error.message}"
+        "#{inspect(state.name)} could not publish messages " <>
+          "(#{error.reason}, count #{length(all)}, first #{first}): #{error.message}"
       )
 
       for {topic, count} <- Enum.frequencies(for {{:message, topic, _}, _} <- all, do: topic),

@@ -7,13 +7,11 @@ defmodule Bellwether.PubSub do
   The README of the package has the options, the forms in which messages arrive, and the notices about lost ones.
   """
 
-  # The public functions but `subscribers/2` are the callbacks of `Phoenix.PubSub.Adapter`. That is not declared, so that
-  # the package compiles without it.
+  # The public functions but `subscribers/2` are the callbacks of `Phoenix.PubSub.Adapter`. That is not declared, so
+  # that the package compiles without it.
   use Supervisor
 
   alias Bellwether.{Broadcast, Dispatch, Error, Outbox, Receiver, Routes, Settings}
-
-  require Logger
 
   @doc "The processes of this VM that subscribe to `topic`, written exactly so."
   @spec subscribers(atom(), binary()) :: [pid()]
@@ -35,7 +33,14 @@ defmodule Bellwether.PubSub do
   def init({adapter, settings}) do
     :persistent_term.put({__MODULE__, adapter}, settings)
     on_unsent = &Dispatch.unsent(settings, &1, &2, &3)
-    outbox = {Outbox, name: adapter, address: settings.address, max_items: settings.max_outbox, on_unsent: on_unsent}
+
+    outbox =
+      {Outbox,
+       name: adapter,
+       pubsub: settings.pubsub,
+       address: settings.address,
+       max_items: settings.max_outbox,
+       on_unsent: on_unsent}
 
     Supervisor.init(if(settings.patterns == [], do: [outbox], else: [outbox, {Receiver, settings}]),
       strategy: :one_for_one
@@ -82,11 +87,7 @@ defmodule Bellwether.PubSub do
       {:ok, encoded}
     else
       {:error, error} ->
-        Logger.warning(
-          "#{inspect(settings.pubsub)} refuses a broadcast on #{inspect(broadcast.topic)}: #{error.message}"
-        )
-
-        {:error, error}
+        Error.log(error, "#{inspect(settings.pubsub)} refuses a broadcast on #{inspect(broadcast.topic)}")
     end
   end
 end

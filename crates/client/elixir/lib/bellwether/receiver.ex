@@ -31,7 +31,6 @@ defmodule Bellwether.Receiver do
   # The first attempt is made here, so that the processes that start next find the subscription live.
   @impl true
   def init(settings) do
-    started = "time:" <> DateTime.to_iso8601(DateTime.utc_now(:millisecond))
     # The position is kept in the registry: it is needed as long as the subscribers are there.
     {from, seen} =
       with {:ok, position} <- Registry.meta(settings.pubsub, __MODULE__), do: position, else: (:error -> {nil, %{}})
@@ -39,7 +38,7 @@ defmodule Bellwether.Receiver do
     state = %{
       settings: settings,
       mailboxes: Mailboxes.new(settings.max_mailbox),
-      from: from || started,
+      from: from || from_now(),
       seen: seen,
       socket: nil,
       chunks: nil,
@@ -85,7 +84,7 @@ defmodule Bellwether.Receiver do
         {:noreply, state}
 
       {:error, %Error{reason: :bad_token} = error} ->
-        state = missed(%{state | from: "live"}, :cannot_resume, :unknown, error.message)
+        state = missed(%{state | from: from_now()}, :cannot_resume, :unknown, error.message)
         {:noreply, state |> retry(error) |> settle()}
 
       {:error, error} ->
@@ -241,6 +240,8 @@ defmodule Bellwether.Receiver do
 
   defp missed(state, cause, count, words),
     do: %{state | mailboxes: Dispatch.missed(state.settings, state.mailboxes, cause, count, words)}
+
+  defp from_now, do: "time:" <> DateTime.to_iso8601(DateTime.utc_now(:millisecond))
 
   defp now, do: System.monotonic_time(:millisecond)
 end

@@ -36,7 +36,7 @@ defmodule Bellwether.Signature do
     end
   end
 
-  @doc "Records whether a typed message that has arrived was signed: around it, or in the `__signature__` of its struct."
+  @doc "Records whether a typed message has arrived signed: around it, or in the `__signature__` of its struct."
   @spec vouch({atom(), struct()}, boolean(), :wrapped | :bare) :: tuple()
   def vouch(message, true, :wrapped), do: {:secure_message, mac(own_key(), message), message}
   def vouch(message, false, :wrapped), do: {:unsecured_message, message}

@@ -119,15 +119,15 @@ defmodule ExESDB.PubSubIntegration do
   defp call(instance, helper, arguments, options) do
     with true <- on?(),
          {:ok, json} <- encode(Map.new(options ++ arguments)),
-         {:ok, answer} <- Outbox.call(outbox(instance), helper, json) do
+         {:ok, outbox} <- outbox(instance),
+         {:ok, answer} <- Outbox.call(outbox, helper, json) do
       answer
     else
       false ->
         :disabled
 
       {:error, error} ->
-        Logger.warning("broadcast_#{helper} is refused: #{error.message}")
-        {:error, error}
+        Error.log(error, "broadcast_#{helper} is refused")
     end
   end
 
@@ -145,7 +145,12 @@ defmodule ExESDB.PubSubIntegration do
 
   # Helpers follow the supervision tree, where the node may be named. With the outbox of their instance, they also keep
   # their order among its broadcasts.
-  defp outbox(instance), do: Enum.find([@adapters[instance] | Map.values(@adapters)], Outbox, &Process.whereis/1)
+  defp outbox(instance) do
+    case Enum.find([@adapters[instance] | Map.values(@adapters)], &Process.whereis/1) do
+      nil -> Bellwether.Application.outbox()
+      adapter -> {:ok, adapter}
+    end
+  end
 
   defp on? do
     case Application.get_env(:ex_esdb, :pubsub_integration, true) do
@@ -185,7 +190,8 @@ defmodule ExESDB.PubSubIntegration do
   end
 
   defp ask_node(method, body) do
-    with {:ok, address} <- Outbox.address(outbox(:system)),
+    with {:ok, outbox} <- outbox(:system),
+         {:ok, address} <- Outbox.address(outbox),
          do: HTTP.once(address, {method, "/v1/integration", [], body})
   end
 end

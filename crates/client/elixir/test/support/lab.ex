@@ -36,11 +36,11 @@ defmodule Bellwether.Test.Lab do
     %{name: name, folder: folder, url: "unix:#{folder}/http.sock", port: nil, gossip: nil}
   end
 
-  @doc "Starts a node, and waits until it is ready. Options: `:seed`, another node, and `secret: false`."
+  @doc "Starts a node, and waits until it is ready. Options: `:seed`, another node, `:listen`, and `secret: false`."
   @spec start(t(), keyword()) :: t()
   def start(node, options \\ []) do
     arguments =
-      ~w(start --listen 127.0.0.1:0 --http 127.0.0.1:0 --name) ++
+      ~w(start --listen #{options[:listen] || "127.0.0.1:0"} --http 127.0.0.1:0 --name) ++
         [node.name, "--data-dir", "#{node.folder}/data", "--config", "#{node.folder}/node.toml"] ++
         ["--socket", "#{node.folder}/http.sock"] ++ if(options[:seed], do: ["--seed", options[:seed].gossip], else: [])
 
@@ -53,6 +53,17 @@ defmodule Bellwether.Test.Lab do
     eventually(fn -> match?({:ok, _}, request(node, "GET", "/readyz")) end, fn -> log(node) end)
     {:ok, members} = request(node, "GET", "/v1/members")
     %{node | port: port, gossip: Enum.find(members, &(&1["state"] == "self"))["address"]}
+  end
+
+  @doc "An address for `:listen`, below the ports that the system assigns: it stays free during a restart."
+  @spec free_address() :: String.t()
+  def free_address do
+    port = Enum.random(12_000..31_999)
+
+    case :gen_udp.open(port, ip: {127, 0, 0, 1}) do
+      {:ok, socket} -> with :ok <- :gen_udp.close(socket), do: "127.0.0.1:#{port}"
+      {:error, :eaddrinuse} -> free_address()
+    end
   end
 
   @spec one(String.t()) :: t()

@@ -1,7 +1,7 @@
 defmodule Bellwether.Test.Phoenix do
   @moduledoc """
-  Provides `Phoenix.PubSub`: the real one if the variable `PHOENIX_PUBSUB_EBIN` names the folder of its compiled modules,
-  else a stand-in that calls an adapter as `Phoenix.PubSub.Adapter` specifies.
+  Provides `Phoenix.PubSub`: the real one if the variable `PHOENIX_PUBSUB_EBIN` names the folder of its compiled
+  modules, else a stand-in that calls an adapter as `Phoenix.PubSub.Adapter` specifies.
   """
 
   @stand_in Path.expand("phoenix_stand_in.exs", __DIR__)
