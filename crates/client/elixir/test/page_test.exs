@@ -1,0 +1,59 @@
+defmodule Bellwether.PageTest do
+  use ExUnit.Case
+
+  import Bellwether.Test.Lab
+  import ExUnit.CaptureLog
+
+  test "the examples of the README run as they are printed" do
+    node = one()
+    Application.put_env(:bellwether, :node, node.url)
+    Application.put_env(:ex_esdb_gater, :secret_key_base, "of the application")
+
+    on_exit(fn ->
+      for {app, key} <- [bellwether: :node, ex_esdb_gater: :secret_key_base, ex_esdb: :pubsub_integration],
+          do: Application.delete_env(app, key)
+    end)
+
+    [["elixir", dependency] | blocks] =
+      Regex.scan(~r/^```(\w+)\n(.*?)^```/ms, File.read!("README.md"), capture: :all_but_first)
+
+    assert {{:bellwether, path: "../bellwether/" <> path}, []} = Code.eval_string(dependency)
+    assert Path.expand("../../../" <> path) == File.cwd!()
+    Enum.reduce(blocks, Code.env_for_eval([]), &run(&1, &2, node))
+
+    losses = start_supervised!(%{id: :losses, start: {GenServer, :start_link, [MyApp.Losses, []]}})
+
+    log =
+      capture_log(fn ->
+        :ok = Phoenix.PubSub.subscribe(:ex_esdb_alerts, "t")
+
+        publish(node, [
+          ~s({"instance":"alerts","topic":"t","payload":1e999}),
+          %{instance: "alerts", topic: "t", text: "next"}
+        ])
+
+        assert_receive {:message, "next"}
+        :sys.get_state(losses)
+      end)
+
+    assert log =~ "ex_esdb_alerts has missed 1 messages: unreadable"
+  end
+
+  defp run(["elixir", source], env, _node) do
+    {result, _binding, env} = Code.eval_quoted_with_env(Code.string_to_quoted!(source), [], env)
+
+    # The supervisor has names that the next test may need.
+    with {:ok, supervisor} when is_pid(supervisor) <- result,
+         do: on_exit(fn -> eventually(fn -> not Process.alive?(supervisor) end) end)
+
+    env
+  end
+
+  # These tests themselves, and the benchmark.
+  defp run(["sh", "mix test" <> _], env, _node), do: env
+
+  defp run(["sh", line], env, node) do
+    assert {_, 0} = System.shell(line, env: [{"BELLWETHER_NODE", node.url}], stderr_to_stdout: true)
+    env
+  end
+end
