@@ -48,11 +48,12 @@ defmodule Bellwether.DocumentsTest do
 
   # Each call is answered by exactly one message, so one too many fails the next step.
   defp exercise(host, node) do
+    version = to_string(Application.spec(:bellwether, :vsn))
     helper = fn call -> assert(Host.run(host, "ExESDB.PubSubIntegration." <> call) == :ok) && next() end
     broadcast = fn arguments -> assert(Host.run(host, "Phoenix.PubSub.broadcast(#{arguments})") == :ok) && next() end
 
     assert {:system_lifecycle_event,
-            %SystemMessages.SystemLifecycle{event: :started, system_name: :ex_esdb, version: "0.2.0"}} =
+            %SystemMessages.SystemLifecycle{event: :started, system_name: :ex_esdb, version: ^version}} =
              helper.("broadcast_system_lifecycle(:started, :ex_esdb, Application.spec(:bellwether, :vsn))")
 
     assert {:system_config_changed, %{component: :store, changes: %{enabled: true}, changed_by: "system"}} =

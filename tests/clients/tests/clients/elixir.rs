@@ -21,7 +21,8 @@ async fn the_package_is_formatted_has_no_warnings_and_passes_its_tests() {
     ] {
         let mut mix = shell(&format!(r#"PATH="$ELIXIR:$PATH" exec mix {task}"#));
         mix.current_dir(&package).env("ELIXIR", installed().join("elixir/bin"));
-        mix.env("MIX_ENV", "test").env("MIX_BUILD_ROOT", target().join("elixir"));
+        mix.env("MIX_ENV", "test")
+            .env("MIX_BUILD_ROOT", target().join("elixir"));
         // Idle schedulers would otherwise spin, on cores that other tests need.
         mix.env("ELIXIR_ERL_OPTIONS", "+fnu +sbwt none +sbwtdcpu none +sbwtdio none");
         let status = mix.kill_on_drop(true).status().await.expect("sh is installed");
