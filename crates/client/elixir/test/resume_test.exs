@@ -183,6 +183,7 @@ defmodule Bellwether.ResumeTest do
     node = one()
     relay = Relay.start(node)
     name = pubsub(relay, patterns: [])
+    PubSub.subscribe(name, "$bellwether")
     subscribed(node)
     Relay.set(relay, :lose_answer)
     for n <- 1..50, do: PubSub.broadcast(name, "t", {:message, n})

@@ -52,8 +52,10 @@ defmodule Bellwether.Test.Relay do
     end
   end
 
+  # The answer to a batch ends with `done`; that to a helper has a length, and comes when all is published.
   def handle_info({:tcp, socket, bytes}, %{deaf: socket} = state) do
-    {:noreply, if(bytes =~ ~s("id"), do: close(%{state | deaf: nil, mode: :open}, socket), else: state)}
+    is_published = String.contains?(bytes, [~s("done"), "content-length"])
+    {:noreply, if(is_published, do: close(%{state | deaf: nil, mode: :open}, socket), else: state)}
   end
 
   def handle_info({:tcp, socket, bytes}, state) do
