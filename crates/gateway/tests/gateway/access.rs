@@ -311,7 +311,7 @@ const LOOKING: [&str; 25] = [
     "GET /metrics",
 ];
 /// Requests that administer the node.
-const CHANGING: [&str; 16] = [
+const CHANGING: [&str; 17] = [
     r#"PUT /v1/integration {"enabled":true}"#,
     r#"PUT /v1/thresholds/x {"metric_name":"m","kind":"max","warning":1}"#,
     "DELETE /v1/thresholds/x",

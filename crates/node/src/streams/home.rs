@@ -280,10 +280,10 @@ impl Home {
         match self.by_id(id) {
             Some(known) if known.settings.is_some() => Ok(known),
             Some(Definition { name, .. }) => Err(StreamError::Unknown { name }),
-            None => {
-                let name = StreamName::new(&id.to_string()).expect("hexadecimal digits are a name");
-                Err(StreamError::Unknown { name })
-            }
+            // Another node knows it. This one may have lost its disk, and learns of it in a moment.
+            None => Err(StreamError::HomeAway {
+                home: self.own().clone(),
+            }),
         }
     }
 

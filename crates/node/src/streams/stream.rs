@@ -283,7 +283,7 @@ impl Stream {
         let needed = self.copying.definition.borrow().copies().div_ceil(2).max(1);
         TooFewCopies {
             name: self.name(),
-            current: self.copying.current(),
+            current: self.copying.complete(),
             needed,
             may_be_stored,
         }

@@ -124,9 +124,12 @@ async fn a_home_with_an_empty_or_older_disk_gets_its_stream_back() {
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     append(&a, "one", Expect::Version(0)).await.unwrap();
     lose(&lab, a).await;
-    let a = lab.start("a", &[&b]).await;
-    // As a program does at each start.
-    assert!(!a.streams().set(&orders(), with_copies(1)).await.unwrap());
+    let (a, streams, name) = (lab.start("a", &[&b]).await, b.streams(), orders());
+    // Before it has heard of the stream: a program sets it at each start, and another node asks for it.
+    let setting = async { a.streams().set(&name, with_copies(1)).await };
+    let (is_new, figures) = tokio::join!(setting, streams.figures(&name));
+    assert!(!is_new.unwrap());
+    assert!(!matches!(figures, Err(StreamError::Unknown { .. })), "{figures:?}");
     assert_eq!(append(&a, "two", Expect::Version(1)).await.unwrap(), 2);
 
     let a = back_up(&lab, a, &b).await;

@@ -77,17 +77,22 @@ impl Copying {
         definition.copies() > 0 || !definition.holders.is_empty()
     }
 
-    /// Number of the listed holders that answer and have caught up.
-    pub(in crate::streams) fn current(&self) -> usize {
-        let listed = self.definition.borrow().holders.clone();
-        let holders = self.holders.lock();
-        listed.iter().filter(|node| holders.is_current(node)).count()
+    /// Number of the listed holders that have everything.
+    pub(in crate::streams) fn complete(&self) -> usize {
+        let written = *self.written.borrow();
+        self.count(|holders, node| holders.has(node, written))
     }
 
-    /// Number of further such holders that the settings ask for.
+    /// Number of the copies that the settings ask for whose holders are missing, away, or still catching up.
     pub(in crate::streams) fn missing(&self) -> usize {
         let copies = self.definition.borrow().copies();
-        copies.saturating_sub(self.current())
+        copies.saturating_sub(self.count(Holders::is_current))
+    }
+
+    fn count(&self, counts: impl Fn(&Holders, &NodeId) -> bool) -> usize {
+        let listed = self.definition.borrow().holders.clone();
+        let holders = self.holders.lock();
+        listed.iter().filter(|node| counts(&holders, node)).count()
     }
 }
 

@@ -171,8 +171,10 @@ impl Home {
         let this = self.clone();
         let deleting = async move {
             loop {
-                let known = this.by_id(id).filter(|known| known.settings.is_some());
-                let Some(definition) = known else { return Ok(false) };
+                let definition = match this.present_definition(id) {
+                    Err(StreamError::Unknown { .. }) => return Ok(false),
+                    known => known?,
+                };
                 if definition.home != *this.own() && !is_gone {
                     return Err(StreamError::HomeAway { home: definition.home });
                 }
