@@ -161,6 +161,19 @@ defmodule Bellwether.PubSubTest do
     assert log =~ "needs the dispatcher Bellwether.PubSubTest.Labelling, which is not in the option :dispatchers"
   end
 
+  test "a publisher cannot control a subscriber with the messages of OTP" do
+    node = one()
+    name = pubsub(node)
+    for topic <- ["t", "$bellwether"], do: PubSub.subscribe(name, topic)
+    from = {self(), :tag}
+    controls = [{:system, from, :suspend}, {:"$gen_call", from, :stop}, {:"$gen_cast", :stop}, {:EXIT, self(), :stop}]
+    cast = %{instance: "events", topic: "t", event: "$gen_cast", payload: 1}
+    publish(node, for(term <- controls ++ [{:system, :up}], do: forged("t", {"t", term, nil, nil})) ++ [cast])
+    for _ <- controls, do: assert(next() == {:bellwether_missed, %{pubsub: name, cause: :unreadable, count: 1}})
+    assert [next(), next()] == [{:system, :up}, {"$gen_cast", 1}]
+    for term <- controls, do: assert({:error, %Error{reason: :bad_message}} = PubSub.broadcast(name, "t", term))
+  end
+
   test "the topic in a term does not lead to subscribers of another topic than the one published on" do
     node = one()
     name = pubsub(node)

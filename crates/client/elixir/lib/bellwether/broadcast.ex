@@ -61,7 +61,8 @@ defmodule Bellwether.Broadcast do
 
     with text when is_binary(text) <- term(message),
          {:ok, bytes} <- Base.decode64(text),
-         {:ok, {topic, term, dispatcher, target}} when is_binary(topic) <- Term.decode(bytes, writer) do
+         {:ok, {topic, term, dispatcher, target}} when is_binary(topic) <- Term.decode(bytes, writer),
+         false <- control?(term) do
       {:ok, %__MODULE__{topic: topic, message: term, dispatcher: dispatcher || Phoenix.PubSub, target: target}}
     else
       _ -> :error
@@ -69,9 +70,23 @@ defmodule Bellwether.Broadcast do
   end
 
   defp check(message) do
-    with {:error, words} <- Term.check(message),
+    checked =
+      if control?(message),
+        do: {:error, "OTP uses the tag #{inspect(elem(message, 0))} to control processes; choose another"},
+        else: Term.check(message)
+
+    with {:error, words} <- checked,
          do: {:error, Error.new(:bad_message, "the message cannot be sent to other hosts: #{words}")}
   end
+
+  # A GenServer obeys these instead of passing them to `handle_info`. With them, a publisher could call, suspend or stop
+  # a subscriber, or make it overwrite a file with its debug log.
+  defp control?({tag, _, _}) when tag in [:system, :EXIT], do: true
+
+  defp control?(message) when is_atom(elem(message, 0)),
+    do: String.starts_with?(Atom.to_string(elem(message, 0)), "$gen_")
+
+  defp control?(_message), do: false
 
   defp plain({:secure_message, _signature, message}), do: plain(message)
   defp plain({:unsecured_message, message}), do: plain(message)

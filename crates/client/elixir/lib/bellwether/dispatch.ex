@@ -89,7 +89,8 @@ defmodule Bellwether.Dispatch do
         missed(settings, mailboxes, :unreadable, 1, words)
 
       :error ->
-        missed(settings, mailboxes, :unreadable, 1, "the term in #{id} is damaged, too deep, or has a function")
+        words = "the term in #{id} is damaged, is too deep, has a function, or is a control message of OTP"
+        missed(settings, mailboxes, :unreadable, 1, words)
     end
   end
 

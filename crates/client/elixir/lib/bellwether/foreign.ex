@@ -29,7 +29,8 @@ defmodule Bellwether.Foreign do
 
   def to_term(_instance, %{"event" => event, "payload_base64" => text}, _form), do: {tag(event), Base.decode64!(text)}
 
-  # As atoms, these tags would pass for what the package itself sends.
+  # As atoms, these tags would pass for what the package itself sends, or for a `GenServer.cast/2`.
+  defp tag("$gen_" <> _ = event), do: event
   defp tag(event) when event in ~w(unsecured_message bellwether_missed bellwether_unsent), do: event
   defp tag(event), do: name(event)
 
