@@ -32,6 +32,32 @@ defmodule Bellwether.ResumeTest do
     Process.exit(receiver, :kill)
   end
 
+  # Stands in for a node that is ready, and treats one publish after the other as listed.
+  defp scripted(steps) do
+    {:ok, listener} = :gen_tcp.listen(0, [:binary, ip: {127, 0, 0, 1}, active: false])
+    {:ok, port} = :inet.port(listener)
+
+    spawn_link(fn ->
+      for step <- steps do
+        {:ok, socket} = :gen_tcp.accept(listener)
+        {:ok, "GET /readyz" <> _} = :gen_tcp.recv(socket, 0)
+        :gen_tcp.send(socket, "HTTP/1.1 200 OK\r\n\r\n")
+        {:ok, "POST" <> _} = :gen_tcp.recv(socket, 0)
+        body = ~s({"error":"the token has expired","reason":"unauthenticated"})
+
+        case step do
+          :close -> :gen_tcp.close(socket)
+          :refuse -> :gen_tcp.send(socket, "HTTP/1.1 401 No\r\ncontent-length: #{byte_size(body)}\r\n\r\n#{body}")
+          {:hold, test} -> send(test, :held) && :gen_tcp.recv(socket, 0)
+        end
+      end
+    end)
+
+    name = pubsub(%{url: "http://127.0.0.1:#{port}"}, patterns: [])
+    PubSub.subscribe(name, "$bellwether")
+    name
+  end
+
   for signal <- ["TERM", "KILL"] do
     test "a subscriber gets each message once when its node is restarted after #{signal}" do
       {a, b} = two()
@@ -191,6 +217,22 @@ defmodule Bellwether.ResumeTest do
     PubSub.broadcast(name, "t", :end)
     assert next() == :end
     assert Relay.mode(relay) == :open
+  end
+
+  test "a broadcast whose answer is lost may be published, even if its repetition is refused" do
+    name = scripted([:close, :refuse])
+    PubSub.broadcast(name, "t", 1)
+    assert next() == {:bellwether_unsent, %{pubsub: name, topic: "t", reason: :unknown_outcome, count: 1}}
+  end
+
+  test "an application that stops before the answer tells what may be published from what is not" do
+    name = scripted([{:hold, self()}])
+    PubSub.broadcast(name, "sent", 1)
+    assert next() == :held
+    PubSub.broadcast(name, "waiting", 2)
+    GenServer.stop(Module.concat(name, "Adapter"))
+    assert_receive {:bellwether_unsent, %{topic: "waiting", reason: :not_running, count: 1}}
+    assert {:bellwether_unsent, %{topic: "sent", reason: :unknown_outcome, count: 1}} = next()
   end
 
   test "a full outbox makes callers wait while the node is there, and refuses them while it is away" do

@@ -16,7 +16,8 @@ defmodule Bellwether.Courier do
   @passing [:stopping, :no_room, :limit_exceeded, :too_many_connections]
 
   @type answer :: :ok | :disabled | {:error, Error.t()}
-  @type report :: :connected | {:away, Error.t()} | {:done, answer(), failures :: [{Outbox.item(), Error.t()}]}
+  @type report ::
+          :connected | :sending | {:away, Error.t()} | {:done, answer(), failures :: [{Outbox.item(), Error.t()}]}
 
   @spec start_link(Address.t()) :: pid()
   def start_link(address) do
@@ -47,6 +48,7 @@ defmodule Bellwether.Courier do
 
   defp call(state, {:call, helper, json, _caller} = call) do
     state = connect(state)
+    send(state.outbox, {self(), :sending})
 
     case HTTP.request(state.socket, state.address, {"POST", "/v1/broadcast/" <> helper, [], json}) do
       {:ok, status, body} ->
@@ -72,6 +74,7 @@ defmodule Bellwether.Courier do
   # The key of a message is that of the batch and the number of its line, so finished items stay as empty lines.
   defp publish(state, batch) do
     state = connect(state)
+    send(state.outbox, {self(), :sending})
     sent_at = now()
     query = if batch.unanswered_since, do: "?first_attempt=#{sent_at - batch.unanswered_since}ms", else: ""
     headers = [{"content-type", "application/x-ndjson"}, {"idempotency-key", ~s("#{batch.key}")}]
@@ -79,7 +82,7 @@ defmodule Bellwether.Courier do
 
     with {:ok, status, body} <-
            HTTP.request(state.socket, state.address, {"POST", "/v1/publish" <> query, headers, lines}),
-         {:ok, errors} <- errors(status, body, batch.items) do
+         {:ok, errors} <- errors(status, body, batch) do
       settle(if(status == 200, do: state, else: close(state)), batch, errors)
     else
       {:error, %Error{reason: :no_token} = error} ->
@@ -91,7 +94,7 @@ defmodule Bellwether.Courier do
   end
 
   # The errors by the numbers of their lines.
-  defp errors(200, body, _items) do
+  defp errors(200, body, _batch) do
     lines = :binary.split(body, "\n", [:global, :trim_all])
 
     case JSON.decode(List.last(lines, "")) do
@@ -112,8 +115,17 @@ defmodule Bellwether.Courier do
     end
   end
 
-  defp errors(status, body, items),
-    do: {:ok, Map.from_keys(Enum.to_list(1..length(items)), Error.from_response(status, body))}
+  defp errors(status, body, batch) do
+    error = Error.from_response(status, body)
+
+    # That a repetition is refused, such as for an expired token, says nothing about the attempt without an answer.
+    error =
+      if batch.unanswered_since && error.reason not in @passing,
+        do: Error.new(:unknown_outcome, "an earlier attempt may have published them: #{error.message}"),
+        else: error
+
+    {:ok, Map.from_keys(Enum.to_list(1..length(batch.items)), error)}
+  end
 
   # A log entry that a filter has `excluded` is no failure.
   defp settle(state, batch, errors) do

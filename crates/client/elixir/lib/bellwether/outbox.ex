@@ -93,6 +93,8 @@ defmodule Bellwether.Outbox do
        queue: :queue.new(),
        # With the courier. They count in `items` and `bytes`.
        under_way: [],
+       # Whether the node may have got them.
+       is_sent: false,
        items: 0,
        bytes: 0,
        # Callers that wait for a place: at most one for each process.
@@ -117,8 +119,10 @@ defmodule Bellwether.Outbox do
   def terminate(_reason, state) do
     state = flush(%{state | blocked: :queue.new()}, System.monotonic_time(:millisecond) + @flush_ms)
     if state.courier, do: Process.exit(state.courier, :kill)
-    error = Error.new(:not_running, "the outbox has stopped before the node has accepted them")
-    report_unsent(state, for(item <- state.under_way ++ :queue.to_list(state.queue), do: {item, error}))
+    unsent = Error.new(:not_running, "the outbox has stopped before the node has accepted them")
+    unknown = Error.new(:unknown_outcome, "the outbox has stopped before the node has answered; they may be published")
+    under_way = for item <- state.under_way, do: {item, if(state.is_sent, do: unknown, else: unsent)}
+    report_unsent(state, under_way ++ for(item <- :queue.to_list(state.queue), do: {item, unsent}))
   end
 
   # A report of a crash must not print the messages.
@@ -145,6 +149,7 @@ defmodule Bellwether.Outbox do
   end
 
   defp on_report(state, :connected), do: %{state | problem: nil}
+  defp on_report(state, :sending), do: %{state | is_sent: true}
 
   defp on_report(state, {:done, answer, failures}) do
     report_unsent(state, failures)
@@ -154,6 +159,7 @@ defmodule Bellwether.Outbox do
     advance(%{
       state
       | under_way: [],
+        is_sent: false,
         items: state.items - length(state.under_way),
         bytes: state.bytes - bytes,
         problem: nil
