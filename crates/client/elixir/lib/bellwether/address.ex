@@ -81,13 +81,20 @@ defmodule Bellwether.Address do
           {:error, _} -> {String.to_charlist(host), port, "#{host}:#{port}"}
         end
 
-      {:ok, %URI{userinfo: userinfo}} when is_binary(userinfo) ->
-        raise ArgumentError, "the address of the node cannot have a user or password; use the option :token_file"
-
       _ ->
-        raise ArgumentError,
-              "the node is at \"http://HOST:PORT\" or \"unix:PATH\" on this host, such as #{inspect(@default)}, " <>
-                "not at #{inspect(text)}"
+        raise ArgumentError, explain(text)
+    end
+  end
+
+  # Prints neither a password nor a query, which may have a token.
+  defp explain(text) do
+    if is_binary(text) and String.contains?(text, "@") do
+      "the address of the node cannot have a user or password; use the option :token_file"
+    else
+      shown = if is_binary(text), do: String.replace(text, ~r/\?.*/s, "?…"), else: text
+
+      "the node is at \"http://HOST:PORT\" or \"unix:PATH\" on this host, such as #{inspect(@default)}, " <>
+        "not at #{inspect(shown)}"
     end
   end
 
