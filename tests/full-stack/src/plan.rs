@@ -72,6 +72,8 @@ pub struct StreamPlan {
     pub copies: usize,
     /// Whether clients move it from node to node.
     pub moves: bool,
+    /// Whether its work group keeps the order of each topic.
+    pub is_ordered: bool,
 }
 
 /// The plan of one node, over all its epochs.
@@ -258,6 +260,7 @@ fn draw_stream(
         instance: *rng.pick(&free),
         copies: *rng.pick(&[0, 1, 1, 2]),
         moves: rng.in_thousand(600),
+        is_ordered: rng.in_thousand(500),
     })
 }
 

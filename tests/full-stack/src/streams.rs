@@ -3,14 +3,15 @@
 //!
 //! In the end, its numbers are 1, 2, 3, …, and so are the versions of each topic. What was appended is there unless it was
 //! removed, each message found the version that it expected, and nothing is there twice or differs from what was read
-//! before. A published message is there once if its node still has it. Each message was worked on.
+//! before. A published message is there once if its node still has it. Each message was worked on, and if
+//! that is asked for, only after all earlier ones on its topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::streams::{Append, AppendError, Expect, MoveError, ORIGIN, ReadStream, StreamName, StreamSettings};
-use bellwether::work::{AnswerError, GroupBegin, GroupName, GroupSettings, Job};
+use bellwether::work::{GroupBegin, GroupName, GroupSettings, Job, OrderKey};
 use bellwether::{Draft, Node, Pattern, Topic};
 use bellwether_lock::Mutex;
 use tokio::sync::watch;
@@ -26,7 +27,7 @@ const PATTERN: &str = "kept:*";
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(300);
 /// Time after the last fault within which all messages are worked on.
-const DONE_WITHIN: Duration = Duration::from_secs(60);
+const DONE_WITHIN: Duration = Duration::from_secs(120);
 /// Time in a sound mesh within which a stream has moved and has all its copies.
 const MOVED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -42,6 +43,8 @@ struct Inner {
     read: BTreeMap<u64, String>,
     /// Numbers of the messages that workers have done.
     done: BTreeSet<u64>,
+    /// The highest number of each topic that a worker has got, if the work group keeps their order.
+    handed_out: Option<BTreeMap<String, u64>>,
     /// Messages that clients have asked to remove, by number: the topic, and whether that was answered.
     removed: BTreeMap<u64, (&'static str, bool)>,
     /// Whether clients leave the stream where it is.
@@ -103,7 +106,7 @@ impl Client {
             sleep(PAUSE).await;
         }
         let (node, known, record) = (self.node.clone(), self.known.clone(), self.record.clone());
-        let working = work(self.node.clone(), self.known.clone());
+        let working = work(node.clone(), known.clone(), record.clone(), self.plan.is_ordered);
         let moves = self.plan.moves.then(|| Rng::of(self.rng.next(), "moves"));
         let moving = move_around(node.clone(), known.clone(), record.clone(), moves);
         let writing = async {
@@ -223,15 +226,20 @@ fn group() -> GroupName {
 }
 
 /// Works on the stream as long as the node runs.
-async fn work(node: Node, known: Known) {
+async fn work(node: Node, known: Known, record: Record, is_ordered: bool) {
     let mut settings = GroupSettings::of_stream(name());
     (settings.begin, settings.max_deliveries) = (GroupBegin::Earliest, 0);
+    if is_ordered {
+        // A job that is lost with its worker holds up its topic for this long.
+        (settings.order_by, settings.ack_wait) = (Some(OrderKey::TopicLevel(2)), Duration::from_secs(2));
+        known.0.lock().handed_out.get_or_insert_default();
+    }
     loop {
         if node.set_group(&group(), settings.clone()).is_ok()
             && let Ok(mut worker) = node.work(&group())
         {
             while let Some(job) = worker.next().await {
-                known.answer(job).await;
+                known.answer(job, &record).await;
             }
         }
         sleep(PAUSE).await;
@@ -260,17 +268,26 @@ impl Known {
     }
 
     /// Reports a job as done. Each seventh delivery is dropped.
-    async fn answer(&self, job: Job) {
-        let Some(number) = job
-            .number()
-            .filter(|number| (number + u64::from(job.delivery())) % 7 != 0)
-        else {
-            return;
-        };
-        // If there is no answer, the home may have it.
-        if let Ok(()) | Err(AnswerError::Unreachable) = job.done_confirmed().await {
-            self.0.lock().done.insert(number);
+    async fn answer(&self, job: Job, record: &Record) {
+        let Some(number) = job.number() else { return };
+        {
+            let known = &mut *self.0.lock();
+            if let Some(handed_out) = &mut known.handed_out {
+                let highest = handed_out.entry(job.topic().to_owned()).or_default();
+                if number < *highest && !known.done.contains(&number) && !known.removed.contains_key(&number) {
+                    record.violation(format!(
+                        "job {highest} was handed out before {number} of its topic was done"
+                    ));
+                }
+                *highest = number.max(*highest);
+            }
+            if (number + u64::from(job.delivery())) % 7 == 0 {
+                return;
+            }
+            known.done.insert(number);
         }
+        // If the answer is lost, the job comes again.
+        let _ = job.done_confirmed().await;
     }
 
     /// Works on what is left, and checks that nothing was left out.
@@ -283,7 +300,7 @@ impl Known {
                     return;
                 }
                 while let Ok(Some(job)) = timeout(PAUSE, worker.next()).await {
-                    self.answer(job).await;
+                    self.answer(job, record).await;
                 }
             }
         };
