@@ -130,15 +130,19 @@ impl Definition {
         (self.term, &self.home) == (other.term, &other.home)
     }
 
-    /// The epoch in which its home writes, `lowest` or up to four seconds later. Logs are compared by their epochs, so two
-    /// homes must not choose the same one: its last digits stand for the term and the home.
-    pub fn epoch_from(&self, lowest: Epoch) -> Epoch {
-        const EACH: u64 = 64;
+    /// The epoch in which its home writes, which has the epoch `node` itself, after the `newest` one in the files. Logs are
+    /// compared by their epochs, so no two writers of a stream with copies may choose the same one. It is raised by up to a
+    /// minute, so that its last digits stand for the term, the home and its start.
+    pub fn next_epoch(&self, node: Epoch, newest: Epoch) -> Epoch {
+        const TERMS: u64 = 16;
+        const STARTS: u64 = 4_096;
+        let lowest = node.0.max(newest.0.saturating_add(1));
         if self.term == 1 && self.copies() == 0 {
-            return lowest;
+            return Epoch(lowest);
         }
-        let mark = self.term % EACH * EACH + Digest::of(self.home.as_str().bytes()) % EACH;
-        Epoch(lowest.0.saturating_add(mark.wrapping_sub(lowest.0) % (EACH * EACH)))
+        let start = Digest::of(self.home.as_str().bytes()).wrapping_add(node.0);
+        let mark = self.term % TERMS * STARTS + start % STARTS;
+        Epoch(lowest.saturating_add(mark.wrapping_sub(lowest) % (TERMS * STARTS)))
     }
 
     /// Number of copies that the settings ask for.
@@ -394,9 +398,10 @@ mod tests {
             assert_eq!(all.get(&name("orders")), Some(&c));
         }
         let restored = c.moved(c.home.clone(), vec![b.home], 12);
-        let epochs = [&c, &restored, &changed_at_b].map(|stream| stream.epoch_from(Epoch(5_000)).0);
-        assert!(epochs.iter().all(|epoch| (5_000..9_096).contains(epoch)), "{epochs:?}");
-        assert!(epochs[0] != epochs[1] && epochs[0] != epochs[2], "{epochs:?}");
+        let writers = [(&c, 7), (&c, 8), (&restored, 7), (&changed_at_b, 7)];
+        let epochs = writers.map(|(stream, node)| stream.next_epoch(Epoch(node), Epoch(5_000)).0);
+        assert!(epochs.iter().all(|epoch| (5_001..71_000).contains(epoch)), "{epochs:?}");
+        assert_eq!(std::collections::BTreeSet::from(epochs).len(), 4, "{epochs:?}");
         let text = serde_json::to_string(&restored).unwrap();
         assert!(
             text.ends_with(r#""holders":["b"],"earlier_homes":[["a",12],["c",12]]}"#),

@@ -165,7 +165,10 @@ impl Client {
             }
         };
         self.known.set(&text, outcome.clone());
-        if let Sent::Appended { number, .. } = outcome
+        // Not the first one: once all up to the last message of a topic are removed, its versions begin again.
+        if let Sent::Appended {
+            number: number @ 2.., ..
+        } = outcome
             && self.rng.in_thousand(50)
         {
             self.known.0.lock().removed.insert(number, (topic, false));

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::Epoch;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 use bellwether_streams::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
@@ -38,12 +37,11 @@ impl Home {
 
         let folder = node.folder_of(id);
         let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
-        let lowest = node.broker.source().epoch.max(Epoch(newest.0.saturating_add(1)));
         let origin = StreamOrigin {
             cluster: self.cluster().to_owned(),
             instance,
             writer: id.writer(),
-            epoch: definition.epoch_from(lowest),
+            epoch: definition.next_epoch(node.broker.source().epoch, newest),
         };
         let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
         // If all messages were purged, there are no files.

@@ -179,6 +179,52 @@ async fn a_backup_from_before_a_stream_had_copies_is_completed_from_them() {
 }
 
 #[tokio::test]
+async fn a_holder_takes_over_a_stream_whose_messages_are_all_removed() {
+    let lab = Lab::default();
+    let [a, b] = lab.pair().await;
+    a.streams().set(&orders(), with_copies(1)).await.unwrap();
+    append(&a, "one", Expect::Version(0)).await.unwrap();
+    // As a queue does it: the file stays.
+    assert!(a.streams().remove_message(&orders(), 1).await.unwrap());
+    lose(&lab, a).await;
+    wait_until_gone(&b, "a").await;
+    soon("the move", b.streams().move_lost_to(&orders(), b.id()))
+        .await
+        .unwrap();
+    b.streams().set(&orders(), with_copies(0)).await.unwrap();
+    assert_eq!(append(&b, "two", Expect::Any).await.unwrap(), 2);
+    b.shutdown().await;
+}
+
+#[tokio::test]
+async fn of_two_copies_that_differ_one_goes_on_and_the_other_branches() {
+    let lab = Lab::default();
+    let [a, b, c] = lab.three().await;
+    a.streams().set(&orders(), with_copies(2)).await.unwrap();
+    append(&a, "one", Expect::Any).await.unwrap();
+    holders(&a, 2).await;
+    let a = back_up(&lab, a, &c).await;
+    b.shutdown().await;
+    append(&a, "old", Expect::Any).await.unwrap();
+    go_back(&lab, a).await;
+    c.shutdown().await;
+    let b = lab.start("b", &[]).await;
+    let a = lab.start("a", &[&b]).await;
+    append(&a, "new", Expect::Any).await.unwrap();
+
+    let c = lab.start("c", &[&a]).await;
+    let is_settled = async || {
+        let figures = a.streams().figures(&orders()).await;
+        figures.is_ok_and(|figures| figures.missing_copies == 0) && a.streams().list().len() > 1
+    };
+    eventually("both copies follow the home", is_settled).await;
+    assert_eq!(read(&c).await.len(), 2);
+    for node in [a, b, c] {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn a_copy_that_was_begun_again_is_not_taken_for_the_stream() {
     let lab = Lab::default();
     let [a, b, c] = lab.three().await;

@@ -53,32 +53,32 @@ async fn collect_alerts(node: &ReportingNode, file: &mut AlertsFile) {
     }
     loop {
         tokio::select! {
-                    delivery = alerts.next() => match delivery {
-                        Some(Delivery::Message(envelope)) if envelope.source() == node.broker().source() => {
-                            own_seq = envelope.seq();
-                            apply_own(node, own_seq);
-                        }
-                        Some(Delivery::Message(envelope)) => apply(state, &envelope, false),
-                        Some(Delivery::Live(_)) => follow_own(node, own_seq),
-                        Some(_) => {}
-                        None => return,
-                    },
-                    delivery = if_any(reports.as_mut().map(|reports| reports.next())) => match delivery {
-                        Some(Delivery::Message(report)) => apply_report(&node.state.alerts, &report),
-                        Some(_) => {}
-                        None => reports = None,
-                    },
-                    _ = ticks.tick() => {
-                        let members = LivingMembers::of(node);
-                        tick(node, &members);
-                        file.write_if_changed(state).await;
-                        let is_awaited = state.book.lock().awaits_health_report(|node, epoch| members.has(node, epoch));
-        reports = match is_awaited {
-                            true => reports.or_else(|| subscribe_to_health(node)),
-                            false => None,
-                        };
-                    }
+            delivery = alerts.next() => match delivery {
+                Some(Delivery::Message(envelope)) if envelope.source() == node.broker().source() => {
+                    own_seq = envelope.seq();
+                    apply_own(node, own_seq);
                 }
+                Some(Delivery::Message(envelope)) => apply(state, &envelope, false),
+                Some(Delivery::Live(_)) => follow_own(node, own_seq),
+                Some(_) => {}
+                None => return,
+            },
+            delivery = if_any(reports.as_mut().map(|reports| reports.next())) => match delivery {
+                Some(Delivery::Message(report)) => apply_report(&node.state.alerts, &report),
+                Some(_) => {}
+                None => reports = None,
+            },
+            _ = ticks.tick() => {
+                let members = LivingMembers::of(node);
+                tick(node, &members);
+                file.write_if_changed(state).await;
+                let is_awaited = state.book.lock().awaits_health_report(|node, epoch| members.has(node, epoch));
+                reports = match is_awaited {
+                    true => reports.or_else(|| subscribe_to_health(node)),
+                    false => None,
+                };
+            }
+        }
     }
 }
 

@@ -358,26 +358,28 @@ impl Home {
         let progress = offers.iter().filter_map(|offer| offer.state.progress.clone());
         let progress = progress.max_by_key(|progress| progress.order());
         let last = offers.iter().map(Offer::last).max().unwrap_or_default();
-        let is_complete =
-            |offer: &&Offer| offer.node != *self.own() && offer.last() >= last && offer.removed.covers(&removed);
+        let longest = &offers
+            .last()
+            .ok_or_else(|| CopyError::failed("there is no copy"))?
+            .surveyed
+            .log;
+        let is_complete = |offer: &&Offer| {
+            let is_equal = offer.surveyed.log.agreed_with(longest) == offer.surveyed.log.last && offer.last() >= last;
+            offer.node != *self.own() && is_equal && offer.removed.covers(&removed)
+        };
         let holders = offers
             .iter()
             .filter(is_complete)
             .map(|offer| offer.node.clone())
             .collect();
-        let source = offers.pop().ok_or_else(|| CopyError::failed("there is no copy"))?;
+        let source = offers.swap_remove(offers.len() - 1);
 
         let own = self.begin_session(stream.clone()).await?;
-        let first = source.state.first;
+        let (first, agreed) = (source.state.first, own.log.agreed_with(&source.surveyed.log));
         // Files with removed messages are deleted, not saved in a branch.
-        let is_removed = own.log.last <= removed.through();
-        let agreed = if is_removed {
-            own.log.last
-        } else {
-            own.log.agreed_with(&source.surveyed.log)
-        };
+        let is_removed = agreed < own.log.last && own.log.last <= removed.through();
         let beginning = Update {
-            cut: Some(agreed),
+            cut: Some(if is_removed { own.log.last } else { agreed }),
             empties: is_removed || own.log.lacks_beginning_of(&source.surveyed.log, removed.through()),
             first,
             purges: removed.purges().collect(),

@@ -314,6 +314,9 @@ impl<'a> Session<'a> {
         let definition = stream.copying.definition.borrow().clone();
         let (change, is_listed) = (definition.change, definition.holders.contains(to));
         let (surveyed, _): (Surveyed, _) = home.ask_about_copy(to, &CopyQuestion::Survey(definition), &[]).await?;
+        // Otherwise the copy would know of removals that the home does not, after a crash. If it fails, that costs a restore.
+        let noting = stream.clone();
+        let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
         let own = stream.outline();
         let agreed = own.agreed_with(&surveyed.log);
         if is_listed && surveyed.is_whole && surveyed.log.last > agreed {
