@@ -6,7 +6,7 @@ pub(crate) mod messages;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::streams::{StreamError, StreamFigures, StreamInfo, StreamName, StreamSettings, Streams};
+use bellwether::streams::{Additions, StreamError, StreamFigures, StreamInfo, StreamName, StreamSettings, Streams};
 use bellwether::{NodeId, Timestamp};
 use bellwether_delivery::{Reason, Refusal, pattern_warning};
 use bellwether_text::quantity::Unit;
@@ -90,6 +90,13 @@ list_routes! {
     POST "/v1/streams/{stream}/move" move_stream = move_to, with STREAM_NAME,
         errors BadField UnknownStream HomeAway StreamLost StreamConflict StorageFailed Stopping;
 
+    /// Give a JetStream stream of release 0.1 a home
+    /// This node must serve NATS clients, and becomes the home. The stream gets the messages that the nodes retain, and
+    /// its consumers go on with those that are open. After an error, the request can be repeated.
+    /// 200 Stream - the stream as it is now
+    POST "/v1/streams/{stream}/adopt" adopt_stream = adopt, with STREAM_NAME,
+        errors BadQuery BadField UnknownStream HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;
+
     /// Delete a stream with all its messages
     /// 200 {stream: text, removed: boolean} - deleted; its readers end
     DELETE "/v1/streams/{stream}" delete_stream = delete, with STREAM_NAME,
@@ -147,7 +154,7 @@ impl StreamView {
 
     fn new(mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
         // Only clients of the other protocol understand it. Without it, a change keeps it.
-        info.settings.extra = None;
+        (info.settings.extra, info.settings.additions) = (None, Additions::default());
         let has_copies = info.settings.copies > 0;
         Self {
             stream: info.name,
@@ -262,6 +269,15 @@ pub(crate) async fn move_to(Call { api, client, query }: Call<MoveQuery>, path: 
         true => streams.move_lost_to(&name, &to).await?,
         false => streams.move_to(&name, &to).await?,
     }
+    Ok(json(&StreamView::of(&streams, streams.find(&name).await?).await))
+}
+
+pub(crate) async fn adopt(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let (name, streams) = (parse_name(&path_parameters(path)?)?, api.node.streams());
+    streams.adopt(&name).await?;
+    tracing::info!(stream = %name, by = client.name(), "a client has adopted a stream");
+    client.audit(STREAM, name.as_str(), "adopt");
     Ok(json(&StreamView::of(&streams, streams.find(&name).await?).await))
 }
 

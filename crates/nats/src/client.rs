@@ -5,7 +5,7 @@
 
 mod access;
 mod delivering;
-mod info;
+pub(crate) mod info;
 mod input;
 mod jetstream;
 mod pongs;

@@ -80,6 +80,11 @@ impl DraftBuilder {
         (&self.last.0, &mut self.draft)
     }
 
+    /// The draft as it was prepared or completed last.
+    pub(crate) fn draft(&self) -> &Draft {
+        &self.draft
+    }
+
     /// The topic of the prepared draft.
     pub(crate) fn topic(&self) -> &Topic {
         &self.draft.topic

@@ -28,6 +28,13 @@ impl Line<'_> {
     pub(crate) fn is_named(&self, name: &str) -> bool {
         matches!(self, Self::Header(given, _) if given.eq_ignore_ascii_case(name))
     }
+
+    /// Whether it is a header whose name begins like this, in upper or lower case.
+    pub(crate) fn begins_with(&self, prefix: &str) -> bool {
+        let Self::Header(name, _) = self else { return false };
+        name.get(..prefix.len())
+            .is_some_and(|begin| begin.eq_ignore_ascii_case(prefix))
+    }
 }
 
 /// Parses a block. A value is everything after the colon and one space, so that it is delivered as it was sent.

@@ -22,6 +22,7 @@ pub(crate) mod push;
 
 pub(crate) mod home;
 
+mod advisories;
 pub(crate) mod api;
 pub(crate) mod consumer;
 pub(crate) mod reader;

@@ -141,6 +141,10 @@ impl Nats {
         let within = self.settings.drain + STOP_WAIT;
         let server = Arc::new(ServerContext::new(node, access, self.settings, self.local_addr, urls));
         let journal = exchange::load(&server);
+        server
+            .node
+            .streams()
+            .set_views(Arc::<ServerContext>::downgrade(&server));
         let (shared, served) = (server.clone(), CancellationToken::new());
         let mut id: u64 = 0;
         let serve = |(stream, peer), is_over_limit| {

@@ -21,11 +21,13 @@
 //! A message is on disk before anything is answered, and before it can be read. A request that is repeated with its key
 //! is answered like the first one.
 
+mod adopting;
 mod appending;
 mod copies;
 mod definitions;
 mod error;
 mod exchange;
+mod expiry;
 mod feed;
 mod home;
 mod keeper;
@@ -60,7 +62,11 @@ pub use bellwether_streams::{
     StreamSettings, TooManyPurges, WhenDone, WhenFull, WrongVersion,
 };
 
-pub use self::error::{AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
+#[doc(hidden)]
+pub use bellwether_streams::Additions;
+
+pub use self::adopting::{Views, is_done_before};
+pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub(crate) use self::feed::StreamFeed;
 pub(crate) use self::home::Home;
 use self::home::info;
@@ -151,6 +157,9 @@ pub struct Append {
     pub expect_last: Option<u64>,
     /// Idempotency key of the last message in the whole stream. Otherwise nothing is appended. Default: any.
     pub expect_last_key: Option<String>,
+    /// Number of the newest message on the topics that match these patterns; 0: there is none. Otherwise nothing is
+    /// appended. Patterns with wildcards go through all topics that begin like them. Default: any.
+    pub expect_newest: Option<(Vec<Pattern>, u64)>,
     /// When a captured message was published.
     published_at: Option<Timestamp>,
 }
@@ -164,6 +173,7 @@ impl Append {
             first_sent: None,
             expect_last: None,
             expect_last_key: None,
+            expect_newest: None,
             published_at: None,
         }
     }

@@ -28,6 +28,8 @@ use bellwether_message::{MessageId, NodeId, Timestamp};
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
 
+#[doc(hidden)]
+pub use bellwether_work::rules::DoneBefore;
 pub use bellwether_work::rules::definitions::MAX_GROUPS;
 #[doc(inline)]
 pub use bellwether_work::rules::{
@@ -41,7 +43,7 @@ pub use bellwether_work::{Job, SendAgainError, Worker};
 use self::streams::HomeStreams;
 use crate::node::Node;
 use crate::selection::select;
-use crate::streams::Home;
+use crate::streams::{Home, is_done_before};
 
 impl Node {
     /// Creates a group, or changes its settings, except its instance. Returns whether it is new. Messages wait for the
@@ -111,6 +113,12 @@ impl Node {
         self.groups_state().mesh_figures(name).await
     }
 
+    /// What a group has done with the messages of each member, or a member that does not answer.
+    #[doc(hidden)]
+    pub async fn group_done(&self, name: &GroupName) -> Result<Vec<DoneBefore>, NodeId> {
+        self.groups_state().done(name).await
+    }
+
     /// Starts a worker of a group on this node.
     ///
     /// # Errors
@@ -173,6 +181,10 @@ pub(crate) fn messages(streams: &Arc<Home>) -> Messages {
 /// The messages that a subscription with the patterns of a group receives. Pending messages are also checked when they
 /// are counted, so an event that was published on two topics may be worked on twice.
 fn selection_of(settings: &GroupSettings) -> Selection {
+    if settings.stream_id.is_some() {
+        let done = settings.done_before.clone();
+        return Selection::everything().by_content(move |message| !is_done_before(&done, message));
+    }
     let (patterns, selection) = select(settings.instance, settings.patterns.iter().cloned(), None);
     let matching = Selection::new(&patterns);
     match selection {

@@ -4,7 +4,7 @@
 //! - [`Numbering`]: numbers and versions of appended messages, and the conditions on them ([`Expect`]).
 //! - [`AppendedKeys`]: recognises appends that are repeated.
 //! - [`Bucket`]: which topic a key has in a key-value bucket.
-//! - [`Removed`] and [`Usage`]: what purges and limits have removed.
+//! - [`Removed`] and [`Usage`]: what purges and limits have removed; [`Expiring`]: what is removed next for its age.
 //! - [`Holders`]: which nodes keep copies, and when enough of them have a message.
 //!
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
@@ -12,8 +12,10 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+mod additions;
 mod bucket;
 mod definitions;
+mod expiring;
 mod holders;
 mod keys;
 mod name;
@@ -24,8 +26,10 @@ mod removed;
 mod settings;
 mod usage;
 
+pub use self::additions::Additions;
 pub use self::bucket::{Bucket, BucketError};
 pub use self::definitions::{Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
+pub use self::expiring::Expiring;
 pub use self::holders::{Holders, LogOutline, Written, majority};
 pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_KEYS};
 pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};

@@ -77,6 +77,11 @@ impl Numbering {
         self.topics.contains_key(topic)
     }
 
+    /// The newest message of a topic, as far as it is known.
+    pub fn newest(&self, topic: &Topic) -> Newest {
+        self.topics.get(topic).copied().unwrap_or_default()
+    }
+
     /// Sets the newest message of a topic.
     pub fn learn(&mut self, topic: &Topic, newest: Newest) {
         self.topics.insert(topic.clone(), newest);
@@ -93,7 +98,7 @@ impl Numbering {
     ) -> Result<Vec<Newest>, WrongVersion> {
         let (last, mut appended, mut before) = (self.last, Vec::new(), Vec::new());
         for (topic, expect) in messages {
-            let newest = self.topics.get(topic).copied().unwrap_or_default();
+            let newest = self.newest(topic);
             if !expect.is_met_by(newest) {
                 self.last = last;
                 self.topics.extend(before.into_iter().rev());

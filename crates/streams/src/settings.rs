@@ -5,6 +5,8 @@ use std::time::Duration;
 use bellwether_message::{Instance, Pattern, Topic};
 use serde::{Deserialize, Serialize};
 
+use crate::additions::Additions;
+
 /// Maximum number of patterns of a stream.
 pub const MAX_STREAM_PATTERNS: usize = 256;
 /// Maximum of [`StreamSettings::max_messages_per_topic`]: each append looks for the message that it replaces.
@@ -57,6 +59,10 @@ pub struct StreamSettings {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extra: Option<Box<str>>,
+    /// The part of `extra` that the home carries out.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub additions: Additions,
 }
 
 /// What a stream does at its limit of bytes or messages.
@@ -99,6 +105,7 @@ impl StreamSettings {
             when_done: WhenDone::default(),
             copies: 0,
             extra: None,
+            additions: Additions::default(),
         }
     }
 

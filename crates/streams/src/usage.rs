@@ -23,6 +23,9 @@ pub enum Limit {
     /// `max_bytes`.
     #[error("it may have {0} bytes (`max_bytes`)")]
     Bytes(u64),
+    /// `max_messages_per_topic`, if the stream does not replace messages.
+    #[error("it may have {0} messages on a topic (`max_messages_per_topic`)")]
+    OnTopic(u64),
 }
 
 impl Usage {

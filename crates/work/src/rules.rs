@@ -19,6 +19,7 @@ pub mod record;
 
 mod ahead;
 mod dead_letter;
+mod done_before;
 mod error;
 mod job;
 mod now;
@@ -28,6 +29,7 @@ mod selection;
 mod settings;
 
 pub use self::dead_letter::{dead_letter, original_topic};
+pub use self::done_before::DoneBefore;
 pub use self::error::{AnswerError, GroupError};
 pub use self::job::{Answer, JobId, JobIdError, place_of};
 pub use self::now::Now;

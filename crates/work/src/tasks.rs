@@ -1,6 +1,7 @@
 //! The tasks of the work groups of a node, and what a program asks of them.
 
 mod disk;
+mod done;
 mod feed;
 mod group;
 mod groups;

@@ -27,7 +27,7 @@ const COLUMNS: Columns = Columns("STREAM INSTANCE PATTERNS MESSAGES BYTES FIRST 
 const SHOWN: &str = "stream home holders created_at instance patterns max_age_ms max_bytes max_messages \
                      max_messages_per_topic when_full when_done copies messages bytes first last file_bytes \
                      missing_copies problem";
-/// Longest wait for a stream to move: one of 16 GiB takes some hours on a slow line.
+/// Longest wait for a stream to move, or to be adopted: one of 16 GiB takes some hours on a slow line.
 const MOVED_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Keep events in streams: append under a condition, read again
@@ -60,6 +60,11 @@ enum Action {
     Purge(Purge),
     /// Give a stream another home, with its events and work groups
     Move(Move),
+    /// Make the node the home of a JetStream stream that release 0.1 has created
+    Adopt {
+        /// Name of the stream
+        stream: StreamName,
+    },
     /// Delete a stream with all its events
     Delete {
         /// Name of the stream
@@ -251,6 +256,10 @@ impl Streams {
             Some(Action::Read(read)) => self.read(read),
             Some(Action::Purge(purge)) => self.purge(purge),
             Some(Action::Move(moved)) => self.move_to(moved),
+            Some(Action::Adopt { stream }) => {
+                let path = path_of(stream).segment("adopt");
+                print_stream(&self.node.post_with_timeout(&path, MOVED_WITHIN)?)
+            }
             Some(Action::Delete { stream }) => {
                 let answer = self.ask(Method::Delete, &path_of(stream))?;
                 answer.print_as(format_args!("deleted {stream}"))

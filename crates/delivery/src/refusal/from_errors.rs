@@ -3,7 +3,9 @@
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
 use bellwether::later::{CancelError, LaterError};
 use bellwether::status::{NotStored, StorageProblem};
-use bellwether::streams::{AppendError, DefinitionError, MoveError, PurgeError, SetStreamError, StreamError};
+use bellwether::streams::{
+    AdoptError, AppendError, DefinitionError, MoveError, PurgeError, SetStreamError, StreamError,
+};
 use bellwether::work::{AnswerError, GroupError, SendAgainError};
 use bellwether::{DraftError, PublishConfirmedError, PublishError, PublishTypedError, SubscribeError};
 use bellwether_access::{AuthenticateError, Denied, LimitExceeded};
@@ -271,6 +273,16 @@ impl From<MoveError> for Refusal {
             _ => Reason::Internal,
         };
         Self::new(reason, err.to_string())
+    }
+}
+
+impl From<AdoptError> for Refusal {
+    fn from(err: AdoptError) -> Self {
+        match err {
+            AdoptError::Set(err) => err.into(),
+            AdoptError::Stream(err) => err.into(),
+            err => Self::new(Reason::StreamConflict, err.to_string()),
+        }
     }
 }
 

@@ -10,7 +10,9 @@ use super::Client;
 
 /// Version of the reference server that has this client protocol: client libraries derive the available features from
 /// it.
-const PROTOCOL_VERSION: &str = "2.11.0";
+const PROTOCOL_VERSION: &str = "2.14.0";
+/// Level of the JetStream API of that version.
+pub(crate) const API_LEVEL: u8 = 4;
 
 #[derive(Serialize)]
 struct Info<'a> {
@@ -56,7 +58,7 @@ impl Client {
             port: self.server.local.port(),
             headers: true,
             jetstream: true,
-            api_lvl: 1,
+            api_lvl: API_LEVEL,
             max_payload: self.max_payload,
             proto: 1,
             client_id: self.id,

@@ -3,6 +3,7 @@
 //! Requests and consumers run as tasks within the connection, so they end with it, and wait while it is slow.
 
 mod answers;
+mod appending;
 mod consumers;
 mod publishing;
 
@@ -15,21 +16,23 @@ use bellwether::streams::StreamName;
 use bellwether_access::Session;
 use bellwether_delivery::ReadySet;
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use self::answers::Answered;
+use self::appending::OpenBatch;
 use self::consumers::{OwnReader, Running};
 pub(super) use self::publishing::expected_last;
 use super::{Client, Hold, Outcome};
 use crate::fault::Fault;
 use crate::jetstream::api::{Call, NewConsumer, StreamConsumer, refusal, response};
 use crate::jetstream::error::ApiError;
-use crate::jetstream::frames::{Command, Frame, MAX_FRAMES, Message, Target};
+use crate::jetstream::frames::{Command, Frame, MAX_FRAMES, Message, Response, Target};
+use crate::jetstream::home::atomic::AtomicBatches;
 use crate::jetstream::pull::Status;
 use crate::jetstream::source::UnsentJob;
 use crate::jetstream::subjects::{Kind, Published, Request};
 use crate::operation::Publish;
-use crate::subject::{topic_of_request, without_prefix};
+use crate::subject::{place_of, topic_of_request, without_prefix};
 
 /// Requests and answers of a client that are not finished. When there are this many, no further input is read.
 const MAX_CALLS: usize = 256;
@@ -44,6 +47,10 @@ pub(super) struct ClientJetStream {
     calls: usize,
     consumers: Vec<Running>,
     readers: Vec<OwnReader>,
+    /// Notified when a stream with a home has changed. `None` before the first request.
+    streams_changed: Option<watch::Receiver<()>>,
+    atomic: AtomicBatches,
+    fast: Vec<OpenBatch>,
     /// The consumer whose message was answered last.
     answered: Option<Answered>,
     /// The last subject to which something was sent, and its subscription.
@@ -53,13 +60,6 @@ pub(super) struct ClientJetStream {
 struct Task {
     future: Pin<Box<dyn Future<Output = Option<Response>> + Send>>,
     is_consumer: bool,
-}
-
-/// The response to a request, or to an answer.
-struct Response {
-    to: String,
-    headers: String,
-    payload: Vec<u8>,
 }
 
 impl Default for ClientJetStream {
@@ -72,6 +72,9 @@ impl Default for ClientJetStream {
             calls: 0,
             consumers: Vec::new(),
             readers: Vec::new(),
+            streams_changed: None,
+            atomic: AtomicBatches::default(),
+            fast: Vec::new(),
             answered: None,
             last_target: None,
         }
@@ -105,13 +108,14 @@ impl ClientJetStream {
         self.tasks.poll_woken(context)
     }
 
-    fn on_task_ended(&mut self, key: u64) {
+    /// Returns whether the task has pushed the messages of a view.
+    fn on_task_ended(&mut self, key: u64) -> bool {
         let task = self.tasks.remove(key);
         if task.is_some_and(|task| task.is_consumer) {
-            self.on_consumer_ended(key);
-        } else {
-            self.calls = self.calls.saturating_sub(1);
+            return self.on_consumer_ended(key);
         }
+        self.calls = self.calls.saturating_sub(1);
+        false
     }
 }
 
@@ -147,6 +151,10 @@ impl Client {
                 if let Some(waiting) = self.wait_for_captured() {
                     return Some(Outcome::Retry(Hold::Until(waiting)));
                 }
+                self.end_consumers_of_deleted();
+                if !matches!(request.kind, Kind::Next | Kind::DirectGet) {
+                    self.show_request(message);
+                }
                 // A request without a subject for the response has no effect.
                 if let Some(reply) = reply
                     && !self.on_request(&request, message.subject, message.payload, reply)
@@ -161,6 +169,18 @@ impl Client {
 
     pub(super) fn jetstream(&mut self) -> &mut ClientJetStream {
         self.jetstream.get_or_insert_default()
+    }
+
+    /// Publishes a request for those that subscribe to its subject, if the client may publish there.
+    fn show_request(&mut self, message: &Publish<'_>) {
+        let is_watched = place_of(message.subject).is_ok_and(|(_, topic)| self.server.is_watched(&topic));
+        if is_watched && let Ok(instance) = self.prepare_draft(message) {
+            // The request is carried out in any case.
+            let _ = self
+                .server
+                .node
+                .publish(instance, self.drafts.complete(message.payload));
+        }
     }
 
     /// Returns false if there is no consumer that could answer.
@@ -223,17 +243,19 @@ impl Client {
                     return Ok(());
                 }
             }
-            Kind::ConsumerDelete if self.jetstream().remove_reader(stream, name) => {
+            Kind::ConsumerDelete if self.jetstream().reader(stream, name).is_some() => {
+                self.jetstream().delete(|consumer| consumer.has_names(stream, name));
                 self.respond(reply, "", &response(kind, Ok(json!({"success": true}))));
                 return Ok(());
             }
-            Kind::ConsumerDelete | Kind::ConsumerPause if self.is_lasting(stream, name) => {
+            Kind::ConsumerDelete | Kind::ConsumerPause | Kind::ConsumerReset if self.is_lasting(stream, name) => {
                 self.check_may_change(subject)?;
             }
             _ => {}
         }
         let call = Call::new(self.server.clone(), session, request, payload, new);
-        self.jetstream().call(reply, async move { Some(call.answer().await) });
+        let answer = call.answer(reply.to_owned(), self.jetstream().sender.clone());
+        self.jetstream().call(reply, answer);
         Ok(())
     }
 
@@ -287,7 +309,10 @@ impl Client {
             && let Some((key, response)) = jetstream.tasks.next(|task, context| task.future.as_mut().poll(context))
         {
             has_progress = true;
-            jetstream.on_task_ended(key);
+            if jetstream.on_task_ended(key) {
+                // The view may have got a home.
+                self.start_pushes(None);
+            }
             if let Some(Response { to, headers, payload }) = response {
                 self.turn.count(payload.len());
                 self.respond(&to, &headers, &payload);
@@ -303,6 +328,10 @@ impl Client {
             has_progress = true;
             match frame {
                 Frame::Message(message) => self.deliver(*message),
+                Frame::Response(Response { to, headers, payload }) => {
+                    self.turn.count(payload.len());
+                    self.respond(&to, &headers, &payload);
+                }
                 Frame::Status { target, reply, text } => self.send_to(&target, reply.as_deref(), &text, b""),
             }
         }
@@ -348,9 +377,11 @@ impl Client {
         self.send_to(&Target::Subject(status.to.clone()), None, &status.text, b"");
     }
 
-    /// Sends a response to a subscription of this client.
+    /// Sends a response to a subscription of this client, unless it has named no subject for that.
     fn respond(&mut self, to: &str, headers: &str, payload: &[u8]) {
-        self.send_to(&Target::Subject(to.into()), None, headers, payload);
+        if !to.is_empty() {
+            self.send_to(&Target::Subject(to.into()), None, headers, payload);
+        }
     }
 
     fn send_to(&mut self, target: &Target, reply: Option<&str>, headers: &str, payload: &[u8]) {

@@ -103,7 +103,7 @@ impl Client {
             if !self.jetstream().may_call() {
                 return Ok(Outcome::Retry(Hold::Calls));
             }
-            if let Some(waiting) = self.wait_for_captured() {
+            if let Some(waiting) = self.wait_for_batches().or_else(|| self.wait_for_captured()) {
                 return Ok(Outcome::Retry(Hold::Until(waiting)));
             }
         }
@@ -214,7 +214,7 @@ impl Client {
     }
 
     /// Prepares the draft of a message that the client may publish, all but its payload. Returns its instance.
-    fn prepare_draft(&mut self, message: &Publish<'_>) -> Result<Instance, Fault> {
+    pub(super) fn prepare_draft(&mut self, message: &Publish<'_>) -> Result<Instance, Fault> {
         let refused = |reason: &str| Fault::not_published(message.subject, reason);
         let session = self.session.as_ref().ok_or(Fault::Authorization)?;
         self.rights.refresh(session);

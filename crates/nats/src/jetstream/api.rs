@@ -12,12 +12,15 @@ use bellwether::{Envelope, Node, ReplayFrom, Timestamp};
 use bellwether_access::Session;
 use bellwether_delivery::may_receive_all;
 use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-pub(crate) use self::messages::{check_last, publish_answer, publish_error};
+pub(crate) use self::messages::{check_last, direct_headers, publish_answer, publish_error};
 pub(crate) use self::stream_consumer::{GroupConsumer, NewConsumer, StreamConsumer};
+use crate::client::info::API_LEVEL;
 use crate::jetstream::config::{StreamConfig, StreamStorage};
 use crate::jetstream::error::ApiError;
+use crate::jetstream::frames::{Frame, Response};
 use crate::jetstream::sequence::sequence_of;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
@@ -105,17 +108,30 @@ impl Call {
         }
     }
 
-    /// Headers and payload of the response.
-    pub(crate) async fn answer(self) -> (String, Vec<u8>) {
+    /// Headers and payload of the response. If there are several, all of them go `to` the client as frames.
+    pub(crate) async fn answer(self, to: String, frames: mpsc::Sender<Frame>) -> Option<(String, Vec<u8>)> {
         let kind = self.request.kind;
         let answered = match kind {
-            Kind::DirectGet => self.get_directly().await,
+            Kind::DirectGet => match self.stream() {
+                Ok(
+                    ref stream @ Stream {
+                        home: Some(ref name), ..
+                    },
+                ) => self.get_from_home(name, stream, &to, &frames).await,
+                _ => self.get_directly().await,
+            },
             _ => self
                 .result()
                 .await
                 .map(|result| (String::new(), response(kind, Ok(result)))),
         };
-        answered.unwrap_or_else(|err| refusal(kind, err))
+        let (headers, payload) = answered.unwrap_or_else(|err| refusal(kind, err));
+        if kind != Kind::DirectGet || headers.starts_with("\r\n") {
+            return Some((headers, payload));
+        }
+        // A status ends a batch, and must not overtake its messages. A client that is gone needs none.
+        let _ = frames.send(Frame::Response(Response { to, headers, payload })).await;
+        None
     }
 
     async fn result(&self) -> Result<Value, ApiError> {
@@ -147,15 +163,17 @@ impl Call {
             Kind::StreamPurge | Kind::MessageDelete => Err(ApiError::bad_request(
                 "messages cannot be deleted: the nodes keep them for as long as their instance is configured",
             )),
-            Kind::ConsumerReset | Kind::Next | Kind::DirectGet => Err(ApiError::bad_request("not supported")),
+            Kind::ConsumerReset => self.reset_consumer().await,
+            Kind::Next | Kind::DirectGet => Err(ApiError::bad_request("not supported")),
         }
     }
 
-    /// Records on `audit` what the client has done to a stream with a home.
+    /// Records on `audit` what the client has done to a stream with a home, and tells subscribers of advisories.
     pub(in crate::jetstream) fn audit(&self, stream: &StreamName, action: &str) {
         let by = self.session.caller().name();
         let change = DataChange::new(by, "stream", stream.as_str(), action);
         self.server.node.audit(&change);
+        self.server.advise_stream(stream.as_str(), action);
     }
 
     fn stream(&self) -> Result<Stream, ApiError> {
@@ -188,7 +206,7 @@ impl Call {
                 "max_memory": -1, "max_storage": -1, "max_streams": -1, "max_consumers": -1, "max_ack_pending": -1,
                 "memory_max_stream_bytes": -1, "storage_max_stream_bytes": -1, "max_bytes_required": false,
             },
-            "api": {"level": 1, "total": 0, "errors": 0},
+            "api": {"level": API_LEVEL, "total": 0, "errors": 0},
         })
     }
 

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::jetstream::api::StreamConsumer;
 use crate::jetstream::config::AckPolicy;
 use crate::jetstream::frames::{Command, Frame, Message, Target};
+use crate::jetstream::home::adopting::goes_on_at_home;
 use crate::jetstream::pull::{PullRequests, Status};
 use crate::jetstream::push::{Control, PushFlow};
 use crate::jetstream::sequence::sequence_of;
@@ -30,6 +31,7 @@ use crate::subject::{is_under, write_subject};
 const IDLE: Duration = Duration::from_secs(5);
 /// How often the source is asked for more, for a client that does not want to wait.
 const ASKED_AT_MOST: u32 = 50;
+const DELETED: &str = "409 Consumer Deleted";
 
 /// How the client gets its messages: on request, or pushed to one of its subscriptions.
 pub(crate) enum Demand {
@@ -90,6 +92,7 @@ impl ConsumerTask {
             tokio::select! {
                 biased;
                 command = self.commands.recv() => match command {
+                    Some(Command::Deleted) => return self.end(DELETED).await,
                     Some(command) => {
                         asked = 0;
                         self.on_command(command, &mut statuses);
@@ -104,11 +107,9 @@ impl ConsumerTask {
                         }
                     }
                     None => {
-                        if let Demand::Pull(requests) = &mut self.demand {
-                            requests.end_all("409 Consumer Deleted", &mut statuses);
-                        }
-                        self.send_statuses(&mut statuses).await;
-                        break;
+                        // After this status, clients send their requests again.
+                        let is_adopted = goes_on_at_home(&self.server, &self.consumer).await;
+                        return self.end(if is_adopted { "409 Leadership Change" } else { DELETED }).await;
                     }
                 },
                 has_more = has_more(&node, group.as_ref(), is_at_end), if awaits_end => {
@@ -132,6 +133,21 @@ impl ConsumerTask {
         }
     }
 
+    /// Ends the requests that wait.
+    async fn end(&mut self, why: &str) {
+        let mut statuses = Vec::new();
+        if let Demand::Pull(requests) = &mut self.demand {
+            self.commands.close();
+            while let Ok(command) = self.commands.try_recv() {
+                if let Command::Pull(request) = command {
+                    statuses.extend(requests.add(request, Instant::now()).err());
+                }
+            }
+            requests.end_all(why, &mut statuses);
+        }
+        self.send_statuses(&mut statuses).await;
+    }
+
     async fn on_time(&mut self, now: Instant, statuses: &mut Vec<Status>, progress: &Progress) {
         match &mut self.demand {
             Demand::Pull(requests) => {
@@ -149,6 +165,13 @@ impl ConsumerTask {
     fn on_command(&mut self, command: Command, statuses: &mut Vec<Status>) {
         match (&mut self.demand, command) {
             (Demand::Pull(requests), Command::Pull(request)) => {
+                // A client may have changed them.
+                let definitions = self.server.definitions();
+                let present = definitions.consumer(self.consumer.stream.name(), &self.consumer.name);
+                requests.limits = present
+                    .map_or(&self.consumer.config, |present| &present.config)
+                    .pull_limits();
+                drop(definitions);
                 statuses.extend(requests.add(request, Instant::now()).err());
             }
             (Demand::Pull(requests), Command::Unsubscribed(pattern)) => {
@@ -159,7 +182,9 @@ impl ConsumerTask {
                 to: request.to,
                 text: "409 Consumer is push based".to_owned(),
             }),
-            (Demand::Push(..), Command::Unsubscribed(_)) | (Demand::Pull(_), Command::Confirmed) => {}
+            (Demand::Push(..), Command::Unsubscribed(_))
+            | (Demand::Pull(_), Command::Confirmed)
+            | (_, Command::Deleted) => {}
         }
     }
 
@@ -202,6 +227,7 @@ impl ConsumerTask {
         progress.number += 1;
         progress.sequence = sequence_of(&envelope);
         self.consumer.delivered.store(progress.sequence, Ordering::Relaxed);
+        self.consumer.deliveries.store(progress.number, Ordering::Relaxed);
         let id = envelope.id();
         let is_acknowledged = self.consumer.config.ack_policy != AckPolicy::None;
         let reply = AckSubject {

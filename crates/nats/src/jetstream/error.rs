@@ -21,7 +21,11 @@ impl ApiError {
     pub(crate) const MESSAGE_NOT_FOUND: Self = Self::new(404, 10037, "no message found");
     pub(crate) const BAD_JSON: Self = Self::new(400, 10025, "invalid JSON");
     pub(crate) const STREAM_NAME: Self = Self::new(400, 10056, "stream name in subject does not match request");
-    pub(crate) const CONSUMER_NAME: Self = Self::new(400, 10017, "consumer name in subject does not match request");
+    pub(crate) const CONSUMER_NAME: Self = Self::new(
+        400,
+        10017,
+        "consumer name in subject does not match durable name in request",
+    );
     pub(crate) const NAME_IN_USE: Self =
         Self::new(400, 10058, "stream name already in use with a different configuration");
     pub(crate) const SUBJECTS_OVERLAP: Self = Self::new(400, 10065, "subjects overlap with an existing stream");
@@ -40,6 +44,24 @@ impl ApiError {
     pub(crate) const TOO_MANY_STREAMS: Self = Self::new(400, 10027, "maximum number of streams reached");
     pub(crate) const TOO_MANY_REPLICAS: Self =
         Self::new(500, 10074, "replicas > 1 not supported in non-clustered mode");
+    pub(crate) const TOO_FEW_NODES: Self = Self::new(400, 10005, "no suitable peers for placement");
+    pub(crate) const CONSUMER_REPLICAS: Self =
+        Self::new(400, 10126, "consumer config replica count exceeds parent stream");
+    pub(crate) const TOO_MANY_CONSUMERS: Self = Self::new(400, 10026, "maximum consumers limit reached");
+    pub(crate) const BOTH_FILTERS: Self = Self::new(
+        400,
+        10136,
+        "consumer cannot have both FilterSubject and FilterSubjects specified",
+    );
+    pub(crate) const NO_PURGE: Self = Self::new(500, 10110, "stream purge not permitted");
+    pub(crate) const NO_DELETE: Self = Self::new(500, 10057, "message delete not permitted");
+    pub(crate) const NO_ATOMIC: Self = Self::new(400, 10174, "atomic publish is disabled");
+    pub(crate) const NO_BATCH_SEQUENCE: Self = Self::new(400, 10175, "atomic publish sequence is missing");
+    pub(crate) const INCOMPLETE_BATCH: Self = Self::new(400, 10176, "atomic publish batch is incomplete");
+    pub(crate) const BATCH_ID: Self = Self::new(400, 10179, "batch ID is invalid: it has 1 to 64 bytes");
+    pub(crate) const NO_FAST_BATCH: Self = Self::new(400, 10205, "batch publish is disabled");
+    pub(crate) const UNKNOWN_BATCH: Self = Self::new(400, 10208, "batch publish ID unknown");
+    pub(crate) const FULL_SUBJECT: Self = Self::new(503, 10077, "maximum messages per subject exceeded");
     pub(crate) const FULL_MESSAGES: Self = Self::new(503, 10077, "maximum messages exceeded");
     pub(crate) const FULL_BYTES: Self = Self::new(503, 10077, "maximum bytes exceeded");
     pub(crate) const MESSAGE_TOO_LARGE: Self = Self::new(400, 10054, "message size exceeds maximum allowed");
@@ -61,7 +83,7 @@ impl ApiError {
         }
     }
 
-    fn because(code: u16, err_code: u16, why: impl Into<String>) -> Self {
+    pub(crate) fn because(code: u16, err_code: u16, why: impl Into<String>) -> Self {
         Self {
             code,
             err_code,
@@ -124,7 +146,11 @@ impl ApiError {
 
     /// The error as the status of a message.
     pub(crate) fn status(&self) -> String {
-        format!("{} {}", self.code, self.description)
+        match *self == Self::MESSAGE_NOT_FOUND {
+            // Clients compare this text.
+            true => "404 Message Not Found".to_owned(),
+            false => format!("{} {}", self.code, self.description),
+        }
     }
 }
 

@@ -16,6 +16,8 @@ pub(crate) const MAX_COMMANDS: usize = 1024;
 /// A frame from a consumer to the connection.
 pub(crate) enum Frame {
     Message(Box<Message>),
+    /// One of several responses to a request.
+    Response(Response),
     /// A header block without a message.
     Status {
         target: Target,
@@ -23,6 +25,13 @@ pub(crate) enum Frame {
         reply: Option<String>,
         text: String,
     },
+}
+
+/// The response to a request, or to an answer.
+pub(crate) struct Response {
+    pub(crate) to: String,
+    pub(crate) headers: String,
+    pub(crate) payload: Vec<u8>,
 }
 
 /// A message of a stream.
@@ -52,6 +61,8 @@ pub(crate) enum Target {
 /// Commands from the connection to a consumer.
 pub(crate) enum Command {
     Pull(PullRequest),
+    /// The consumer is gone.
+    Deleted,
     /// The client has read the pushed messages.
     Confirmed,
     /// The client no longer has a subscription to these subjects.

@@ -3,7 +3,12 @@
 //! Clients that create a stream get one of these. What they set beside the settings of the stream is kept with it, so all
 //! nodes return the configuration as it was sent.
 
+pub(crate) mod adopting;
+pub(crate) mod atomic;
 pub(crate) mod config;
+mod direct;
+pub(crate) mod fast;
+mod info;
 pub(crate) mod publishing;
 pub(crate) mod reader;
 pub(crate) mod reading;
@@ -32,6 +37,17 @@ impl ServerContext {
     fn stream_with_home(&self, name: &str) -> Option<Stream> {
         let info = self.node.streams().get(&StreamName::new(name).ok()?)?;
         Some(Stream::with_home(&info))
+    }
+
+    /// The configuration of a stream with a home.
+    pub(crate) fn home_config(&self, name: &StreamName) -> Result<HomeConfig, ApiError> {
+        let info = self.node.streams().get(name).ok_or(ApiError::STREAM_NOT_FOUND)?;
+        Ok(HomeConfig::of(&info))
+    }
+
+    /// Whether the mesh has no other node. Then clients get the errors of a NATS server without a cluster.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.node.members().len() <= 1
     }
 
     /// All streams by name, the instances last: a client that looks for the stream of a subject takes the first one.
@@ -65,9 +81,10 @@ impl ApiError {
         match err {
             SetStreamError::Definition(DefinitionError::Overlap { .. }) => Self::SUBJECTS_OVERLAP,
             SetStreamError::Definition(DefinitionError::TooMany) => Self::TOO_MANY_STREAMS,
-            SetStreamError::Definition(_) | SetStreamError::MoreOnEachTopic { .. } => {
-                Self::stream_config(err.to_string())
-            }
+            SetStreamError::TooFewNodes { .. } => Self::TOO_FEW_NODES,
+            SetStreamError::Definition(_)
+            | SetStreamError::MoreOnEachTopic { .. }
+            | SetStreamError::NoSuchNode { .. } => Self::stream_config(err.to_string()),
             err => Self::unavailable(with_causes(err)),
         }
     }
@@ -97,6 +114,7 @@ impl ApiError {
             AppendError::WrongLast { last, .. } => Self::wrong_last(&last.to_string()),
             AppendError::Full(Limit::Messages(_)) => Self::FULL_MESSAGES,
             AppendError::Full(Limit::Bytes(_)) => Self::FULL_BYTES,
+            AppendError::Full(Limit::OnTopic(_)) => Self::FULL_SUBJECT,
             AppendError::Stream(err) => Self::of_stream(err),
             err => Refusal::from(err).into(),
         }

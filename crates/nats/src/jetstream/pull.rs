@@ -28,6 +28,15 @@ pub(crate) struct PullRequest {
     no_wait: bool,
 }
 
+/// What the configuration of a consumer allows a request, and how many of one client may wait.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PullLimits {
+    pub(crate) batch: Option<u32>,
+    pub(crate) expires: Option<Duration>,
+    pub(crate) bytes: Option<u64>,
+    pub(crate) waiting: Option<u32>,
+}
+
 /// A status that ends a request, or shows that it still waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Status {
@@ -115,16 +124,31 @@ impl Waiting {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct PullRequests(VecDeque<Waiting>);
+pub(crate) struct PullRequests {
+    waiting: VecDeque<Waiting>,
+    pub(crate) limits: PullLimits,
+}
 
 impl PullRequests {
     /// # Errors
-    /// The answer to a request beyond [`MAX_WAITING`].
+    /// The answer to a request beyond a limit.
     pub(crate) fn add(&mut self, request: PullRequest, now: Instant) -> Result<(), Status> {
-        if self.0.len() >= MAX_WAITING as usize {
-            return Err(status(&request.to, "409 Exceeded MaxWaiting"));
+        let (limits, refused) = (self.limits, |what: &str| {
+            Err(status(&request.to, &format!("409 Exceeded {what}")))
+        });
+        if let Some(most) = limits.batch.filter(|most| request.batch > *most) {
+            return refused(&format!("MaxRequestBatch of {most}"));
         }
-        self.0.push_back(Waiting {
+        if let Some(most) = limits.expires.filter(|most| request.expires > Some(*most)) {
+            return refused(&format!("MaxRequestExpires of {most:?}"));
+        }
+        if let Some(most) = limits.bytes.filter(|most| request.max_bytes > Some(*most)) {
+            return refused(&format!("MaxRequestMaxBytes of {most}"));
+        }
+        if self.waiting.len() >= limits.waiting.map_or(MAX_WAITING, |most| most.min(MAX_WAITING)) as usize {
+            return refused("MaxWaiting");
+        }
+        self.waiting.push_back(Waiting {
             to: request.to,
             left: request.batch,
             bytes_left: request.max_bytes,
@@ -139,13 +163,15 @@ impl PullRequests {
 
     /// How many messages all of them can take.
     pub(crate) fn wanted(&self) -> u32 {
-        self.0.iter().fold(0, |sum, waiting| sum.saturating_add(waiting.left))
+        self.waiting
+            .iter()
+            .fold(0, |sum, waiting| sum.saturating_add(waiting.left))
     }
 
     /// Chooses the request that gets a message of this size, and returns its subject. `out` gets the ends of requests.
     pub(crate) fn take(&mut self, bytes: usize, now: Instant, out: &mut Vec<Status>) -> Option<Arc<str>> {
         let bytes = bytes as u64;
-        while let Some(mut waiting) = self.0.pop_front() {
+        while let Some(mut waiting) = self.waiting.pop_front() {
             if let Some(left) = &mut waiting.bytes_left {
                 let Some(rest) = left.checked_sub(bytes) else {
                     out.push(waiting.end("409 Message Size Exceeds MaxBytes"));
@@ -160,7 +186,7 @@ impl PullRequests {
                 *next = now + *every;
             }
             if waiting.left > 0 {
-                self.0.push_back(waiting);
+                self.waiting.push_back(waiting);
             }
             return Some(to);
         }
@@ -169,7 +195,7 @@ impl PullRequests {
 
     /// Ends expired requests, and sends heartbeats.
     pub(crate) fn on_time(&mut self, now: Instant, out: &mut Vec<Status>) {
-        self.0.retain_mut(|waiting| {
+        self.waiting.retain_mut(|waiting| {
             if waiting.expires_at.is_some_and(|at| at <= now) {
                 out.push(waiting.end("408 Request Timeout"));
                 return false;
@@ -190,17 +216,17 @@ impl PullRequests {
             let heartbeat = waiting.heartbeat.map(|(_, next)| next);
             waiting.expires_at.into_iter().chain(heartbeat).min()
         };
-        self.0.iter().filter_map(due).min()
+        self.waiting.iter().filter_map(due).min()
     }
 
     /// Whether a request ends when there are no messages at the moment.
     pub(crate) fn await_end(&self) -> bool {
-        self.0.iter().any(Waiting::ends_with_stream)
+        self.waiting.iter().any(Waiting::ends_with_stream)
     }
 
     /// Ends the requests that do not wait for further messages.
     pub(crate) fn on_end(&mut self, out: &mut Vec<Status>) {
-        self.0.retain(|waiting| {
+        self.waiting.retain(|waiting| {
             let ends = waiting.ends_with_stream();
             if ends {
                 out.push(status(&waiting.to, "404 No Messages"));
@@ -211,16 +237,16 @@ impl PullRequests {
 
     /// Removes the requests that have these subjects for their messages.
     pub(crate) fn remove(&mut self, is_gone: impl Fn(&str) -> bool) {
-        self.0.retain(|waiting| !is_gone(&waiting.to));
+        self.waiting.retain(|waiting| !is_gone(&waiting.to));
     }
 
     /// Ends all of them.
     pub(crate) fn end_all(&mut self, why: &str, out: &mut Vec<Status>) {
-        out.extend(self.0.drain(..).map(|waiting| waiting.end(why)));
+        out.extend(self.waiting.drain(..).map(|waiting| waiting.end(why)));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.waiting.is_empty()
     }
 }
 

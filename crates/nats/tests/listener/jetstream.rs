@@ -1,11 +1,16 @@
 //! Streams and consumers, as JetStream clients use them.
 
+mod adopting;
+mod batches;
 mod consumers;
+mod limits;
 mod permissions;
+mod replicas;
 mod streams;
 
 use std::time::Duration;
 
+use bellwether_tests::json::with;
 use serde_json::{Value, json};
 
 use crate::test_server::TestServer;
@@ -82,6 +87,18 @@ impl Wire {
         let stream = json!({"name": name, "subjects": [subject]});
         let created = self.ask(&format!("STREAM.CREATE.{name}"), &stream).await;
         assert_eq!(created["did_create"], true, "{created}");
+    }
+
+    /// Creates the stream `ORDERS` with these settings.
+    async fn create_orders(&mut self, settings: Value) {
+        let stream = with(json!({"name": "ORDERS", "subjects": ["orders.>"]}), &settings);
+        let created = self.ask("STREAM.CREATE.ORDERS", &stream).await;
+        assert_eq!(created["did_create"], true, "{created}");
+    }
+
+    /// The next message, which is JSON.
+    async fn json(&mut self) -> Value {
+        serde_json::from_str(&self.message().await.payload).unwrap()
     }
 
     /// Creates a consumer of the stream `ORDERS`, and returns its state.

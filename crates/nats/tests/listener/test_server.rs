@@ -39,6 +39,11 @@ impl TestServer {
         let lab = Lab::default();
         let seeds: Vec<&Node> = seeds.iter().map(|seed| &seed.node).collect();
         let node = lab.start(name, &seeds).await;
+        Self::serve(lab, node, access, adjust)
+    }
+
+    /// Serves NATS clients at a running node.
+    pub(crate) fn serve(lab: Lab, node: Node, access: Access, adjust: impl FnOnce(&mut NatsSettings)) -> Self {
         let mut settings = NatsSettings::new("127.0.0.1:0".parse().unwrap());
         adjust(&mut settings);
         let nats = Nats::bind(settings).unwrap();

@@ -198,6 +198,19 @@ impl Node {
         local
     }
 
+    /// The patterns of all subscriptions of the mesh in an instance, as far as this node knows them. It takes long if there
+    /// are many.
+    #[doc(hidden)]
+    pub fn subscribed_patterns(&self, instance: Instance) -> Vec<Pattern> {
+        let own = self
+            .broker()
+            .subscriptions(instance)
+            .into_iter()
+            .map(|info| info.patterns);
+        let peers = self.mesh().into_iter().flat_map(|mesh| mesh.interest(instance));
+        own.chain(peers.map(|(_, patterns)| patterns)).flatten().collect()
+    }
+
     /// Whether any subscription of the mesh matches `topic` now. Also true while the interest of a living member is
     /// still unknown, so that `false` always means that there is no subscriber.
     pub fn is_wanted(&self, instance: Instance, topic: &str) -> bool {

@@ -199,6 +199,7 @@ impl Home {
                     first_sent_ms: earlier.max(again).map(millis),
                     expect_last: waiting.append.expect_last,
                     expect_last_key: waiting.append.expect_last_key.clone(),
+                    expect_newest: waiting.append.expect_newest.clone(),
                 }
             });
             let question = Question::Append(stream.id, heads.collect());
@@ -258,6 +259,7 @@ impl Home {
                 first_sent: head.first_sent_ms.map(Duration::from_millis),
                 expect_last: head.expect_last,
                 expect_last_key: head.expect_last_key,
+                expect_newest: head.expect_newest,
                 published_at: None,
             };
             waiting.push(match self.check(&name, &settings, &mut append) {

@@ -122,6 +122,24 @@ pub enum MoveError {
     Stream(#[from] StreamError),
 }
 
+/// Why a view has not got a home. Its clients go on as before.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AdoptError {
+    /// The node does not know the views.
+    #[error("this node serves no NATS clients, and does not know their streams: ask a node that runs with `--nats`")]
+    NoListener,
+    /// It is not possible at present, or not with this stream, for this reason.
+    #[error("the stream was not adopted: {0}")]
+    Failed(String),
+    /// The stream cannot be created.
+    #[error(transparent)]
+    Set(#[from] SetStreamError),
+    /// There is no such stream, or it cannot be used.
+    #[error(transparent)]
+    Stream(#[from] StreamError),
+}
+
 /// Why a stream was not created or changed. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

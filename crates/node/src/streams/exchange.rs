@@ -77,6 +77,8 @@ pub(super) struct Exchange {
     written: watch::Sender<()>,
     /// Whether there has been a subscription.
     has_subscribed: AtomicBool,
+    /// Whether it has read what all nodes retain, since the stream was opened.
+    pub(super) has_caught_up: watch::Sender<bool>,
     /// When the settings of the stream have changed.
     pub(super) settings: watch::Sender<Timestamp>,
     state: watch::Sender<State>,
@@ -115,6 +117,7 @@ impl Exchange {
             is_needed: Notify::new(),
             written: watch::Sender::new(()),
             has_subscribed: AtomicBool::new(false),
+            has_caught_up: watch::Sender::new(false),
             settings: watch::Sender::new(Timestamp::from_millis(0)),
             state: watch::Sender::new(State::Opening),
         })
@@ -157,6 +160,12 @@ impl Exchange {
     /// Waits until the exchange has ended, after its stream.
     pub(super) async fn ended(&self) {
         self.reached(State::Ended).await;
+    }
+
+    /// Like [`ended`](Self::ended), however long it takes.
+    pub(super) async fn has_ended(&self) {
+        // It has the sender.
+        let _ = self.state.subscribe().wait_for(|state| *state == State::Ended).await;
     }
 
     async fn reached(&self, wanted: State) {
@@ -262,7 +271,7 @@ impl Progress {
 }
 
 /// The id of the published message, if a stored one was captured.
-fn origin_of(message: &Envelope) -> Option<MessageId> {
+pub(super) fn origin_of(message: &Envelope) -> Option<MessageId> {
     if !message.has_headers() {
         return None;
     }

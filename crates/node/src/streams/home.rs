@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
@@ -34,7 +34,7 @@ use super::definitions::DefinitionFile;
 use super::news::Followed;
 use super::reader::Place;
 use super::stream::Stream;
-use super::{PurgeError, StreamError, StreamInfo, keeper};
+use super::{PurgeError, StreamError, StreamInfo, Views, keeper};
 
 /// Size in KiB of the appends that wait to be stored, in all streams together. When it is reached, further ones wait for
 /// space, in their order.
@@ -66,6 +66,8 @@ pub(crate) struct Home {
     pub(super) followed: Mutex<Followed>,
     pub(super) newly_followed: Notify,
     pub(super) holdings: Holdings,
+    /// The listener for NATS clients, if there is one.
+    pub(super) views: Mutex<Option<Weak<dyn Views>>>,
     reporting: ReportingNode,
     groups: OnceLock<GroupsOfStreams>,
 }
@@ -154,6 +156,7 @@ impl Home {
             followed: Mutex::default(),
             newly_followed: Notify::new(),
             holdings,
+            views: Mutex::default(),
             reporting: reporting.clone(),
             groups: OnceLock::new(),
         })
@@ -348,6 +351,7 @@ impl Home {
         }
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", stream.clone().run_exchange());
+        supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
         supervisor.spawn("copies of a stream", self.clone().copy(stream.clone()));
         self.node.on_stored();
     }

@@ -35,6 +35,12 @@ impl Home {
         let instance = settings.instance;
         let (journal, mut removed, after_purge) = StoredPurge::read_all(&node, id)?;
 
+        removed.add(Purge {
+            pattern: None,
+            from: None,
+            through: settings.additions.begins_after,
+        });
+
         let folder = node.folder_of(id);
         let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
         let origin = StreamOrigin {

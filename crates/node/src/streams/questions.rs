@@ -98,6 +98,8 @@ pub(super) struct AppendHead {
     pub(super) first_sent_ms: Option<u64>,
     pub(super) expect_last: Option<u64>,
     pub(super) expect_last_key: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) expect_newest: Option<(Vec<Pattern>, u64)>,
 }
 
 /// A page without its messages.

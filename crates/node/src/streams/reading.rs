@@ -392,7 +392,7 @@ impl ReadStream {
         }
     }
 
-    fn selects(&self, topic: &str) -> bool {
+    pub(super) fn selects(&self, topic: &str) -> bool {
         self.patterns.is_empty() || self.patterns.iter().any(|pattern| pattern.matches(topic))
     }
 }

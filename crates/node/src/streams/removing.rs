@@ -5,12 +5,14 @@ use std::io;
 use std::sync::Arc;
 
 use bellwether_message::Timestamp;
+use bellwether_message::bucket::sets_value;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, Retention, StreamLog, StreamScan};
 use bellwether_streams::{Purge, Removed, StreamId, StreamSettings, Usage, WhenFull};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+use super::expiry::MAX_MARKERS;
 use super::home::Surroundings;
 use super::queue::Request;
 use super::reading::{literal_beginning, version_of};
@@ -190,7 +192,8 @@ impl Writer {
             let Some(oldest) = self.oldest.first(&stream.log, removed)? else {
                 return Ok(());
             };
-            if !is_over && max_age.is_none_or(|age| now.since(oldest.time) <= age) {
+            let is_too_old = max_age.is_some_and(|age| now.since(oldest.time) > age);
+            if !is_over && (!is_too_old || self.markers.len() >= MAX_MARKERS) {
                 return Ok(());
             }
             let is_counted = stream.has(&oldest.topic, oldest.number, oldest.version)?;
@@ -204,6 +207,10 @@ impl Writer {
                     through: oldest.number,
                 });
             });
+            if is_counted && is_too_old && oldest.sets_value {
+                let topic = oldest.topic.clone();
+                self.on_too_old(stream, &topic)?;
+            }
         }
     }
 
@@ -320,6 +327,7 @@ impl Writer {
             stream.with_state(|state| state.usage = state.usage.without(replaced));
         }
         stream.with_state(|state| state.settings = Arc::new(settings));
+        self.remove_expired(stream);
         stream.exchange.settings.send_replace(stream.node.broker.timestamp());
         stream.node.on_stored();
         self.apply_limits(stream);
@@ -370,6 +378,8 @@ struct OldMessage {
     version: u64,
     bytes: u64,
     time: Timestamp,
+    /// False for a marker, and for the removal of a key.
+    sets_value: bool,
 }
 
 impl Oldest {
@@ -396,6 +406,7 @@ impl Oldest {
                 version: version_of(&envelope),
                 bytes: place.bytes.into(),
                 time: envelope.timestamp(),
+                sets_value: sets_value(envelope.head().headers()),
             });
             self.ready.extend(messages);
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use bellwether_lock::Mutex;
-use bellwether_message::Batch;
+use bellwether_message::{Batch, Timestamp};
 use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
 use bellwether_streams::{Definition, Newest, Purge, Removed, StreamId, StreamName, StreamSettings, Usage};
 use tokio::sync::watch;
@@ -43,6 +43,8 @@ pub(crate) struct Stream {
     /// Locked by the thread that serves the queue.
     pub(super) writer: Mutex<Writer>,
     pub(super) stored: watch::Sender<Stored>,
+    /// When the next message expires.
+    pub(super) next_expiry: watch::Sender<Option<Timestamp>>,
     pub(super) exchange: Exchange,
     pub(super) copying: Copying,
     pub(super) bookmarks: Mutex<Bookmarks>,
@@ -105,6 +107,7 @@ impl Stream {
             queue: Mutex::default(),
             writer: Mutex::new(writer),
             stored: watch::Sender::new(stored),
+            next_expiry: watch::Sender::new(None),
             exchange,
             copying: Copying::new(definition.clone()),
             bookmarks: Mutex::default(),

@@ -10,9 +10,11 @@ use std::time::Duration;
 use bellwether_broker::StorageProblem;
 use bellwether_message::bucket::sets_value;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, BatchBuilder, Sealer, Timestamp, Topic};
+use bellwether_message::{Batch, BatchBuilder, Draft, Sealer, Timestamp, Topic};
 use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
-use bellwether_streams::{Appended, AppendedKeys, Expect, KeysIncomplete, Newest, Numbering, StreamSettings, Usage};
+use bellwether_streams::{
+    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Newest, Numbering, StreamSettings, Usage,
+};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::home::HOME_BYTES;
@@ -20,7 +22,7 @@ use super::queue::{Request, Waiting};
 use super::reading::version_of;
 use super::removing::Oldest;
 use super::stream::Stream;
-use super::{Append, AppendError, PurgeError, STREAM_VERSION, TooFewCopies};
+use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, TooFewCopies};
 
 /// What the thread of a stream needs, beside the parts that it shares with readers.
 #[derive(Debug)]
@@ -29,6 +31,9 @@ pub(super) struct Writer {
     keys: AppendedKeys,
     pub(super) oldest: Oldest,
     pub(super) clock: AgeClock,
+    pub(super) expiring: Expiring,
+    /// Topics that have become empty by age, and are to get a marker.
+    pub(super) markers: Vec<Topic>,
     /// What was written last, as long as too few copies have it.
     pub(super) uncopied: Option<Uncopied>,
     /// Set after an error after which it is unknown what the disk has.
@@ -55,6 +60,8 @@ pub(super) struct Group {
     open: BatchBuilder,
     batches: Vec<Batch>,
     placed: Vec<(Topic, Newest)>,
+    /// Time and number of the messages that expire.
+    expiring: Vec<(Timestamp, u64)>,
     usage: Usage,
     /// Idempotency key of the last message in this group.
     last_key: Option<Option<String>>,
@@ -91,6 +98,8 @@ impl Writer {
             keys,
             oldest: Oldest::default(),
             clock,
+            expiring: Expiring::default(),
+            markers: Vec::new(),
             uncopied: None,
             has_failed: false,
         }
@@ -113,7 +122,10 @@ impl Writer {
                     purged => drop(answer.send(purged)),
                 },
                 Request::Change { settings, answer } => drop(answer.send(self.change(stream, settings))),
-                Request::Expire => self.apply_limits(stream),
+                Request::Expire => {
+                    self.remove_expired(stream);
+                    self.apply_limits(stream);
+                }
                 Request::Copied => match self.uncopied.take() {
                     Some(Uncopied::Messages(group, places)) => self.finish(stream, *group, Ok(places)),
                     Some(Uncopied::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
@@ -127,6 +139,9 @@ impl Writer {
             }
         }
         self.append(stream, appends);
+        if !stream.is_ending() {
+            self.append_markers(stream);
+        }
     }
 
     /// Answers the callers that wait for copies. What they have written counts once enough copies have it.
@@ -181,7 +196,7 @@ impl Writer {
     }
 
     /// Stores appends together, and answers them.
-    fn append(&mut self, stream: &Arc<Stream>, appends: Vec<Waiting>) {
+    pub(super) fn append(&mut self, stream: &Arc<Stream>, appends: Vec<Waiting>) {
         if appends.is_empty() {
             return;
         }
@@ -198,6 +213,7 @@ impl Writer {
             open: BatchBuilder::new(self.sealer.source().clone()),
             batches: Vec::new(),
             placed: Vec::new(),
+            expiring: Vec::new(),
             usage,
             last_key: None,
             keys: HashMap::new(),
@@ -307,6 +323,7 @@ impl Writer {
             return Err(AppendError::UnknownOutcome);
         }
         self.check_last(stream, group, &append)?;
+        Self::check_newest(stream, group, &append)?;
         for (draft, _) in &append.messages {
             if !group.numbering.knows(&draft.topic) || is_planted(Planted::NewestMissingInCheck) {
                 let newest = stream
@@ -314,6 +331,13 @@ impl Writer {
                     .map_err(|err| stream.storage_error(err))?;
                 group.numbering.learn(&draft.topic, newest);
             }
+        }
+        if let Some(limit) = settings
+            .max_messages_per_topic
+            .filter(|_| settings.additions.refuses_on_full_topic)
+            && Self::would_replace(stream, group, &append, limit).map_err(|err| stream.storage_error(err))?
+        {
+            return Err(AppendError::Full(Limit::OnTopic(limit)));
         }
         let more = Usage {
             messages: append.messages.len() as u64,
@@ -377,6 +401,11 @@ impl Writer {
             if is_large {
                 group.batches.extend(group.open.finish());
             }
+            if settings.additions.removes_expired {
+                group
+                    .expiring
+                    .extend(draft.headers.view().expires_at().map(|time| (time, placed.number)));
+            }
             group.placed.push((draft.topic, placed));
         }
         if let Some(key) = key {
@@ -406,6 +435,48 @@ impl Writer {
             }
         }
         Ok(replaced)
+    }
+
+    /// Whether an append removes a message by the limit for each topic, also one of the same group.
+    fn would_replace(stream: &Stream, group: &Group, append: &Append, limit: u64) -> io::Result<bool> {
+        let mut versions = HashMap::new();
+        for (Draft { topic, .. }, _) in &append.messages {
+            let version = versions
+                .entry(topic)
+                .or_insert_with(|| group.numbering.newest(topic).version);
+            *version += 1;
+            let (topic, replaced) = (topic.as_str(), version.saturating_sub(limit));
+            if replaced > stream.newest(topic)?.version {
+                return Ok(true);
+            }
+            if replaced > 0
+                && let Some(row) = stream.topics.find_version(topic, replaced, limit)?
+                && stream.has(topic, row.number, row.version)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks what an append expects of the newest message on some topics.
+    fn check_newest(stream: &Stream, group: &Group, append: &Append) -> Result<(), AppendError> {
+        let Some((patterns, expected)) = &append.expect_newest else {
+            return Ok(());
+        };
+        let read = ReadStream::new(patterns.iter().cloned()).with_names(stream.settings().instance);
+        let last = match group.placed.iter().rfind(|(topic, _)| read.selects(topic.as_str())) {
+            Some((_, placed)) => placed.number,
+            None => {
+                let found = stream.newest_of_topics(&read, u64::MAX, usize::MAX);
+                let rows = found.map_err(|err| stream.storage_error(err))?.rows;
+                rows.back().map_or(0, |row| row.number)
+            }
+        };
+        match last == *expected {
+            true => Ok(()),
+            false => Err(AppendError::WrongLast { last, key: None }),
+        }
     }
 
     /// Checks what an append expects of the last message of the stream.
@@ -504,6 +575,9 @@ impl Writer {
                 self.has_failed = true;
                 return Err(StorageProblem::Failed);
             }
+        }
+        for (time, number) in &group.expiring {
+            self.on_expiring(stream, *time, *number);
         }
         stream.with_state(|state| state.keep(group.batches.clone()));
         let last = group.numbering.last();

@@ -90,11 +90,14 @@ impl Definitions {
     pub fn set(
         &mut self,
         name: &GroupName,
-        settings: GroupSettings,
+        mut settings: GroupSettings,
         by: &NodeId,
         time: Timestamp,
     ) -> Result<bool, GroupError> {
         let known = self.changeable(name, &settings)?;
+        if let Some(before) = known.and_then(|known| known.settings.as_ref()) {
+            settings.done_before.clone_from(&before.done_before);
+        }
         if known.and_then(|known| known.settings.as_ref()) == Some(&settings) {
             return Ok(false);
         }
@@ -168,6 +171,10 @@ impl Definitions {
     /// Starts a group again. Returns false if the group does not exist.
     pub fn rewind(&mut self, name: &GroupName, begin: GroupBegin, by: &NodeId, time: Timestamp) -> bool {
         let settings = self.get(name).and_then(|known| known.settings.clone());
+        let settings = settings.map(|settings| GroupSettings {
+            done_before: Vec::new(),
+            ..settings
+        });
         let is_known = settings.is_some();
         if is_known {
             self.change(name, settings, Some(begin), by, time);

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::views::{GroupFigures, GroupProgress};
-use bellwether_message::{Envelope, Place, Segment, Source, Timestamp};
+use bellwether_message::{Envelope, NodeId, Place, Segment, Source, Timestamp};
 use bellwether_streams::Ranges;
 
 pub use self::beginning::{Since, Start};
@@ -24,6 +24,7 @@ pub use self::dead_letters::Dead;
 pub use self::handing_out::{HandedOut, JobRef};
 pub use self::outcomes::Outcome;
 use crate::rules::ahead::Ahead;
+use crate::rules::done_before::DoneBefore;
 use crate::rules::progress::Progress;
 use crate::rules::record::{Changes, Delivered};
 use crate::rules::ring_map::RingMap;
@@ -212,6 +213,11 @@ impl Dispatcher {
     /// Whether a message needs no more work.
     pub fn is_done(&self, place: Place) -> bool {
         self.progress.is_settled(place)
+    }
+
+    /// All messages that need no more work. `node` has published them.
+    pub fn done(&self, node: NodeId) -> DoneBefore {
+        DoneBefore::new(node, &self.progress, self.since)
     }
 
     fn is_last_delivery(&self, deliveries: u32) -> bool {

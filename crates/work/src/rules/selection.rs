@@ -73,8 +73,8 @@ impl Selection {
     }
 
     pub(crate) fn selects(&mut self, envelope: &Envelope) -> bool {
-        self.is_everything
-            || self.matches(envelope.topic()) && self.by_content.as_ref().is_none_or(|selects| selects(envelope))
+        (self.is_everything || self.matches(envelope.topic()))
+            && self.by_content.as_ref().is_none_or(|selects| selects(envelope))
     }
 
     fn matches(&mut self, topic: &str) -> bool {

@@ -9,6 +9,8 @@ use bellwether_streams::{StreamId, StreamName};
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
 
+use crate::rules::done_before::DoneBefore;
+
 /// Maximum number of patterns of a group.
 pub const MAX_GROUP_PATTERNS: usize = 256;
 /// Longest time that a worker can have for an answer, and longest pause before a job is handed out again.
@@ -36,6 +38,11 @@ pub struct GroupSettings {
     #[doc(hidden)]
     #[serde(skip)]
     pub stream_id: Option<StreamId>,
+    /// Captured messages that are left out, because the group has done them before there was the stream. A change of the
+    /// settings keeps this, and a rewind ends it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub done_before: Vec<DoneBefore>,
     /// Messages of the stream up to this number are left out. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
@@ -101,6 +108,7 @@ impl GroupSettings {
             patterns: patterns.into_iter().collect(),
             stream: None,
             stream_id: None,
+            done_before: Vec::new(),
             after: None,
             newest_through: None,
             begin: GroupBegin::Now,

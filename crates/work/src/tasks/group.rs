@@ -26,7 +26,7 @@ use super::streams::{StreamFeed, Streams};
 use crate::rules::dispatcher::{Dispatcher, HandedOut, Start};
 use crate::rules::pool::Pool;
 use crate::rules::record::{Record, Restored};
-use crate::rules::{GroupFigures, GroupName, GroupSettings, Now, Selection};
+use crate::rules::{DoneBefore, GroupFigures, GroupName, GroupSettings, Now, Selection};
 
 /// Shortest pause between two reports of progress to a stream. That asks for the state a second later, so it misses none.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -313,6 +313,14 @@ impl Group {
         }
         self.count_stream(feed.as_ref()).await;
         Some(self.metrics())
+    }
+
+    /// The messages of this node that need no more work; `None` until the group has found its beginning.
+    pub(super) fn done(&self) -> Option<DoneBefore> {
+        let state = self.lock();
+        state
+            .has_begun
+            .then(|| state.dispatcher.done(self.node.own().node.clone()))
     }
 
     /// Counts the messages of its stream that are not read yet.

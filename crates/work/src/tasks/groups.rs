@@ -37,7 +37,7 @@ pub struct Groups(pub(super) Arc<Inner>);
 pub struct Messages {
     /// The streams on which groups can work.
     pub streams: Arc<dyn Streams>,
-    /// Selects the messages of a group that works on an instance.
+    /// Selects the messages of a group that works on an instance, or leaves out captured messages of a stream.
     pub select: fn(&GroupSettings) -> Selection,
 }
 
@@ -104,6 +104,7 @@ impl Groups {
         }
         if let Some(mesh) = mesh {
             this.answer_nodes(mesh);
+            this.answer_about_done(mesh);
         }
         if let Some(origins) = &this.0.node.origins {
             let links = origins::run(this.clone(), origins.clone(), supervisor.clone());

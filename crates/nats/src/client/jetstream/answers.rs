@@ -64,6 +64,9 @@ impl Client {
         {
             self.on_pull(ack.stream, ack.consumer, next, reply);
         }
+        if let Answer::GiveUp { reason } = &answer {
+            self.server.advise_terminated(ack, reason);
+        }
         let node = self.server.node.clone();
         let wants_confirmation = reply.is_some() && next.is_none();
         let mut answering = Box::pin(async move {

@@ -58,11 +58,24 @@ impl ClientJetStream {
         }
     }
 
-    /// The task of a consumer has ended by itself.
-    pub(super) fn on_consumer_ended(&mut self, task: u64) {
-        if let Some(index) = self.consumers.iter().position(|running| running.task == task) {
-            let ended = self.consumers.swap_remove(index).consumer;
-            self.remove_reader(ended.stream.name(), &ended.name);
+    /// The task of a consumer has ended by itself. Returns whether it has pushed the messages of a view.
+    pub(super) fn on_consumer_ended(&mut self, task: u64) -> bool {
+        let Some(index) = self.consumers.iter().position(|running| running.task == task) else {
+            return false;
+        };
+        let Running {
+            consumer, subscription, ..
+        } = self.consumers.swap_remove(index);
+        self.remove_reader(consumer.stream.name(), &consumer.name);
+        subscription.is_some() && consumer.stream.home.is_none()
+    }
+
+    /// Forgets consumers that are deleted. Their tasks end the requests that wait, and then themselves.
+    pub(super) fn delete(&mut self, is_deleted: impl Fn(&StreamConsumer) -> bool) {
+        self.readers.retain(|own| !is_deleted(&own.consumer));
+        for running in self.consumers.extract_if(.., |running| is_deleted(&running.consumer)) {
+            // With a full queue, the task ends without a word.
+            let _ = running.commands.try_send(Command::Deleted);
         }
     }
 
@@ -77,15 +90,12 @@ impl ClientJetStream {
         running.any(|running| running.subscription.is_some() && Arc::ptr_eq(&running.consumer, consumer))
     }
 
-    /// Returns whether there was one.
-    pub(super) fn remove_reader(&mut self, stream: &str, name: &str) -> bool {
+    fn remove_reader(&mut self, stream: &str, name: &str) {
         let before = self.readers.len();
         self.readers.retain(|own| !own.consumer.has_names(stream, name));
-        let is_removed = self.readers.len() < before;
-        if is_removed {
+        if self.readers.len() < before {
             self.end(|running| running.consumer.has_names(stream, name));
         }
-        is_removed
     }
 }
 
@@ -123,6 +133,21 @@ impl Client {
             return Err(err);
         }
         Ok(consumer)
+    }
+
+    /// Ends the consumers whose stream was deleted since the last request.
+    pub(super) fn end_consumers_of_deleted(&mut self) {
+        let (server, jetstream) = (&self.server, self.jetstream.get_or_insert_default());
+        let changes = jetstream
+            .streams_changed
+            .get_or_insert_with(|| server.node.streams().changes());
+        if changes.has_changed().unwrap_or(false) {
+            changes.mark_unchanged();
+            jetstream.delete(|StreamConsumer { stream, .. }| {
+                let is_gone = |name| server.node.streams().get(name).map(|info| info.created_at) != stream.created;
+                stream.home.as_ref().is_some_and(is_gone)
+            });
+        }
     }
 
     /// Serves a pull request. Returns false if there is no such consumer.

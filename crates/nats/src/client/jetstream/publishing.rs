@@ -102,23 +102,6 @@ impl Client {
         self.targets.find(&self.server, instance, &topic)
     }
 
-    /// Appends the message of the prepared draft to a stream with a home, and answers its publisher.
-    pub(in crate::client) fn append(&mut self, message: &Publish<'_>, target: &Arc<Target>) -> Outcome {
-        // It would remove what the client may not publish.
-        let purge = format!("$JS.API.STREAM.PURGE.{}", target.name);
-        let may_purge = self.check_may_change(purge.as_bytes()).is_ok();
-        let draft = self.drafts.complete(message.payload);
-        let appending = target.clone().append(&self.server, message, draft, may_purge);
-        let reply = String::from_utf8_lossy(message.reply.unwrap_or_default()).into_owned();
-        match appending {
-            Ok(appending) => self
-                .jetstream()
-                .call(&reply, async move { Some((String::new(), appending.await)) }),
-            Err(err) => self.refuse(target.name.as_str(), reply.as_bytes(), &err),
-        }
-        self.acknowledge()
-    }
-
     /// Remembers a published message that a stream with a home will add.
     pub(in crate::client) fn note_uncaptured(&mut self, target: &Target, id: &MessageId) {
         self.uncaptured.retain(|(known, _)| *known != target.name);
@@ -160,10 +143,7 @@ pub(in crate::client) fn expected_last(message: &Publish<'_>, stream: &Stream) -
         } else if line.is_named("Nats-Expected-Last-Subject-Sequence") {
             let number = value.trim().parse();
             last = Some(number.map_err(|_| ApiError::bad_request(format!("{name} must be a number")))?);
-        } else if EXPECTATIONS.iter().any(|expectation| {
-            let begin = name.get(..expectation.len());
-            begin.is_some_and(|begin| begin.eq_ignore_ascii_case(expectation))
-        }) {
+        } else if EXPECTATIONS.iter().any(|expectation| line.begins_with(expectation)) {
             return Err(ApiError::bad_request(format!(
                 "{name} is not supported: no single node knows all messages of a stream"
             )));

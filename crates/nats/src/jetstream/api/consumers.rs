@@ -107,6 +107,10 @@ impl Call {
         if let Some(home) = &stream.home {
             settings.stream = Some(home.clone());
             self.check_queue(home, &config, &group)?;
+            let most = usize::try_from(self.server.home_config(home)?.number("max_consumers")).unwrap_or_default();
+            if known.is_none() && most > 0 && self.all_consumers(&stream).len() >= most {
+                return Err(ApiError::TOO_MANY_CONSUMERS);
+            }
             if config.filters().is_empty() {
                 settings.patterns.clear();
             }
@@ -244,6 +248,48 @@ impl Call {
         Ok(Value::Object(pause))
     }
 
+    /// Delivers again from the number that the client names, or from the first message that is not done.
+    pub(super) async fn reset_consumer(&self) -> Result<Value, ApiError> {
+        let (found, request) = (self.group_consumer()?, read(&self.payload)?);
+        let (StreamConsumer { stream, config, .. }, node) = (&found.consumer, &self.server.node);
+        let refused = |why: &str| ApiError::because(400, 10204, format!("invalid reset: {why}"));
+        let home = stream.home.as_ref().filter(|_| !found.is_foreign);
+        let home = home.ok_or_else(|| {
+            refused("this needs a stream with a home, and a consumer of a NATS client: use `bellwether groups`")
+        })?;
+        let first = request
+            .get("seq")
+            .map_or(Some(0), Value::as_u64)
+            .ok_or(ApiError::BAD_JSON)?;
+        let after = match (first, config.deliver_policy) {
+            (0, _) => {
+                let progress = self.metrics(&found.group).await?.progress;
+                progress
+                    .ok_or_else(|| ApiError::unavailable("the home of the stream does not answer"))?
+                    .done
+            }
+            (_, DeliverPolicy::All) => first - 1,
+            (_, DeliverPolicy::ByStartSequence | DeliverPolicy::ByStartTime) => {
+                if first <= self.server.start_of(home, config, &[]).await?.after {
+                    return Err(refused("below start seq or start time"));
+                }
+                first - 1
+            }
+            _ => return Err(refused("with this deliver_policy, leave out seq")),
+        };
+        let mut settings = node.group(&found.group).ok_or(ApiError::CONSUMER_NOT_FOUND)?;
+        settings.after = Some(after);
+        let reset = node
+            .set_group(&found.group, settings)
+            .and_then(|_| node.rewind_group(&found.group, GroupBegin::Earliest));
+        reset.map_err(|err| refused(&err.to_string()))?;
+        let mut info = self.consumer_info(&found).await?;
+        if let Value::Object(info) = &mut info {
+            info.insert("reset_seq".to_owned(), (after + 1).into());
+        }
+        Ok(info)
+    }
+
     pub(super) fn delete_consumer(&self) -> Result<Value, ApiError> {
         let found = self.group_consumer()?;
         if found.is_foreign {
@@ -262,6 +308,7 @@ fn is_same(known: &GroupSettings, wanted: &GroupSettings) -> bool {
     if wanted.stream.is_some() && wanted.patterns.is_empty() {
         known.patterns.clear();
     }
+    known.done_before.clear();
     (known.stream_id, known.begin) = (wanted.stream_id, wanted.begin);
     known == *wanted
 }

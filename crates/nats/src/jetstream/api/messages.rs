@@ -36,27 +36,17 @@ impl Call {
 
     /// Like [`get_message`](Self::get_message), but the response is the message itself, with its place in headers: a
     /// "direct get". Returns headers and payload.
-    pub(super) async fn get_directly(&self) -> Result<(String, Vec<u8>), ApiError> {
+    pub(in crate::jetstream) async fn get_directly(&self) -> Result<(String, Vec<u8>), ApiError> {
         let mut request = read(&self.payload)?;
         if let Some(subject) = self.request.after_stream() {
             request.insert("last_by_subj".to_owned(), subject.into());
         }
         let stream = self.stream()?;
         let (envelope, subject) = self.find(&stream, &request).await?;
-        let mut lines = format!(
-            "\r\nNats-Stream: {}\r\nNats-Subject: {subject}\r\nNats-Sequence: {}\r\nNats-Time-Stamp: {}",
-            stream.name(),
-            sequence_of(&envelope),
-            envelope.timestamp()
-        );
-        let mut encoder = MessageEncoder::default();
-        let block = encoder.publisher_block(&envelope).unwrap_or_default();
-        for line in headers::parse(block).unwrap_or_default() {
-            if let Line::Header(name, value) = line {
-                lines.push_str(&format!("\r\n{name}: {value}"));
-            }
-        }
-        Ok((lines, envelope.payload().to_vec()))
+        Ok((
+            direct_headers(&stream, &subject, &envelope),
+            envelope.payload().to_vec(),
+        ))
     }
 
     async fn find(&self, stream: &Stream, request: &Map<String, Value>) -> Result<(Envelope, String), ApiError> {
@@ -112,6 +102,24 @@ impl Call {
         .await?;
         found.ok_or(ApiError::MESSAGE_NOT_FOUND)
     }
+}
+
+/// The headers of the response to a direct get: the place of the message, and those of its publisher.
+pub(crate) fn direct_headers(stream: &Stream, subject: &str, envelope: &Envelope) -> String {
+    let mut lines = format!(
+        "\r\nNats-Stream: {}\r\nNats-Subject: {subject}\r\nNats-Sequence: {}\r\nNats-Time-Stamp: {}",
+        stream.name(),
+        sequence_of(envelope),
+        envelope.timestamp()
+    );
+    let mut encoder = MessageEncoder::default();
+    let block = encoder.publisher_block(envelope).unwrap_or_default();
+    for line in headers::parse(block).unwrap_or_default() {
+        if let Line::Header(name, value) = line {
+            lines.push_str(&format!("\r\n{name}: {value}"));
+        }
+    }
+    lines
 }
 
 /// The answer to a publisher.

@@ -40,6 +40,8 @@ pub(crate) struct StreamConsumer {
     start: Arc<OnceCell<HomeStart>>,
     /// Number of the last message that its reader has delivered from there.
     pub(crate) delivered: Arc<AtomicU64>,
+    /// Number of messages that its reader has delivered.
+    pub(crate) deliveries: Arc<AtomicU64>,
 }
 
 /// A consumer that a client wants to create.
@@ -105,6 +107,7 @@ impl StreamConsumer {
             let page = page.map_err(ApiError::of_stream)?;
             let mut metrics = GroupFigures::default();
             metrics.workers = u32::from(is_bound);
+            metrics.acknowledged = self.deliveries.load(Ordering::Relaxed);
             metrics.pending = page.messages.len() as u64 + page.pending;
             return Ok(self.describe(&metrics, after));
         }
@@ -192,6 +195,17 @@ impl NewConsumer {
             return Err(ApiError::OTHER_FILTER);
         }
         let mut config = ConsumerConfig::read(config, &stream.config.subjects, stream.home.is_some())?;
+        if let Some(home) = &stream.home {
+            let of_stream = server.home_config(home)?;
+            if config.num_replicas > of_stream.number("num_replicas") {
+                return Err(if server.is_alone() {
+                    ApiError::TOO_MANY_REPLICAS
+                } else {
+                    ApiError::CONSUMER_REPLICAS
+                });
+            }
+            config.apply_limits(&of_stream, fields.get("pedantic") == Some(&Value::Bool(true)))?;
+        }
         let name = request.consumer();
         if request.kind == Kind::DurableCreate && config.durable_name.is_none() {
             config.durable_name = name.map(str::to_owned);
@@ -214,6 +228,7 @@ impl NewConsumer {
             created: Timestamp::now(),
             start: Arc::default(),
             delivered: Arc::default(),
+            deliveries: Arc::default(),
         };
         Ok(Self { consumer, action })
     }
@@ -253,6 +268,7 @@ impl GroupConsumer {
             patterns: settings.patterns,
             start: Arc::default(),
             delivered: Arc::default(),
+            deliveries: Arc::default(),
         };
         Ok(Self {
             consumer,

@@ -10,7 +10,8 @@ use serde_json::{Map, Value};
 
 use super::{MAX_SUBJECTS, read, remove_prefix};
 use crate::jetstream::error::ApiError;
-use crate::jetstream::pull::MAX_WAITING;
+use crate::jetstream::home::config::HomeConfig;
+use crate::jetstream::pull::{MAX_WAITING, PullLimits};
 use crate::jetstream::sequence::time_of;
 use crate::jetstream::subjects::is_name;
 use crate::subject::place_of;
@@ -87,6 +88,12 @@ pub(crate) struct ConsumerConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     max_ack_pending: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    max_batch: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_expires: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_bytes: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deliver_subject: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deliver_group: Option<String>,
@@ -96,7 +103,7 @@ pub(crate) struct ConsumerConfig {
     idle_heartbeat: u64,
     #[serde(skip_serializing_if = "is_zero")]
     inactive_threshold: u64,
-    num_replicas: i64,
+    pub(crate) num_replicas: i64,
     /// Messages are delivered without their payload.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) headers_only: bool,
@@ -148,7 +155,10 @@ impl ConsumerConfig {
         if config.max_deliver > 0 && config.backoff.len() as i64 > config.max_deliver {
             return Err(ApiError::BACKOFF);
         }
-        if config.num_replicas > 1 {
+        if config.filter_subject.is_some() && !config.filter_subjects.is_empty() && has_home {
+            return Err(ApiError::BOTH_FILTERS);
+        }
+        if config.num_replicas > 1 && !has_home {
             return refused("replicas > 1 not supported");
         }
         if config.heartbeat().is_some_and(|every| every < SHORTEST_HEARTBEAT) {
@@ -178,6 +188,44 @@ impl ConsumerConfig {
             return Err(ApiError::FILTER);
         }
         Ok(config)
+    }
+
+    /// Takes the limits that a stream has for its consumers as defaults, unless the client is `pedantic`. Fails if one is
+    /// exceeded.
+    pub(crate) fn apply_limits(&mut self, stream: &HomeConfig, is_pedantic: bool) -> Result<(), ApiError> {
+        let pending = self
+            .max_ack_pending
+            .map_or(0, |given| u64::try_from(given).unwrap_or(u64::MAX));
+        let limited = |field: &str, given: u64, code: u16| match stream.consumer_limit(field) {
+            Some(_) if given == 0 && is_pedantic => Err(ApiError::because(
+                400,
+                10157,
+                format!("pedantic mode: {field} must be set if it's configured in stream limits"),
+            )),
+            Some(limit) if given > limit => Err(ApiError::because(
+                400,
+                code,
+                format!("consumer {} exceeds system limit of {limit}", field.replace('_', " ")),
+            )),
+            limit => Ok(limit.filter(|_| given == 0)),
+        };
+        if let Some(limit) = limited("max_ack_pending", pending, 10121)? {
+            self.max_ack_pending = i64::try_from(limit).ok();
+        }
+        if let Some(limit) = limited("inactive_threshold", self.inactive_threshold, 10153)? {
+            self.inactive_threshold = limit;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn pull_limits(&self) -> PullLimits {
+        let count = |given: Option<i64>| u32::try_from(given?).ok();
+        PullLimits {
+            batch: count(self.max_batch),
+            expires: self.max_expires.map(Duration::from_nanos),
+            bytes: self.max_bytes.and_then(|bytes| u64::try_from(bytes).ok()),
+            waiting: count(self.max_waiting),
+        }
     }
 
     /// The subjects that the consumer selects from its stream; empty for all.
@@ -257,6 +305,9 @@ impl ConsumerConfig {
     /// Completes the configuration with the name and the defaults of the group.
     pub(crate) fn complete(&mut self, name: &str, settings: Option<&GroupSettings>) {
         self.name = Some(name.to_owned());
+        if self.durable_name.is_none() && self.inactive_threshold == 0 {
+            self.inactive_threshold = INACTIVE.as_nanos() as u64;
+        }
         if let Some(settings) = settings {
             self.ack_wait = u64::try_from(settings.ack_wait.as_nanos()).ok();
             self.max_ack_pending = Some(i64::from(settings.max_unacknowledged));
@@ -290,6 +341,7 @@ impl ConsumerConfig {
             name: None,
             durable_name: None,
             pause_until: None,
+            inactive_threshold: config.inactive_after().map_or(0, |after| after.as_nanos() as u64),
             ..config.clone()
         };
         comparable(self) == comparable(other)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bellwether::streams::{Bucket, StreamInfo, StreamSettings, WhenDone, WhenFull};
-use bellwether::{Instance, Pattern};
+use bellwether::streams::{Additions, Bucket, MAX_COPIES, StreamInfo, StreamSettings, WhenDone, WhenFull};
+use bellwether::{Instance, NodeId, Pattern};
 use serde_json::{Map, Value, json};
 
 use crate::jetstream::config::{StreamConfig, common_instance, is_empty, patterns_of, remove_prefix};
@@ -14,7 +14,22 @@ use crate::subject_pattern::subject_of;
 /// How long a repeated publish with the same `Nats-Msg-Id` is recognised, in nanoseconds.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 /// Fields that a stream can have beside those in [`defaults`].
-const OPTIONAL: [&str; 6] = ["name", "subjects", "description", "metadata", "no_ack", "placement"];
+const OPTIONAL: [&str; 11] = [
+    "name",
+    "subjects",
+    "description",
+    "metadata",
+    "no_ack",
+    "placement",
+    "first_seq",
+    "discard_new_per_subject",
+    "subject_delete_marker_ttl",
+    "allow_atomic",
+    "allow_batched",
+];
+/// Highest `first_seq`: JavaScript reads numbers exactly up to 2^53.
+const MAX_FIRST: u64 = 1 << 52;
+const SECOND_NS: u64 = 1_000_000_000;
 
 /// All fields with a default, as a NATS server returns them.
 fn defaults() -> Map<String, Value> {
@@ -62,9 +77,6 @@ impl HomeConfig {
         if !["limits", "workqueue"].contains(&this.text("retention")) {
             return refused("retention must be `limits` or `workqueue`".to_owned());
         }
-        if this.number("num_replicas") > 1 {
-            return Err(ApiError::TOO_MANY_REPLICAS);
-        }
         if this.flag("mirror_direct") {
             return refused("stream has no mirror but does have mirror direct".to_owned());
         }
@@ -97,8 +109,90 @@ impl HomeConfig {
         if self.text("retention") == "workqueue" {
             settings.when_done = WhenDone::Remove;
         }
+        let copies = self
+            .0
+            .get("num_replicas")
+            .and_then(Value::as_u64)
+            .map(|replicas| replicas.saturating_sub(1));
+        let copies = copies
+            .and_then(|copies| usize::try_from(copies).ok())
+            .filter(|copies| *copies <= MAX_COPIES);
+        let refused = || ApiError::stream_config(format!("maximum replicas is {}, and the minimum 1", MAX_COPIES + 1));
+        settings.copies = copies.ok_or_else(refused)?;
+        settings.additions = self.additions(&settings)?;
         settings.extra = serde_json::to_string(&self.0).ok().map(String::into_boxed_str);
         Ok(settings)
+    }
+
+    fn additions(&mut self, settings: &StreamSettings) -> Result<Additions, ApiError> {
+        let refused = |why: &str| Err(ApiError::stream_config(why));
+        let refuses_on_full_topic = self.flag("discard_new_per_subject");
+        if refuses_on_full_topic && settings.when_full != WhenFull::Refuse {
+            return refused("discard new per subject requires discard new policy to be set");
+        }
+        if refuses_on_full_topic && settings.max_messages_per_topic.is_none() {
+            return refused("discard new per subject requires max msgs per subject > 0");
+        }
+        let Some(first @ 1..=MAX_FIRST) = self.0.get("first_seq").map_or(Some(1), Value::as_u64) else {
+            return refused("first_seq must be a number from 1 to 2^52");
+        };
+        let marker_seconds = match self.0.get("subject_delete_marker_ttl").map(Value::as_u64) {
+            None => None,
+            Some(Some(nanos @ SECOND_NS..)) => Some(nanos.div_ceil(SECOND_NS)),
+            Some(_) => return refused("subject delete marker TTL must be at least 1 second"),
+        };
+        if marker_seconds.is_some() {
+            // The markers expire.
+            self.0.insert("allow_msg_ttl".to_owned(), true.into());
+        }
+        Ok(Additions {
+            begins_after: first - 1,
+            refuses_on_full_topic,
+            removes_expired: self.flag("allow_msg_ttl"),
+            marker_seconds,
+            captures_from: None,
+        })
+    }
+
+    /// Fails if a stream cannot get this configuration in place of its present one.
+    pub(crate) fn check_update(&self, known: &StreamInfo) -> Result<(), ApiError> {
+        let (before, refused) = (Self::of(known), |why: &str| Err(ApiError::stream_config(why)));
+        if before.flag("sealed") && !self.flag("sealed") {
+            return Err(ApiError::SEALED);
+        }
+        if before.flag("allow_msg_ttl") && !self.flag("allow_msg_ttl") {
+            return refused("message TTL status can not be disabled");
+        }
+        if self.number("first_seq").max(1) != before.number("first_seq").max(1) {
+            return refused("first_seq can not be changed");
+        }
+        match self.home()? {
+            Some(home) if home != known.home && before.home()?.as_ref() != Some(&home) => refused(&format!(
+                "metadata `home` only counts for a new stream: use `bellwether streams move {} {home}`",
+                known.name
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The node that is to keep a new stream, if the client has chosen one.
+    pub(crate) fn home(&self) -> Result<Option<NodeId>, ApiError> {
+        let home = self
+            .0
+            .get("metadata")
+            .and_then(|metadata| metadata.get("home")?.as_str());
+        home.map(NodeId::new)
+            .transpose()
+            .map_err(|err| ApiError::stream_config(format!("metadata `home`: {err}")))
+    }
+
+    /// A limit for all consumers of the stream.
+    pub(crate) fn consumer_limit(&self, name: &str) -> Option<u64> {
+        self.0
+            .get("consumer_limits")?
+            .get(name)?
+            .as_u64()
+            .filter(|limit| *limit > 0)
     }
 
     /// The configuration of a stream. What clients of other protocols have changed since is up to date.
@@ -143,6 +237,7 @@ impl HomeConfig {
             ("max_msgs_per_subject", limit(settings.max_messages_per_topic)),
             ("max_age", age.into()),
             ("discard", discard.into()),
+            ("num_replicas", (settings.copies + 1).into()),
         ] {
             this.0.insert(name.to_owned(), value);
         }

@@ -3,20 +3,24 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use bellwether::streams::{Append, Expect, StreamName};
+use bellwether::streams::{Append, Appended, Expect, StreamName, Streams};
 use bellwether::{Draft, Instance, Pattern, Topic};
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 use tokio::sync::watch;
 
 use super::config::HomeConfig;
-use crate::headers::{self, Line};
+use crate::headers::{self, Line, TTL};
 use crate::jetstream::api::publish_error;
+use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
 use crate::operation::Publish;
 use crate::server_context::ServerContext;
+use crate::subject_pattern::SubjectPattern;
 
 /// Topics whose stream a client remembers. When full, they are looked up again.
 const MAX_KNOWN: usize = 1024;
+/// Header with the subjects to which `Nats-Expected-Last-Subject-Sequence` refers, in place of that of the message.
+const SUBJECTS: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
 
 /// A stream with a home that has the topic of a message.
 #[derive(Debug)]
@@ -28,6 +32,18 @@ pub(crate) struct Target {
     is_silent: bool,
     allows_rollup: bool,
     is_sealed: bool,
+    has_max_age: bool,
+    pub(super) allows_atomic: bool,
+    pub(super) allows_fast: bool,
+}
+
+/// Messages that are ready to be appended together.
+#[derive(Debug)]
+pub(crate) struct Prepared {
+    append: Append,
+    rollup: Option<Rollup>,
+    /// Size of subjects, headers and payloads.
+    pub(super) bytes: usize,
 }
 
 /// The streams of the topics on which a client has published.
@@ -43,6 +59,8 @@ pub(crate) struct Targets {
 struct Wishes {
     /// Number of the last message on the subject.
     last_on_subject: Option<u64>,
+    /// The topics that count for that, in place of the subject.
+    subjects: Option<Vec<Pattern>>,
     /// Number of the last message.
     last: Option<u64>,
     /// `Nats-Msg-Id` of the last message.
@@ -95,6 +113,9 @@ impl Targets {
                 is_silent: config.flag("no_ack"),
                 allows_rollup: config.flag("allow_rollup_hdrs"),
                 is_sealed: config.flag("sealed"),
+                has_max_age: config.flag("allow_msg_ttl") && config.number("max_age") > 0,
+                allows_atomic: config.flag("allow_atomic"),
+                allows_fast: config.flag("allow_batched"),
             })
         });
         if self.known.len() >= MAX_KNOWN {
@@ -111,22 +132,23 @@ impl Target {
         let block = message.headers.unwrap_or_default();
         let has_wish = |name: &[u8]| block.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name));
         let is_answered = message.reply.is_some() && !self.is_silent;
-        is_answered || (!block.is_empty() && (has_wish(b"Nats-Expected-") || has_wish(b"Nats-Rollup")))
+        is_answered
+            || (!block.is_empty()
+                && (has_wish(b"Nats-Expected-") || has_wish(b"Nats-Rollup") || has_wish(b"Nats-Batch-")))
     }
 
-    /// Appends a message for a client, and returns the answer.
-    pub(crate) fn append(
-        self: Arc<Self>,
-        server: &ServerContext,
+    /// Checks a message, and reads what its publisher asks for. `may_purge` is only called for a message that does so.
+    pub(crate) fn prepare(
+        &self,
         message: &Publish<'_>,
         draft: &Draft,
-        may_purge: bool,
-    ) -> Result<impl Future<Output = Vec<u8>> + Send + use<>, ApiError> {
+        may_purge: impl FnOnce() -> bool,
+    ) -> Result<Prepared, ApiError> {
         if self.is_sealed {
             return Err(ApiError::SEALED);
         }
         let wishes = self.wishes(message)?;
-        if wishes.rollup == Some(Rollup::Stream) && !may_purge {
+        if wishes.rollup == Some(Rollup::Stream) && !may_purge() {
             return Err(ApiError::denied(
                 "`Nats-Rollup: all` needs the right to purge the stream",
             ));
@@ -135,35 +157,67 @@ impl Target {
         if self.max_message.is_some_and(|max| size > max) {
             return Err(ApiError::MESSAGE_TOO_LARGE);
         }
-        let expect = wishes.last_on_subject.map_or(Expect::Any, Expect::Number);
-        let (streams, topic) = (server.node.streams(), draft.topic.clone());
+        let (expect, newest) = match (wishes.last_on_subject, wishes.subjects) {
+            (Some(number), Some(patterns)) => (Expect::Any, Some((patterns, number))),
+            (None, Some(_)) => {
+                return Err(ApiError::bad_request(format!(
+                    "{SUBJECTS} needs Nats-Expected-Last-Subject-Sequence"
+                )));
+            }
+            (number, None) => (number.map_or(Expect::Any, Expect::Number), None),
+        };
         let mut append = Append::new(draft.clone(), expect);
-        (append.expect_last, append.expect_last_key) = (wishes.last, wishes.last_key);
-        Ok(async move {
-            let expects_key = append.expect_last_key.is_some();
-            let appended = match streams.append(&self.name, append).await {
-                Ok(appended) => appended,
-                Err(err) => return publish_error(self.name.as_str(), &ApiError::not_appended(err, expects_key)),
-            };
-            if let Some(rollup) = wishes.rollup.filter(|_| appended.first > 1 && !appended.is_repeated) {
-                let pattern = match rollup {
-                    Rollup::Subject => Pattern::new(topic.as_str()).ok(),
-                    Rollup::Stream => None,
-                };
-                if let Err(err) = streams.purge(&self.name, pattern, Some(appended.first - 1)).await {
-                    return publish_error(self.name.as_str(), &ApiError::not_purged(err));
-                }
-            }
-            let mut answer = json!({"stream": self.name.as_str(), "seq": appended.last});
-            if let (Value::Object(answer), true) = (&mut answer, appended.is_repeated) {
-                answer.insert("duplicate".to_owned(), true.into());
-            }
-            answer.to_string().into_bytes()
+        (append.expect_last, append.expect_last_key, append.expect_newest) = (wishes.last, wishes.last_key, newest);
+        Ok(Prepared {
+            append,
+            rollup: wishes.rollup,
+            bytes: size + message.subject.len(),
         })
     }
 
+    /// Appends messages, and removes those that a rollup replaces.
+    pub(crate) async fn append(
+        &self,
+        streams: &Streams,
+        Prepared { append, rollup, .. }: Prepared,
+    ) -> Result<Appended, ApiError> {
+        let expects_key = append.expect_last_key.is_some();
+        let replaced = rollup.and_then(|rollup| match rollup {
+            Rollup::Subject => Pattern::new(append.messages.first()?.0.topic.as_str()).ok().map(Some),
+            Rollup::Stream => Some(None),
+        });
+        let appended = streams.append(&self.name, append).await;
+        let appended = appended.map_err(|err| ApiError::not_appended(err, expects_key))?;
+        if let Some(pattern) = replaced.filter(|_| appended.first > 1 && !appended.is_repeated) {
+            streams
+                .purge(&self.name, pattern, Some(appended.first - 1))
+                .await
+                .map_err(ApiError::not_purged)?;
+        }
+        Ok(appended)
+    }
+
+    /// The answer to a publisher. `batch` has the id of its batch and the number of messages in it.
+    pub(crate) fn answer(&self, outcome: Result<Appended, ApiError>, batch: Option<(&str, u64)>) -> Vec<u8> {
+        let appended = match outcome {
+            Ok(appended) => appended,
+            Err(err) => return publish_error(self.name.as_str(), &err),
+        };
+        let mut answer = Map::from_iter([
+            ("stream".to_owned(), self.name.as_str().into()),
+            ("seq".to_owned(), appended.last.into()),
+        ]);
+        if appended.is_repeated {
+            answer.insert("duplicate".to_owned(), true.into());
+        }
+        if let Some((id, count)) = batch {
+            answer.extend([("batch".to_owned(), id.into()), ("count".to_owned(), count.into())]);
+        }
+        Value::Object(answer).to_string().into_bytes()
+    }
+
     fn wishes(&self, message: &Publish<'_>) -> Result<Wishes, ApiError> {
-        const OTHERS: [&str; 4] = ["Nats-Expected-", "Nats-Schedule", "Nats-Incr", "Nats-Batch-"];
+        const OTHERS: [&str; 3] = ["Nats-Expected-", "Nats-Schedule", "Nats-Incr"];
         let lines = message.headers.and_then(|block| headers::parse(block).ok());
         let mut wishes = Wishes::default();
         for line in lines.unwrap_or_default() {
@@ -179,6 +233,14 @@ impl Target {
                 }
             } else if line.is_named("Nats-Expected-Last-Subject-Sequence") {
                 wishes.last_on_subject = number()?;
+            } else if line.is_named(SUBJECTS) {
+                SubjectPattern::parse(value.as_bytes())
+                    .map_err(|err| ApiError::bad_request(format!("{name}: {err}")))?;
+                wishes.subjects = Some(patterns_of(&[value.to_owned()]));
+            } else if line.is_named(TTL) && value == "never" && self.has_max_age {
+                return Err(ApiError::bad_request(
+                    "Nats-TTL cannot be `never` in a stream with max_age, which removes all older messages",
+                ));
             } else if line.is_named("Nats-Expected-Last-Sequence") {
                 wishes.last = number()?;
             } else if line.is_named("Nats-Expected-Last-Msg-Id") {
@@ -192,7 +254,7 @@ impl Target {
                     "all" => Rollup::Stream,
                     _ => return Err(ApiError::bad_request("Nats-Rollup must be `sub` or `all`")),
                 });
-            } else if OTHERS.iter().any(|other| begins_with(name, other)) {
+            } else if OTHERS.iter().any(|other| line.begins_with(other)) {
                 return Err(ApiError::bad_request(format!(
                     "{} is not supported",
                     name.escape_debug()
@@ -203,7 +265,38 @@ impl Target {
     }
 }
 
-fn begins_with(name: &str, prefix: &str) -> bool {
-    let begin = name.get(..prefix.len());
-    begin.is_some_and(|begin| begin.eq_ignore_ascii_case(prefix))
+impl Prepared {
+    /// Whether its first message can follow others in one append: nothing that it asks for concerns a whole request.
+    pub(super) fn can_follow(&self) -> bool {
+        let Append {
+            messages,
+            expect_last,
+            expect_last_key,
+            expect_newest,
+            ..
+        } = &self.append;
+        let has_key = messages
+            .iter()
+            .any(|(draft, _)| draft.headers.view().idempotency_key().is_some());
+        !has_key && !self.is_rollup() && expect_last.is_none() && expect_last_key.is_none() && expect_newest.is_none()
+    }
+
+    pub(super) fn is_rollup(&self) -> bool {
+        self.rollup.is_some()
+    }
+
+    /// Whether it asks for nothing but to be stored.
+    pub(super) fn is_plain(&self) -> bool {
+        self.can_follow() && self.append.messages.iter().all(|(_, expect)| *expect == Expect::Any)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.append.messages.len()
+    }
+
+    /// Adds messages that [can follow](Self::can_follow).
+    pub(super) fn extend(&mut self, next: Self) {
+        self.bytes += next.bytes;
+        self.append.messages.extend(next.append.messages);
+    }
 }

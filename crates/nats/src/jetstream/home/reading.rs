@@ -5,6 +5,7 @@ use bellwether::{Pattern, Timestamp};
 
 use crate::jetstream::config::{ConsumerConfig, DeliverPolicy};
 use crate::jetstream::error::ApiError;
+use crate::jetstream::sequence::{sequence, time_of};
 use crate::server_context::ServerContext;
 
 /// Messages that are read together to find one of them.
@@ -76,7 +77,10 @@ impl ServerContext {
                 Some(last) => last.number - 1,
                 None => figures().await?.last,
             },
-            DeliverPolicy::ByStartSequence => config.opt_start_seq.unwrap_or_default().saturating_sub(1),
+            DeliverPolicy::ByStartSequence => {
+                self.number_before_start(name, config.opt_start_seq.unwrap_or_default())
+                    .await?
+            }
             DeliverPolicy::ByStartTime => {
                 let (time, figures) = (
                     config.opt_start_time.unwrap_or(Timestamp::from_millis(0)),
@@ -98,8 +102,32 @@ impl ServerContext {
         })
     }
 
+    /// Number after which a consumer begins that names its `first` message. If the stream was a view, a client may still
+    /// have a number from then, which stands for a time.
+    async fn number_before_start(&self, name: &StreamName, first: u64) -> Result<u64, ApiError> {
+        let streams = self.node.streams();
+        let view_created = streams.get(name).and_then(|info| info.settings.additions.captures_from);
+        if view_created.is_none_or(|created| first < sequence(created, 0)) {
+            return Ok(first.saturating_sub(1));
+        }
+        // The messages of several nodes were not captured in the order of their times.
+        let mut read = ReadStream::new([]).max(PAGE);
+        loop {
+            let page = streams.read(name, &read).await.map_err(ApiError::of_stream)?;
+            match page
+                .messages
+                .iter()
+                .find(|message| message.envelope.timestamp() >= time_of(first))
+            {
+                Some(found) => return Ok(found.number - 1),
+                None if page.is_end => return Ok(page.through),
+                None => read.after = page.through,
+            }
+        }
+    }
+
     /// Number after which the messages of this time or later come. They are between `before` and `last`.
-    async fn number_before(
+    pub(super) async fn number_before(
         &self,
         name: &StreamName,
         time: Timestamp,

@@ -1,15 +1,13 @@
 //! Requests about streams with a home and their messages.
 
-use std::collections::BTreeMap;
-
 use bellwether::Pattern;
-use bellwether::streams::{ReadStream, StreamMessage, StreamName};
+use bellwether::streams::{ReadStream, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings};
 use bellwether_delivery::{may_receive_all, may_receive_stored};
 use serde_json::{Map, Value, json};
 
 use super::config::HomeConfig;
 use super::reading::PAGE;
-use crate::jetstream::api::{Call, NEVER, read, text};
+use crate::jetstream::api::{Call, read, text};
 use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::stream::Stream;
@@ -48,18 +46,19 @@ impl Call {
         if config.flag("sealed") && !is_update {
             return Err(ApiError::stream_config("a stream cannot be sealed when it is created"));
         }
-        if known.as_ref().is_some_and(|known| HomeConfig::of(known).flag("sealed")) && !config.flag("sealed") {
-            return Err(ApiError::SEALED);
-        }
         let is_new = match &known {
             None if is_update => return Err(ApiError::STREAM_NOT_FOUND),
-            Some(known) if !is_update => match HomeConfig::of(known) == config {
+            Some(known) if !is_update => match HomeConfig::of(known) == config || suits_adopted(known, &settings) {
                 true => false,
                 false => return Err(ApiError::NAME_IN_USE),
             },
             _ => {
-                let set = streams.set(&name, settings).await;
-                let is_new = set.map_err(|err| ApiError::not_set(&err))?;
+                known.iter().try_for_each(|known| config.check_update(known))?;
+                let home = config.home()?.unwrap_or_else(|| self.server.node.id().clone());
+                let is_new = streams.set_on(&home, &name, settings).await.map_err(|err| match err {
+                    SetStreamError::TooFewNodes { .. } if self.server.is_alone() => ApiError::TOO_MANY_REPLICAS,
+                    err => ApiError::not_set(&err),
+                })?;
                 self.audit(&name, if is_new { "create" } else { "update" });
                 is_new
             }
@@ -69,74 +68,6 @@ impl Call {
             info.insert("did_create".to_owned(), is_new.into());
         }
         Ok(info)
-    }
-
-    /// The response to a request for the state of a stream.
-    pub(in crate::jetstream) async fn home_info(
-        &self,
-        name: &StreamName,
-        request: &Map<String, Value>,
-    ) -> Result<Value, ApiError> {
-        let streams = self.server.node.streams();
-        let info = streams.find(name).await.map_err(ApiError::of_stream)?;
-        let stream = Stream::with_home(&info);
-        let mut state = json!({
-            "messages": 0, "bytes": 0, "first_seq": 0, "first_ts": NEVER, "last_seq": 0, "last_ts": NEVER,
-        });
-        if may_receive_all(self.session.caller(), stream.instance, &stream.patterns()).is_ok() {
-            let figures = streams.figures(name).await.map_err(ApiError::of_stream)?;
-            let first = self.server.next_after(name, figures.first - 1, &[]).await?;
-            let last = match figures.last {
-                0 => None,
-                last => self.server.next_after(name, last - 1, &[]).await?,
-            };
-            let time = |message: &Option<StreamMessage>| {
-                let message = message.as_ref().map(|message| message.envelope.timestamp());
-                message.map_or_else(|| NEVER.to_owned(), |time| time.to_string())
-            };
-            let first_seq = first.as_ref().map_or(figures.first, |first| first.number);
-            let between = (figures.last + 1).saturating_sub(first_seq);
-            state = json!({
-                "messages": figures.messages, "bytes": figures.bytes, "first_seq": first_seq, "first_ts": time(&first),
-                "last_seq": figures.last, "last_ts": time(&last),
-                "num_deleted": between.saturating_sub(figures.messages),
-            });
-            if let (Some(filter), Value::Object(state)) = (text(request, "subjects_filter"), &mut state) {
-                let subjects = self.subjects_of(name, &stream, filter).await?;
-                state.insert("num_subjects".to_owned(), subjects.len().into());
-                if !subjects.is_empty() {
-                    state.insert("subjects".to_owned(), json!(subjects));
-                }
-            }
-        }
-        if let Value::Object(state) = &mut state {
-            state.insert("consumer_count".to_owned(), self.consumers(&stream).len().into());
-        }
-        Ok(json!({
-            "config": HomeConfig::of(&info).into_json(), "created": info.created_at.to_string(),
-            "ts": bellwether::Timestamp::now().to_string(), "state": state,
-        }))
-    }
-
-    /// The subjects that match a filter, each with its number of messages.
-    async fn subjects_of(
-        &self,
-        name: &StreamName,
-        stream: &Stream,
-        filter: &str,
-    ) -> Result<BTreeMap<String, u64>, ApiError> {
-        let filter = SubjectPattern::parse(filter.as_bytes()).map_err(|err| ApiError::bad_request(err.to_string()))?;
-        let topics = self.server.node.streams().topics(name, None).await;
-        let subjects = topics
-            .map_err(ApiError::of_stream)?
-            .into_iter()
-            .filter_map(|(topic, messages)| {
-                let mut subject = Vec::new();
-                let has_subject = write_subject(stream.instance, topic.as_str(), &mut subject);
-                let subject = Some(subject).filter(|subject| has_subject && filter.matches(subject))?;
-                Some((String::from_utf8(subject).ok()?, messages))
-            });
-        Ok(subjects.collect())
     }
 
     /// Finds the message that a request names, with its subject.
@@ -190,7 +121,7 @@ impl Call {
     pub(in crate::jetstream) async fn purge(&self, stream: &Stream) -> Result<Value, ApiError> {
         let name = stream.home.as_ref().ok_or(ApiError::STREAM_NOT_FOUND)?;
         let request = read(&self.payload)?;
-        self.check_config(name, "deny_purge")?;
+        self.check_config(name, "deny_purge", ApiError::NO_PURGE)?;
         let number = |field: &str| request.get(field).and_then(Value::as_u64).filter(|number| *number > 0);
         let (before, keep) = (number("seq"), number("keep"));
         if before.is_some() && keep.is_some() {
@@ -248,7 +179,7 @@ impl Call {
 
     pub(in crate::jetstream) async fn delete_message(&self, stream: &Stream) -> Result<Value, ApiError> {
         let name = stream.home.as_ref().ok_or(ApiError::STREAM_NOT_FOUND)?;
-        self.check_config(name, "deny_delete")?;
+        self.check_config(name, "deny_delete", ApiError::NO_DELETE)?;
         let number = read(&self.payload)?
             .get("seq")
             .and_then(Value::as_u64)
@@ -263,13 +194,23 @@ impl Call {
         }
     }
 
-    /// Fails if the configuration of a stream has this flag.
-    fn check_config(&self, name: &StreamName, flag: &str) -> Result<(), ApiError> {
-        let info = self.server.node.streams().get(name).ok_or(ApiError::STREAM_NOT_FOUND)?;
-        match HomeConfig::of(&info).flag(flag) {
-            _ if HomeConfig::of(&info).flag("sealed") => Err(ApiError::SEALED),
-            true => Err(ApiError::bad_request(format!("the stream has `{flag}`"))),
-            false => Ok(()),
+    /// Fails if a stream is sealed, or with `denied` if its configuration has this flag.
+    fn check_config(&self, name: &StreamName, flag: &str, denied: ApiError) -> Result<(), ApiError> {
+        let config = self.server.home_config(name)?;
+        match (config.flag("sealed"), config.flag(flag)) {
+            (true, _) => Err(ApiError::SEALED),
+            (false, true) => Err(denied),
+            (false, false) => Ok(()),
         }
     }
+}
+
+/// Whether a stream was a view, and a client creates it as it did then. A view has not kept all of its configuration, and has
+/// had no limits: those that it has got since do not count.
+fn suits_adopted(known: &StreamInfo, wanted: &StreamSettings) -> bool {
+    let mut plain = StreamSettings::new(known.settings.instance, wanted.patterns.clone());
+    plain.extra.clone_from(&wanted.extra);
+    plain.additions.removes_expired = wanted.additions.removes_expired;
+    let has_subjects = patterns_of(&HomeConfig::of(known).summary().subjects) == wanted.patterns;
+    known.settings.additions.captures_from.is_some() && has_subjects && plain == *wanted
 }

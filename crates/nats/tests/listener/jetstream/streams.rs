@@ -20,7 +20,7 @@ async fn a_stream_numbers_its_messages_and_each_can_be_found() {
         .ask("STREAM.INFO.ORDERS", &json!({"subjects_filter": "orders.1"}))
         .await;
     info["state"].assert_has(json!({
-        "messages": 2, "first_seq": 1, "last_seq": 2, "num_deleted": 0, "num_subjects": 1, "subjects": {"orders.1": 1}
+        "messages": 2, "first_seq": 1, "last_seq": 2, "num_deleted": 0, "num_subjects": 2, "subjects": {"orders.1": 1}
     }));
     let names = wire.ask("STREAM.NAMES", &json!({"subject": "orders.7"})).await;
     assert_eq!(names["streams"], json!(["ORDERS"]));

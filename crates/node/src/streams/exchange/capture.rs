@@ -8,6 +8,7 @@ use bellwether_broker::{Delivery, GapCause, SubscribeError};
 use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
+use bellwether_streams::KEY_WINDOW;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -27,7 +28,10 @@ impl Stream {
     pub(super) async fn capture(self: &Arc<Self>) {
         let instance = self.settings().instance;
         let progress = self.exchange.progress.lock().clone();
-        let mut from = ReplayFrom::Live;
+        let mut from = match self.settings().additions.captures_from {
+            Some(_) => ReplayFrom::Earliest,
+            None => ReplayFrom::Live,
+        };
         if progress.feeds.is_some() {
             let log = self.log.clone();
             match on_disk(&*self.node.disk, move || progress.behind(&log, instance)).await {
@@ -106,6 +110,7 @@ impl Stream {
                 _ = state.wait_for(|state| *state >= State::Finishing) => return false,
             };
             let (mut messages, mut bytes, mut is_behind) = (Vec::new(), 0, false);
+            let mut has_caught_up = false;
             while let Some(delivery) = next {
                 match &delivery {
                     Delivery::Gap(gap) if matches!(gap.cause, GapCause::SlowSubscriber | GapCause::Disconnected) => {
@@ -118,6 +123,7 @@ impl Stream {
                         "messages on the topics of a stream are lost, and not in it"
                     ),
                     Delivery::Live(live) => {
+                        has_caught_up |= live.incomplete.is_empty();
                         *earlier = earlier.take().filter(|_| !live.incomplete.is_empty());
                         position.on_live(live.instance, &subscription.positions());
                     }
@@ -144,6 +150,9 @@ impl Stream {
             if !self.add_captured(&messages).await {
                 return false;
             }
+            if has_caught_up {
+                self.exchange.has_caught_up.send_replace(true);
+            }
             if is_behind {
                 self.note_position(&mut position);
                 return true;
@@ -160,7 +169,19 @@ impl Stream {
         let others = messages
             .iter()
             .filter(|message| !self.exchange.has_published(message, own) && !self.is_of_earlier_home(message));
-        let published = others.map(captured);
+        let (from, created_at) = (
+            settings.additions.captures_from,
+            self.copying.definition.borrow().created_at,
+        );
+        let in_time = others.filter(|message| from.is_none_or(|from| message.timestamp() >= from));
+        let published = in_time.map(|message| {
+            let mut append = captured(message);
+            // Retained messages come within seconds, even if there were days between two with the same key.
+            append
+                .key
+                .take_if(|_| from.is_some() && created_at.since(message.timestamp()) > KEY_WINDOW);
+            append
+        });
         let wanted = published.filter(|append| append.messages.iter().all(|(draft, _)| settings.has(&draft.topic)));
         self.add_all(wanted.collect()).await
     }

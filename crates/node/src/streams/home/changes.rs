@@ -45,6 +45,12 @@ impl Home {
                 table.definitions.get(name).cloned()
             };
             let before = known.as_ref().and_then(|known| known.settings.as_ref());
+            if let Some(before) = before {
+                settings.additions = match settings.extra {
+                    Some(_) => settings.additions.with_beginning_of(before.additions),
+                    None => before.additions,
+                };
+            }
             if settings.extra.is_none() {
                 // Who does not know it keeps it.
                 settings.extra = before.and_then(|before| before.extra.clone());

@@ -7,6 +7,7 @@ use bellwether_message::{Pattern, Topic};
 use bellwether_streams::StreamId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::rules::done_before::DoneBefore;
 use crate::rules::settings::GroupSettings;
 
 /// Begins the topic that stands for a stream where streams are not known.
@@ -33,6 +34,8 @@ struct Shared {
 struct OfStream {
     id: StreamId,
     patterns: Vec<Pattern>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    done_before: Vec<DoneBefore>,
 }
 
 pub(super) fn serialize<S: Serializer>(settings: &Option<GroupSettings>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -40,7 +43,12 @@ pub(super) fn serialize<S: Serializer>(settings: &Option<GroupSettings>, seriali
         let of_stream = settings.stream_id.map(|id| {
             let unused = Pattern::new(&format!("{}:{UNUSED}{id}", Topic::MESH)).expect("a valid pattern");
             let patterns = std::mem::replace(&mut settings.patterns, vec![unused]);
-            OfStream { id, patterns }
+            let done_before = std::mem::take(&mut settings.done_before);
+            OfStream {
+                id,
+                patterns,
+                done_before,
+            }
         });
         Shared { settings, of_stream }
     });
@@ -54,8 +62,14 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
              mut settings,
              of_stream,
          }| {
-            if let Some(OfStream { id, patterns }) = of_stream {
+            if let Some(OfStream {
+                id,
+                patterns,
+                done_before,
+            }) = of_stream
+            {
                 (settings.stream_id, settings.patterns) = (Some(id), patterns);
+                settings.done_before = done_before;
             }
             settings
         },

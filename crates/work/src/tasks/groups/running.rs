@@ -56,8 +56,8 @@ impl Groups {
         }
         if let Some((settings, started)) = defined {
             let selection = match settings.stream_id {
-                Some(_) => Selection::everything(),
-                None => (self.0.select)(&settings),
+                Some(_) if settings.done_before.is_empty() => Selection::everything(),
+                _ => (self.0.select)(&settings),
             };
             match table.running.get_mut(name) {
                 Some(running) => {

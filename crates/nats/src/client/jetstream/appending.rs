@@ -1,0 +1,113 @@
+//! Appends the messages of a client to streams with a home: one by one, or in batches.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bellwether::streams::StreamName;
+use tokio::sync::mpsc;
+
+use super::super::{Client, Outcome};
+use crate::jetstream::error::ApiError;
+use crate::jetstream::home::atomic::InBatch;
+use crate::jetstream::home::fast::{FastBatch, FastReply, MAX_FAST_BATCHES, Step};
+use crate::jetstream::home::publishing::{Prepared, Target};
+use crate::operation::Publish;
+
+/// A fast batch that may still take messages.
+pub(super) struct OpenBatch {
+    stream: StreamName,
+    id: String,
+    steps: mpsc::Sender<Step>,
+}
+
+impl Client {
+    /// Appends the message of the prepared draft to a stream with a home, and answers its publisher.
+    pub(in crate::client) fn append(&mut self, message: &Publish<'_>, target: &Arc<Target>) -> Outcome {
+        self.drafts.complete(message.payload);
+        // A rollup of the stream would remove what the client may not publish.
+        let may_purge = || {
+            self.check_may_change(format!("$JS.API.STREAM.PURGE.{}", target.name).as_bytes())
+                .is_ok()
+        };
+        let prepared = target.prepare(message, self.drafts.draft(), may_purge);
+        let reply = String::from_utf8_lossy(message.reply.unwrap_or_default());
+        let begun = match (FastReply::parse(reply.as_bytes()), InBatch::of(message)) {
+            (Some(_), Some(_)) => Err(ApiError::bad_request(
+                "a message of a fast batch cannot be in an atomic one",
+            )),
+            (Some(fast), None) => fast.and_then(|fast| self.add_to_fast_batch(target, (fast, prepared))),
+            (None, Some(place)) => {
+                let now = self.input_at;
+                let added = self.jetstream().atomic.add(target, &place, prepared, now);
+                added.map(|committed| match committed {
+                    Some((messages, count)) => {
+                        self.store_and_answer(target, messages, &reply, Some((place.id.to_owned(), count)))
+                    }
+                    None => self.respond(&reply, "", b""),
+                })
+            }
+            (None, None) => prepared.map(|prepared| self.store_and_answer(target, prepared, &reply, None)),
+        };
+        if let Err(err) = begun {
+            self.refuse(target.name.as_str(), reply.as_bytes(), &err);
+        }
+        self.acknowledge()
+    }
+
+    fn store_and_answer(
+        &mut self,
+        target: &Arc<Target>,
+        messages: Prepared,
+        reply: &str,
+        batch: Option<(String, u64)>,
+    ) {
+        let (target, streams) = (target.clone(), self.server.node.streams());
+        self.jetstream().call(reply, async move {
+            let outcome = target.append(&streams, messages).await;
+            let batch = batch.as_ref().map(|(id, count)| (id.as_str(), *count));
+            Some((String::new(), target.answer(outcome, batch)))
+        });
+    }
+
+    fn add_to_fast_batch(&mut self, target: &Arc<Target>, step: Step) -> Result<(), ApiError> {
+        let (streams, id) = (self.server.node.streams(), &step.0.id);
+        let jetstream = self.jetstream();
+        jetstream.fast.retain(|open| !open.steps.is_closed());
+        let steps = match jetstream
+            .fast
+            .iter()
+            .find(|open| open.stream == target.name && open.id == *id)
+        {
+            Some(open) => open.steps.clone(),
+            None if jetstream.fast.len() >= MAX_FAST_BATCHES => {
+                return Err(ApiError::because(
+                    429,
+                    10211,
+                    format!("a connection has at most {MAX_FAST_BATCHES} open batches"),
+                ));
+            }
+            None => {
+                let (batch, steps) = FastBatch::new(target.clone(), &step.0, streams, jetstream.sender.clone())?;
+                jetstream.call("", async move {
+                    batch.run().await;
+                    None
+                });
+                jetstream.fast.push(OpenBatch {
+                    stream: target.name.clone(),
+                    id: id.clone(),
+                    steps: steps.clone(),
+                });
+                steps
+            }
+        };
+        // The input has waited for space.
+        steps.try_send(step).map_err(|_| ApiError::UNKNOWN_BATCH)
+    }
+
+    /// Waits until all fast batches of the client take another message. `None` if they do.
+    pub(in crate::client) fn wait_for_batches(&mut self) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        let mut all = self.jetstream().fast.iter().map(|open| &open.steps);
+        let full = all.find(|steps| steps.capacity() == 0 && !steps.is_closed())?.clone();
+        Some(Box::pin(async move { drop(full.reserve().await) }))
+    }
+}

@@ -1,0 +1,244 @@
+//! Gives a view a home.
+//!
+//! The view goes on while the new stream captures what the nodes retain. Then each consumer's group is replaced by one of the
+//! stream, which leaves out what the nodes report as done. Nothing is taken from the old groups before that, so every step
+//! can be repeated.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether::Timestamp;
+use bellwether::streams::{AdoptError, ReadStream, StreamName, Views, is_done_before};
+use bellwether::work::{DoneBefore, GroupBegin, GroupName, GroupSettings};
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::config::HomeConfig;
+use super::reading::PAGE;
+use crate::jetstream::api::{GroupConsumer, StreamConsumer};
+use crate::jetstream::stream::Stream;
+use crate::server_context::ServerContext;
+
+/// Longest wait for the answers to messages that clients have. Those without one are delivered again.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
+/// The old groups hand out nothing for this long. If the node ends meanwhile, they go on by themselves.
+const PAUSED_FOR: Duration = Duration::from_secs(30);
+/// Longest wait until another node knows the new groups, and that the view is gone.
+const KNOWN_WITHIN: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(20);
+/// Ranges of finished messages that the definition of a group can have.
+const MAX_ENTRIES: usize = 1_000;
+
+/// A consumer whose group works on the instance.
+struct OldGroup {
+    name: GroupName,
+    before: GroupSettings,
+    /// The settings that it gets.
+    after: GroupSettings,
+}
+
+impl Views for ServerContext {
+    fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>> {
+        Box::pin(async move {
+            let view = self.definitions().stream(name.as_str()).ok();
+            match &view {
+                Some(view) => self.capture(&name, view).await?,
+                // A crash may have left groups behind.
+                None if self
+                    .node
+                    .streams()
+                    .find(&name)
+                    .await?
+                    .settings
+                    .additions
+                    .captures_from
+                    .is_some() => {}
+                None => {
+                    return Err(AdoptError::Failed(format!(
+                        "`{name}` has had a home from its beginning"
+                    )));
+                }
+            }
+            let mut groups = self.old_groups(&name).await?;
+            let replaced = self.replace(&mut groups).await;
+            if replaced.is_err() {
+                for group in groups {
+                    // Refused for a group that is replaced already. Otherwise its pause ends by itself.
+                    let _ = self.node.set_group(&group.name, group.before);
+                }
+            }
+            replaced?;
+            if view.is_some() {
+                // Fails if another call was faster.
+                let _ =
+                    self.change_definitions(|definitions| definitions.delete_stream(name.as_str(), Timestamp::now()));
+            }
+            Ok(())
+        })
+    }
+}
+
+impl ServerContext {
+    /// Creates the stream of a view, and waits until it has what the nodes retain.
+    async fn capture(&self, name: &StreamName, view: &Stream) -> Result<(), AdoptError> {
+        let (streams, failed) = (self.node.streams(), |why: String| Err(AdoptError::Failed(why)));
+        if view.is_instance() {
+            return failed(format!(
+                "`{name}` is an instance; create a stream with another name for its topics"
+            ));
+        }
+        if let Some(node) = streams.earlier_member() {
+            return failed(format!("the node `{node}` runs an earlier release: update it first"));
+        }
+        match streams.find(name).await.ok() {
+            Some(known) if known.settings.additions.captures_from != view.created => {
+                return failed(format!(
+                    "there is another stream `{name}`, with a home: delete one of the two"
+                ));
+            }
+            Some(known) if known.home != *self.node.id() => {
+                return failed(format!(
+                    "the node `{}` has begun with it: repeat the request there",
+                    known.home
+                ));
+            }
+            _ => {}
+        }
+        let Value::Object(mut config) = json!(view.config) else {
+            return failed("its configuration has no JSON form".to_owned());
+        };
+        config.retain(|field, _| {
+            ["name", "subjects", "description", "metadata", "no_ack", "allow_direct"].contains(&field.as_str())
+        });
+        let (_, mut settings) =
+            HomeConfig::read(config).map_err(|err| AdoptError::Failed(err.description().to_owned()))?;
+        settings.additions.captures_from = view.created;
+        streams.set(name, settings).await?;
+        match streams.caught_up(name).await? {
+            true => Ok(()),
+            false => {
+                failed("a node does not send its messages: repeat the request when all nodes are running".to_owned())
+            }
+        }
+    }
+
+    /// The consumers of a stream whose groups still work on the instance.
+    async fn old_groups(&self, stream: &StreamName) -> Result<Vec<OldGroup>, AdoptError> {
+        let home = Stream::with_home(&self.node.streams().find(stream).await?);
+        let consumers: Vec<_> = self
+            .definitions()
+            .consumers()
+            .filter(|consumer| consumer.stream == stream.as_str())
+            .cloned()
+            .collect();
+        let mut groups = Vec::new();
+        for consumer in consumers {
+            let Ok(name) = home.group(&consumer.name) else { continue };
+            let Some(before) = self.node.group(&name).filter(|settings| settings.stream.is_none()) else {
+                continue;
+            };
+            let mut after = before.clone();
+            (after.stream, after.begin) = (Some(stream.clone()), GroupBegin::Earliest);
+            if consumer.config.filters().is_empty() {
+                after.patterns.clear();
+            }
+            let read = ReadStream::new(after.patterns.clone()).max(PAGE);
+            after.after = Some(
+                self.before_first_open(stream, read, &self.done_by(&name).await?)
+                    .await?,
+            );
+            groups.push(OldGroup { name, before, after });
+        }
+        Ok(groups)
+    }
+
+    /// The number up to which all selected messages are done. A group that begins there does not count them as pending.
+    async fn before_first_open(
+        &self,
+        stream: &StreamName,
+        mut read: ReadStream,
+        done: &[DoneBefore],
+    ) -> Result<u64, AdoptError> {
+        loop {
+            let page = self.node.streams().read(stream, &read).await?;
+            match page
+                .messages
+                .iter()
+                .find(|message| !is_done_before(done, &message.envelope))
+            {
+                Some(open) => return Ok(open.number - 1),
+                None if page.is_end => return Ok(page.through),
+                None => read.after = page.through,
+            }
+        }
+    }
+
+    async fn done_by(&self, group: &GroupName) -> Result<Vec<DoneBefore>, AdoptError> {
+        self.node.group_done(group).await.map_err(|node| {
+            AdoptError::Failed(format!(
+                "the node `{node}` does not say what `{group}` has done: repeat the request when all nodes are running"
+            ))
+        })
+    }
+
+    /// Lets the old groups come to rest, and replaces them.
+    async fn replace(&self, groups: &mut [OldGroup]) -> Result<(), AdoptError> {
+        let node = &self.node;
+        let set = |name, settings| {
+            node.set_group(name, settings)
+                .map_err(|err| AdoptError::Failed(err.to_string()))
+        };
+        let names: Vec<GroupName> = groups.iter().map(|group| group.name.clone()).collect();
+        for (name, group) in names.iter().zip(&*groups) {
+            let mut paused = group.before.clone();
+            paused.paused_until = paused.paused_until.max(Some(Timestamp::now().after(PAUSED_FOR)));
+            set(name, paused)?;
+        }
+        let answered = async {
+            for name in &names {
+                while node
+                    .mesh_group_figures(name)
+                    .await
+                    .is_ok_and(|(figures, _)| figures.unacknowledged > 0)
+                {
+                    sleep(POLL).await;
+                }
+            }
+        };
+        let _ = timeout(ANSWERED_WITHIN, answered).await;
+        for OldGroup { name, after, .. } in &mut *groups {
+            after.done_before = self.done_by(name).await?;
+            if after.done_before.iter().map(DoneBefore::entries).sum::<usize>() > MAX_ENTRIES {
+                return Err(AdoptError::Failed(format!(
+                    "`{name}` has more than {MAX_ENTRIES} open messages between finished ones: repeat the request when it has fewer"
+                )));
+            }
+        }
+        for (name, group) in names.iter().zip(&*groups) {
+            // It may have been deleted meanwhile, or replaced by another call.
+            if node.group(name).is_some_and(|present| present.stream.is_none()) {
+                node.delete_group(name);
+                set(name, group.after.clone())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the group of a consumer has ended because its view has got a home. Waits until this node can serve it there.
+pub(crate) async fn goes_on_at_home(server: &ServerContext, consumer: &StreamConsumer) -> bool {
+    let StreamConsumer { stream, name, .. } = consumer;
+    let has_home = || StreamName::new(stream.name()).is_ok_and(|name| server.node.streams().get(&name).is_some());
+    if stream.home.is_some() || !has_home() {
+        return false;
+    }
+    let is_there =
+        || GroupConsumer::find(server, stream.name(), name).is_ok_and(|found| found.consumer.stream.home.is_some());
+    let waiting = async {
+        while !is_there() {
+            sleep(POLL).await;
+        }
+    };
+    timeout(KNOWN_WITHIN, waiting).await.is_ok()
+}

@@ -1,0 +1,151 @@
+//! Describes a stream with a home: its messages, and the nodes that keep it.
+
+use std::collections::BTreeMap;
+
+use bellwether::Timestamp;
+use bellwether::streams::{ReadStream, StreamFigures, StreamInfo, StreamMessage, StreamName};
+use bellwether_delivery::may_receive_all;
+use bellwether_mesh::living;
+use serde_json::{Map, Value, json};
+
+use super::config::HomeConfig;
+use super::reading::PAGE;
+use crate::jetstream::api::{Call, NEVER, text};
+use crate::jetstream::error::ApiError;
+use crate::jetstream::stream::Stream;
+use crate::subject::write_subject;
+use crate::subject_pattern::SubjectPattern;
+
+/// Deleted messages whose numbers a client can ask for.
+const MAX_DELETED: u64 = 100_000;
+
+impl Call {
+    /// The response to a request for the state of a stream.
+    pub(in crate::jetstream) async fn home_info(
+        &self,
+        name: &StreamName,
+        request: &Map<String, Value>,
+    ) -> Result<Value, ApiError> {
+        let streams = self.server.node.streams();
+        let info = streams.find(name).await.map_err(ApiError::of_stream)?;
+        let stream = Stream::with_home(&info);
+        let may_read = may_receive_all(self.session.caller(), stream.instance, &stream.patterns()).is_ok();
+        let figures = match may_read || info.settings.copies > 0 {
+            true => streams.figures(name).await.map_err(ApiError::of_stream)?,
+            false => StreamFigures::default(),
+        };
+        let mut state = match may_read {
+            true => self.state_of(&info, figures, request).await?,
+            false => {
+                json!({"messages": 0, "bytes": 0, "first_seq": 0, "first_ts": NEVER, "last_seq": 0, "last_ts": NEVER})
+            }
+        };
+        if let Value::Object(state) = &mut state {
+            state.insert("consumer_count".to_owned(), self.consumers(&stream).len().into());
+        }
+        Ok(json!({
+            "config": HomeConfig::of(&info).into_json(), "created": info.created_at.to_string(),
+            "ts": Timestamp::now().to_string(), "state": state, "cluster": self.cluster_of(&info, figures),
+        }))
+    }
+
+    /// The home of a stream as its leader, and the holders as its replicas.
+    fn cluster_of(&self, info: &StreamInfo, figures: StreamFigures) -> Value {
+        if info.holders.is_empty() {
+            return json!({"leader": info.home});
+        }
+        let running = living(self.server.node.members());
+        let is_running = |holder| running.iter().any(|(node, _)| node == holder);
+        // The home only says how many are behind. If more are than are away, it may be any of them.
+        let present = info.holders.iter().filter(|holder| is_running(*holder)).count();
+        let are_current = present + figures.missing_copies <= info.settings.copies;
+        let replicas = info.holders.iter().map(|holder| {
+            let is_running = is_running(holder);
+            json!({"name": holder, "current": is_running && are_current, "offline": !is_running, "active": 0})
+        });
+        json!({"leader": info.home, "replicas": replicas.collect::<Vec<_>>()})
+    }
+
+    async fn state_of(
+        &self,
+        info: &StreamInfo,
+        figures: StreamFigures,
+        request: &Map<String, Value>,
+    ) -> Result<Value, ApiError> {
+        let name = &info.name;
+        let first = self.server.next_after(name, figures.first - 1, &[]).await?;
+        let last = match figures.last {
+            0 => None,
+            last => self.server.next_after(name, last - 1, &[]).await?,
+        };
+        let time = |message: &Option<StreamMessage>| {
+            let message = message.as_ref().map(|message| message.envelope.timestamp());
+            message.map_or_else(|| NEVER.to_owned(), |time| time.to_string())
+        };
+        let first_seq = first.as_ref().map_or(figures.first, |first| first.number);
+        let deleted = (figures.last + 1)
+            .saturating_sub(first_seq)
+            .saturating_sub(figures.messages);
+        let mut state = json!({
+            "messages": figures.messages, "bytes": figures.bytes, "first_seq": first_seq, "first_ts": time(&first),
+            "last_seq": figures.last, "last_ts": time(&last), "num_deleted": deleted,
+        });
+        let Value::Object(fields) = &mut state else {
+            return Ok(state);
+        };
+        if let Some(filter) = text(request, "subjects_filter") {
+            let (all, subjects) = self.subjects_of(info, filter).await?;
+            fields.insert("num_subjects".to_owned(), all.into());
+            if !subjects.is_empty() {
+                fields.insert("subjects".to_owned(), json!(subjects));
+            }
+        }
+        if deleted > 0 && request.get("deleted_details") == Some(&Value::Bool(true)) {
+            if deleted > MAX_DELETED {
+                return Err(ApiError::bad_request(format!(
+                    "deleted_details lists at most {MAX_DELETED} messages, and {deleted} are deleted"
+                )));
+            }
+            fields.insert(
+                "deleted".to_owned(),
+                self.deleted_of(name, first_seq, deleted).await?.into(),
+            );
+        }
+        Ok(state)
+    }
+
+    /// The number of all subjects, and those that match a filter, each with its number of messages.
+    async fn subjects_of(&self, info: &StreamInfo, filter: &str) -> Result<(usize, BTreeMap<String, u64>), ApiError> {
+        let filter = SubjectPattern::parse(filter.as_bytes()).map_err(|err| ApiError::bad_request(err.to_string()))?;
+        let topics = self.server.node.streams().topics(&info.name, None).await;
+        let topics = topics.map_err(ApiError::of_stream)?;
+        let subjects = topics.iter().filter_map(|(topic, messages)| {
+            let mut subject = Vec::new();
+            let has_subject = write_subject(info.settings.instance, topic.as_str(), &mut subject);
+            let subject = Some(subject).filter(|subject| has_subject && filter.matches(subject))?;
+            Some((String::from_utf8(subject).ok()?, *messages))
+        });
+        Ok((topics.len(), subjects.collect()))
+    }
+
+    /// The first `count` numbers from `first` on that have no message.
+    async fn deleted_of(&self, name: &StreamName, first: u64, count: u64) -> Result<Vec<u64>, ApiError> {
+        let (mut read, mut deleted) = (ReadStream::new([]).after(first - 1).max(PAGE), Vec::new());
+        let count = usize::try_from(count).unwrap_or(usize::MAX);
+        loop {
+            let page = self.server.node.streams().read(name, &read).await;
+            let page = page.map_err(ApiError::of_stream)?;
+            let is_missing = |number: &u64| {
+                page.messages
+                    .binary_search_by_key(number, |message| message.number)
+                    .is_err()
+            };
+            let left = count - deleted.len();
+            deleted.extend((read.after + 1..=page.through).filter(is_missing).take(left));
+            read.after = page.through;
+            if page.is_end || deleted.len() == count {
+                return Ok(deleted);
+            }
+        }
+    }
+}

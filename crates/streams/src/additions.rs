@@ -1,0 +1,39 @@
+//! What a stream does beyond its settings, because a client of another protocol has asked for it.
+
+use bellwether_message::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::settings::is_default;
+
+/// Rules of a stream that only JetStream can set. They are in the definition, so that every home follows them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Additions {
+    /// The first message follows this number. It cannot be changed later.
+    #[serde(skip_serializing_if = "is_default")]
+    pub begins_after: u64,
+    /// An append is refused if it would remove a message by the limit for each topic.
+    #[serde(skip_serializing_if = "is_default")]
+    pub refuses_on_full_topic: bool,
+    /// A message is removed at the time in its header `expires-at`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub removes_expired: bool,
+    /// When the last message of a topic is removed for its age, a marker is appended that stays for this many seconds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub marker_seconds: Option<u64>,
+    /// The stream begins with the messages of this time or later that the nodes retain. It cannot be changed later.
+    #[serde(skip_serializing_if = "is_default")]
+    pub captures_from: Option<Timestamp>,
+}
+
+impl Additions {
+    /// Returns these rules with the beginning that the stream has had `before`.
+    #[must_use]
+    pub fn with_beginning_of(self, before: Self) -> Self {
+        Self {
+            begins_after: before.begins_after,
+            captures_from: before.captures_from,
+            ..self
+        }
+    }
+}
