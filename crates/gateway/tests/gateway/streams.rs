@@ -71,10 +71,12 @@ async fn streams_are_resources_with_settings_and_state() {
         PUT /v1/streams/other {"instance":"events","patterns":["orders:7"]}      | 409 stream_conflict | the stream `orders`
         PUT /v1/streams/other {"instance":"events","patterns":[]}                | 400 bad_field       | has no pattern
         PUT /v1/streams/other {"instance":"events","patterns":["a"],"replicas":1}| 400 bad_field       | no setting `replicas`
+        PUT /v1/streams/other {"instance":"events","patterns":["a"],"copies":1}  | 409 stream_conflict | add nodes first
         PUT /v1/streams/a.b {"instance":"events","patterns":["a"]}               | 400 bad_field       | contains '.'
         GET /v1/streams/other                                                    | 404 unknown_stream  | check its name
         DELETE /v1/streams/other                                                 | 404 unknown_stream  | check its name
         DELETE /v1/streams/other/messages                                        | 404 unknown_stream  | check its name
+        POST /v1/streams/other/adopt                                             | 409 stream_conflict | runs with `--nats`
         GET /v1/streams/other/messages                                           | 404 unknown_stream  | check its name
         POST /v1/append/other/t?expect=any x                                     | 404 unknown_stream  | check its name
     "#;
