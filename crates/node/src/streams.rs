@@ -63,7 +63,7 @@ pub use bellwether_streams::{
 };
 
 #[doc(hidden)]
-pub use bellwether_streams::Additions;
+pub use bellwether_streams::{Additions, Level, Republish};
 
 pub use self::adopting::{Views, is_done_before};
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};

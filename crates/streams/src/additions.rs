@@ -3,10 +3,11 @@
 use bellwether_message::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::republish::Republish;
 use crate::settings::is_default;
 
 /// Rules of a stream that only JetStream can set. They are in the definition, so that every home follows them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Additions {
     /// The first message follows this number. It cannot be changed later.
@@ -24,12 +25,15 @@ pub struct Additions {
     /// The stream begins with the messages of this time or later that the nodes retain. It cannot be changed later.
     #[serde(skip_serializing_if = "is_default")]
     pub captures_from: Option<Timestamp>,
+    /// Stored messages are published on other topics, too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub republish: Option<Republish>,
 }
 
 impl Additions {
     /// Returns these rules with the beginning that the stream has had `before`.
     #[must_use]
-    pub fn with_beginning_of(self, before: Self) -> Self {
+    pub fn with_beginning_of(self, before: &Self) -> Self {
         Self {
             begins_after: before.begins_after,
             captures_from: before.captures_from,

@@ -23,6 +23,7 @@ mod numbering;
 mod overlap;
 mod ranges;
 mod removed;
+mod republish;
 mod settings;
 mod usage;
 
@@ -37,6 +38,7 @@ pub use self::numbering::{Expect, Newest, Numbering, WrongVersion};
 pub use self::overlap::overlap;
 pub use self::ranges::Ranges;
 pub use self::removed::{MAX_PURGES, Purge, Removed, TooManyPurges};
+pub use self::republish::{Level, Republish};
 pub use self::settings::{
     MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, SettingsError, StreamSettings, WhenDone, WhenFull,
 };

@@ -12,6 +12,7 @@ mod info;
 pub(crate) mod publishing;
 pub(crate) mod reader;
 pub(crate) mod reading;
+mod republish;
 pub(crate) mod requests;
 
 use std::error::Error;

@@ -9,6 +9,7 @@
 //! again; their header [`APPENDED_AS`] has the same number then.
 
 mod capture;
+mod republishing;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -352,7 +353,7 @@ impl Stream {
     }
 
     /// Publishes appended messages on their topics.
-    async fn publish_appended(&self) {
+    async fn publish_appended(self: &Arc<Self>) {
         let mut stored = self.stored.subscribe();
         loop {
             let last = stored.borrow_and_update().last;
@@ -372,6 +373,11 @@ impl Stream {
                 }
             };
             let name = self.name();
+            for draft in self.republished(&messages).await {
+                if !self.publish(Instance::Events, &draft).await {
+                    return;
+                }
+            }
             for message in messages.iter().filter(|message| origin_of(message).is_none()) {
                 let mut draft = message.to_draft();
                 // There is space for it: the request was checked.
@@ -392,7 +398,8 @@ impl Stream {
                 // Locked until the number is noted: the subscription may have the message already.
                 let mut own = self.exchange.published.lock();
                 let published = self.node.broker.publish(instance, draft);
-                if let (Ok(id), Some(own)) = (&published, &mut *own) {
+                // Republished messages do not come back, and would stay there.
+                if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {
                     own.insert(id.seq);
                 }
                 published

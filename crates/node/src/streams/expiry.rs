@@ -24,6 +24,8 @@ const AT_ONCE: usize = 128;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest sleep: the clock may be set meanwhile. Also the pause after an error.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// Pause while too few copies answer.
+const COPIES_PAUSE: Duration = Duration::from_secs(1);
 /// Markers that wait to be appended. When there are this many, nothing more is removed for its age.
 pub(super) const MAX_MARKERS: usize = 1_024;
 
@@ -85,12 +87,12 @@ impl Writer {
             return;
         }
         let now = stream.node.broker.timestamp();
-        // Otherwise the log has messages that do not count yet.
-        let removed = match self.uncopied {
-            None => self.remove_due(stream, now),
-            Some(_) => Ok(()),
-        };
-        let next = match removed {
+        if self.uncopied.is_some() {
+            // The log has messages that do not count yet, until enough copies are back.
+            stream.next_expiry.send_replace(Some(now.after(COPIES_PAUSE)));
+            return;
+        }
+        let next = match self.remove_due(stream, now) {
             Ok(()) => self.expiring.next_due(),
             Err(err) => {
                 tracing::warn!(stream = %stream.name(), %err, "messages of a stream have expired and cannot be removed: this is tried again");

@@ -18,6 +18,16 @@ use crate::message_encoder::MessageEncoder;
 use crate::server_context::ServerContext;
 use crate::subject_pattern::SubjectPattern;
 
+/// Headers with the place of a message, in the response to a direct get.
+const PLACE: [&str; 6] = [
+    "Nats-Stream",
+    "Nats-Subject",
+    "Nats-Sequence",
+    "Nats-Time-Stamp",
+    "Nats-Last-Sequence",
+    "Nats-Num-Pending",
+];
+
 impl Call {
     pub(super) async fn get_message(&self) -> Result<Value, ApiError> {
         let request = read(&self.payload)?;
@@ -115,7 +125,10 @@ pub(crate) fn direct_headers(stream: &Stream, subject: &str, envelope: &Envelope
     let mut encoder = MessageEncoder::default();
     let block = encoder.publisher_block(envelope).unwrap_or_default();
     for line in headers::parse(block).unwrap_or_default() {
-        if let Line::Header(name, value) = line {
+        // A message that was republished has these of its first stream.
+        if let Line::Header(name, value) = line
+            && !PLACE.iter().any(|own| line.is_named(own))
+        {
             lines.push_str(&format!("\r\n{name}: {value}"));
         }
     }

@@ -6,6 +6,7 @@ use bellwether::streams::{Additions, Bucket, MAX_COPIES, StreamInfo, StreamSetti
 use bellwether::{Instance, NodeId, Pattern};
 use serde_json::{Map, Value, json};
 
+use super::republish;
 use crate::jetstream::config::{StreamConfig, common_instance, is_empty, patterns_of, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
@@ -14,7 +15,7 @@ use crate::subject_pattern::subject_of;
 /// How long a repeated publish with the same `Nats-Msg-Id` is recognised, in nanoseconds.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 /// Fields that a stream can have beside those in [`defaults`].
-const OPTIONAL: [&str; 11] = [
+const OPTIONAL: [&str; 13] = [
     "name",
     "subjects",
     "description",
@@ -26,6 +27,8 @@ const OPTIONAL: [&str; 11] = [
     "subject_delete_marker_ttl",
     "allow_atomic",
     "allow_batched",
+    "republish",
+    "persist_mode",
 ];
 /// Highest `first_seq`: JavaScript reads numbers exactly up to 2^53.
 const MAX_FIRST: u64 = 1 << 52;
@@ -76,6 +79,12 @@ impl HomeConfig {
         this.0.insert("subjects".to_owned(), json!(subjects));
         if !["limits", "workqueue"].contains(&this.text("retention")) {
             return refused("retention must be `limits` or `workqueue`".to_owned());
+        }
+        // With `async`, a stream may answer before it has synced. This one never does.
+        match this.0.get("persist_mode").map(Value::as_str) {
+            None | Some(Some("async")) => {}
+            Some(Some("default")) => drop(this.0.remove("persist_mode")),
+            _ => return refused("persist_mode must be `default` or `async`".to_owned()),
         }
         if this.flag("mirror_direct") {
             return refused("stream has no mirror but does have mirror direct".to_owned());
@@ -151,6 +160,11 @@ impl HomeConfig {
             removes_expired: self.flag("allow_msg_ttl"),
             marker_seconds,
             captures_from: None,
+            republish: self
+                .0
+                .get("republish")
+                .map(|given| republish::read(given, &self.subjects()))
+                .transpose()?,
         })
     }
 

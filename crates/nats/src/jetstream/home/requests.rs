@@ -43,6 +43,11 @@ impl Call {
         let streams = self.server.node.streams();
         let known = streams.find(&name).await.ok();
         let is_update = self.request.kind == Kind::StreamUpdate;
+        if settings.additions.republish.is_some() {
+            // The home publishes whatever the stream gets, with no client's rights.
+            let allowed = self.session.caller().may_administer();
+            allowed.map_err(|err| ApiError::denied(format!("republish needs the right to administer: {err}")))?;
+        }
         if config.flag("sealed") && !is_update {
             return Err(ApiError::stream_config("a stream cannot be sealed when it is created"));
         }

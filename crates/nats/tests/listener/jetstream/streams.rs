@@ -290,3 +290,26 @@ async fn a_bucket_of_other_clients_is_one_for_nats_clients() {
     let page = streams.read(bucket.stream(), &read).await.unwrap();
     assert!(!sets_value(page.messages[0].envelope.head().headers()));
 }
+
+#[tokio::test]
+async fn a_stream_republishes_what_it_has_stored() {
+    let server = TestServer::single().await;
+    let mut wire = asking(&server).await;
+    for dest in ["a.>", "b.{{wildcard(1)}}", "alerts.>", "b.{{partition(3,1)}}", "b.>.c"] {
+        let config = json!({"name": "A", "subjects": ["a.>"], "republish": {"src": "a.>", "dest": dest}});
+        wire.expect_error("STREAM.CREATE.A", &config, 10052).await;
+    }
+    wire.create_orders(json!({"republish": {"src": "orders.*.eu.>", "dest": "eu.{{wildcard(1)}}.>"}}))
+        .await;
+    let mut reader = server.client().await;
+    reader.carry_out("SUB eu.> 1\r\n").await;
+    wire.publish("orders.a:b.eu.new.7", "X: y").await;
+    wire.publish("orders.a.us.new", "X: y").await;
+    wire.send("PUB orders.a:b.eu.new.7 2\r\nhi\r\n").await;
+    for (number, before, payload) in [("1", "0", ""), ("3", "1", "hi")] {
+        let message = reader.message().await;
+        assert_eq!((&*message.line, &*message.payload), ("HMSG eu.a:b.new.7 1", payload));
+        let headers = ["Nats-Subject", "Nats-Sequence", "Nats-Last-Sequence"].map(|name| message.header(name));
+        assert_eq!(headers, ["orders.a:b.eu.new.7", number, before].map(Some));
+    }
+}

@@ -47,8 +47,8 @@ impl Home {
             let before = known.as_ref().and_then(|known| known.settings.as_ref());
             if let Some(before) = before {
                 settings.additions = match settings.extra {
-                    Some(_) => settings.additions.with_beginning_of(before.additions),
-                    None => before.additions,
+                    Some(_) => settings.additions.with_beginning_of(&before.additions),
+                    None => before.additions.clone(),
                 };
             }
             if settings.extra.is_none() {
