@@ -131,7 +131,18 @@ impl Client {
     /// node handled the request.
     pub async fn try_post(&mut self, path_and_query: &str, text: impl Into<Bytes>) -> Option<Answer> {
         let headers = [(CONTENT_TYPE.as_str(), "text/plain")];
-        let request = self.request("POST", path_and_query, &headers, text.into());
+        self.try_send("POST", path_and_query, &headers, text).await
+    }
+
+    /// Sends a request to a node that may end meanwhile. Returns `None` without a response.
+    pub async fn try_send(
+        &mut self,
+        method: &str,
+        path_and_query: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> Option<Answer> {
+        let request = self.request(method, path_and_query, headers, body.into());
         let answered = soon("a response or the end of the connection", async {
             self.sender.ready().await.ok()?;
             let response = self.sender.send_request(request).await.ok()?;

@@ -21,5 +21,6 @@ mod processes {
     mod rolling_upgrade;
     mod service_manager;
     mod storage;
+    mod streams;
     mod unauthenticated_peers;
 }
