@@ -2,7 +2,7 @@
 //!
 //! Where possible, tests let a node listen on port 0 and ask it for its port. This is for the other cases.
 
-use std::net::{IpAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 
 /// Ports to choose from: below the range from which systems assign ports (from 32,768 on Linux), so that no other
@@ -22,4 +22,10 @@ pub fn free_on(addresses: &[IpAddr]) -> u16 {
         .map(|_| rand::random_range(PORTS))
         .find(is_free)
         .unwrap_or_else(|| panic!("no free port found on {addresses:?} in {TRIES} tries"))
+}
+
+/// Returns an address on 127.0.0.1 whose port is free.
+pub fn free_on_loopback() -> SocketAddr {
+    let ip = Ipv4Addr::LOCALHOST.into();
+    SocketAddr::new(ip, free_on(&[ip]))
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use bellwether_tests::measured::read_spec;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 /// The command line.
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[command(
     name = "scripts/bench",
     bin_name = "scripts/bench",
-    override_usage = "scripts/bench [broker | mesh | scale | crowd | isolation | start | disk | queues] [--passes N]",
+    override_usage = "scripts/bench [broker | mesh | scale | crowd | isolation | start | disk | queues | streams] [--passes N]",
     about = "Measure Bellwether on this machine; without a command: broker, mesh, scale, isolation and start",
     after_help = "Further benchmarks, with their own options:\n  \
         scripts/bench peers  The same workload on Bellwether, Zenoh and NATS\n  \
@@ -44,6 +44,8 @@ pub(crate) enum Command {
     Disk(Disk),
     /// Messages that one and ten workers have done, and memory with a million waiting, compared with NATS JetStream
     Queues,
+    /// Appends, reads, buckets, consumers and moves of streams, beside NATS JetStream and PostgreSQL
+    Streams(Streams),
     #[command(hide = true)]
     Process {
         #[arg(value_parser = read_spec::<Process>)]
@@ -62,6 +64,37 @@ pub(crate) struct Disk {
     /// Size of the folder with which nodes are started, in GB
     #[arg(long, value_name = "GB", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) stored_gb: u16,
+}
+
+/// Options of the benchmark of streams.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Streams {
+    /// Run only these parts
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    pub(crate) only: Vec<StreamsPart>,
+    /// Messages in the stream that is read, consumed and moved
+    #[arg(long, value_name = "N", default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1000..=50_000_000))]
+    pub(crate) messages: u64,
+    /// Keys in the bucket
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=50_000_000))]
+    pub(crate) keys: u64,
+}
+
+/// A part of the benchmark of streams.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum StreamsPart {
+    /// Acknowledged publishes
+    Publish,
+    /// Acknowledged publishes to a stream with copies
+    Copies,
+    /// Appends with a condition
+    Expect,
+    /// The events of one topic, and all messages to one consumer
+    Read,
+    /// Memory of a bucket, and its gets and puts
+    Bucket,
+    /// How long a move keeps requests waiting
+    Move,
 }
 
 /// One of the three measured processes.
@@ -135,7 +168,7 @@ mod tests {
         for (words, right) in [
             (
                 &["flod"][..],
-                "[broker | mesh | scale | crowd | isolation | start | disk | queues]",
+                "[broker | mesh | scale | crowd | isolation | start | disk | queues | streams]",
             ),
             (&["--passes", "0"], "1..=1000"),
             (&["mesh", "--passes"], "<N>"),

@@ -1,6 +1,6 @@
 //! NATS JetStream: its server, and a client that does no more than the protocol needs, so that the server is measured.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -24,20 +24,38 @@ const EXPIRES_NS: u64 = 30_000_000_000;
 
 /// A running server. Killed when dropped.
 pub(crate) struct JetStreamServer {
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     process: Child,
 }
 
 impl JetStreamServer {
-    /// Starts a server in an empty folder. It syncs each message, or as often as by default.
+    /// Starts a server that keeps its streams in a folder. It syncs each message, or as often as by default.
     pub(crate) async fn start(folder: &Path, syncs_each: bool) -> anyhow::Result<Self> {
-        let ip = Ipv4Addr::LOCALHOST.into();
-        let address = SocketAddr::new(ip, port::free_on(&[ip]));
+        Self::start_with(folder, syncs_each, "").await
+    }
+
+    /// Starts a cluster of three servers, named `0`, `1` and `2`. They may not have a leader yet.
+    pub(crate) async fn cluster(folder: &Path, syncs_each: bool) -> anyhow::Result<Vec<Self>> {
+        let addresses = [(); 3].map(|()| port::free_on_loopback());
+        let routes = json!(addresses.map(|address| format!("nats://{address}")));
+        let mut servers = Vec::new();
+        for (name, address) in addresses.iter().enumerate() {
+            let folder = folder.join(name.to_string());
+            std::fs::create_dir(&folder)?;
+            let cluster = format!("cluster {{\n  name: bench\n  listen: \"{address}\"\n  routes: {routes}\n}}\n");
+            let settings = format!("server_name: \"{name}\"\n{cluster}");
+            servers.push(Self::start_with(&folder, syncs_each, &settings).await?);
+        }
+        Ok(servers)
+    }
+
+    async fn start_with(folder: &Path, syncs_each: bool, settings: &str) -> anyhow::Result<Self> {
+        let address = port::free_on_loopback();
         let sync = if syncs_each { "sync_interval: always" } else { "" };
         let store = folder.display();
         let config = format!("listen: \"{address}\"\njetstream {{\n  store_dir: \"{store}\"\n  {sync}\n}}\n");
         let file = folder.join("nats.conf");
-        std::fs::write(&file, config)?;
+        std::fs::write(&file, config + settings)?;
         let mut command = Command::new(find_installed(PROGRAM).context("nats-server is not installed")?);
         command
             .arg("--config")
@@ -62,11 +80,7 @@ impl JetStreamServer {
 
     /// Connects a client that can be answered.
     pub(crate) async fn client(&self) -> anyhow::Result<NatsClient> {
-        let mut client = NatsClient::connect(self.address).await?;
-        let subscribe = format!("SUB {} 1\r\n", client.inbox);
-        client.out.extend_from_slice(subscribe.as_bytes());
-        client.flush().await?;
-        Ok(client)
+        NatsClient::with_inbox(self.address).await
     }
 
     pub(crate) async fn kill(mut self) {
@@ -85,7 +99,9 @@ pub(crate) struct NatsClient {
     writer: OwnedWriteHalf,
     out: Vec<u8>,
     line: Vec<u8>,
+    /// Headers and payload of the last message.
     payload: Vec<u8>,
+    header_bytes: usize,
     inbox: String,
 }
 
@@ -96,7 +112,7 @@ enum Frame {
         /// The subject for its acknowledgement; `None` for answers.
         reply: Option<String>,
     },
-    /// The end of a request: no more messages.
+    /// The end of a request for messages, or an error.
     Status,
     Pong,
 }
@@ -112,6 +128,7 @@ impl NatsClient {
             out: Vec::new(),
             line: Vec::new(),
             payload: Vec::new(),
+            header_bytes: 0,
             inbox: format!("_INBOX.{:x}", rand::random::<u64>()),
         };
         this.reader.read_until(b'\n', &mut this.line).await?;
@@ -122,19 +139,44 @@ impl NatsClient {
         Ok(this)
     }
 
-    /// Sends a request and returns the answer.
-    pub(crate) async fn ask(&mut self, subject: &str, body: &Value) -> anyhow::Result<Value> {
-        let inbox = self.inbox.clone();
-        self.write(subject, Some(&inbox), body.to_string().as_bytes()).await?;
-        self.send().await?;
+    /// Connects a client that can be answered.
+    pub(crate) async fn with_inbox(address: SocketAddr) -> anyhow::Result<Self> {
+        let mut client = Self::connect(address).await?;
+        let subscribe = format!("SUB {} 1\r\n", client.inbox);
+        client.out.extend_from_slice(subscribe.as_bytes());
+        client.flush().await?;
+        Ok(client)
+    }
+
+    /// Sends a request, with one header (`Name: value`) or none, and returns the payload of the answer.
+    pub(crate) async fn request(&mut self, subject: &str, header: Option<&str>, body: &[u8]) -> anyhow::Result<&[u8]> {
+        let inbox = &self.inbox;
+        self.out.extend(match header {
+            None => encode(subject, Some(inbox), body),
+            Some(header) => {
+                let block = format!("NATS/1.0\r\n{header}\r\n\r\n");
+                let head = format!(
+                    "HPUB {subject} {inbox} {} {}\r\n",
+                    block.len(),
+                    block.len() + body.len()
+                );
+                [head.as_bytes(), block.as_bytes(), body, b"\r\n"].concat()
+            }
+        });
         loop {
+            self.send().await?;
             match self.next().await? {
-                Frame::Message { .. } => break,
-                Frame::Status => bail!("no responders for {subject}"),
+                Frame::Message { .. } => return Ok(&self.payload[self.header_bytes..]),
+                Frame::Status => bail!("{subject}: {}", String::from_utf8_lossy(&self.payload).trim_end()),
                 Frame::Pong => {}
             }
         }
-        let answer: Value = serde_json::from_slice(&self.payload)?;
+    }
+
+    /// Sends a request in JSON and returns the answer.
+    pub(crate) async fn ask(&mut self, subject: &str, body: &Value) -> anyhow::Result<Value> {
+        let answer = self.request(subject, None, body.to_string().as_bytes()).await?;
+        let answer: Value = serde_json::from_slice(answer)?;
         match answer.get("error") {
             Some(error) => bail!("{subject}: {error}"),
             None => Ok(answer),
@@ -164,17 +206,16 @@ impl NatsClient {
         Ok(())
     }
 
-    /// Acknowledges messages of the consumer without end, and calls `on_done` for each. Up to `capacity` are on their
-    /// way.
-    pub(crate) async fn work(&mut self, capacity: u32, on_done: impl Fn()) -> anyhow::Result<()> {
-        let inbox = self.inbox.clone();
+    /// Acknowledges messages of a consumer (`STREAM.NAME`) without end, and calls `on_done` for each. Up to `capacity` are
+    /// on their way.
+    pub(crate) async fn work(&mut self, consumer: &str, capacity: u32, on_done: impl Fn()) -> anyhow::Result<()> {
+        let (inbox, next) = (self.inbox.clone(), format!("$JS.API.CONSUMER.MSG.NEXT.{consumer}"));
         let half = capacity / 2;
         let request = json!({"batch": half, "expires": EXPIRES_NS}).to_string();
         let mut expected = 0;
         loop {
             while expected <= half {
-                let next = "$JS.API.CONSUMER.MSG.NEXT.jobs.work";
-                self.write(next, Some(&inbox), request.as_bytes()).await?;
+                self.write(&next, Some(&inbox), request.as_bytes()).await?;
                 expected += half;
             }
             // Buffered messages are answered together.
@@ -224,16 +265,20 @@ impl NatsClient {
             let words: Vec<&str> = line.split(' ').collect();
             match words[..] {
                 ["MSG", _, _, ref rest @ ..] | ["HMSG", _, _, ref rest @ .., _] => {
-                    let is_status = words[0] == "HMSG";
-                    // The size of everything is the last word.
+                    // The last word is the size of everything; before it, `HMSG` has the size of the headers.
                     let size: usize = words.last().context("a size")?.parse()?;
-                    let reply = match (is_status, rest) {
-                        (false, [reply, _]) => Some((*reply).to_owned()),
+                    self.header_bytes = match words[0] {
+                        "HMSG" => rest.last().context("a size")?.parse()?,
+                        _ => 0,
+                    };
+                    let reply = match rest {
+                        [reply, _] => Some((*reply).to_owned()),
                         _ => None,
                     };
                     self.payload.resize(size + 2, 0);
                     self.reader.read_exact(&mut self.payload).await?;
                     self.payload.truncate(size);
+                    let is_status = self.header_bytes > 0 && self.payload.starts_with(b"NATS/1.0 ");
                     return Ok(match is_status {
                         true => Frame::Status,
                         false => Frame::Message { reply },

@@ -1,20 +1,23 @@
-//! The benchmark of brokers, of meshes with up to a hundred nodes, of the program's start, and of feeds on disk. Prints
-//! Markdown and JSON lines. `scripts/bench` builds and runs it.
+//! The benchmark of brokers, of meshes with up to a hundred nodes, of the program's start, of feeds on disk and
+//! of streams. Prints Markdown and JSON lines. `scripts/bench` builds and runs it.
 //!
 //! With a hidden command it is one of the measured processes (see [`process`]), which the benchmark starts itself.
 
 mod arguments;
 mod broker;
+mod callers;
 mod crowd;
 mod disk;
 mod isolation;
 mod jetstream;
 mod mesh;
+mod postgres;
 mod process;
 mod program;
 mod queues;
 mod scale;
 mod start;
+mod streams;
 
 use anyhow::Context;
 use bellwether_tests::benchmark::{Machine, Report, StatusLine};
@@ -66,6 +69,7 @@ async fn report(bench: &Command, passes: usize, status: &StatusLine) -> anyhow::
         Command::Start => start::measure(passes, status).await,
         Command::Disk(options) => disk::measure(options, passes, status).await,
         Command::Queues => queues::measure(passes, status).await,
+        Command::Streams(options) => streams::measure(options, passes, status).await,
         Command::Process { .. } | Command::Nodes { .. } => anyhow::bail!("this command is not a benchmark"),
     }
 }

@@ -2,20 +2,16 @@
 
 use std::fmt;
 
-use anyhow::Context;
 use bellwether::{ContentType, Draft, Node, Topic};
-use bellwether_tests::benchmark::percentile;
-use tokio::task::JoinSet;
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::Duration;
 
 use super::INSTANCE;
 use super::system::RunningSystem;
+use crate::callers::{self, Caller};
 use crate::jetstream::NatsClient;
 
 /// Duration of one measurement.
 pub(crate) const PASS: Duration = Duration::from_millis(750);
-/// Time limit for a measurement, on a disk that is as good as stuck.
-const WITHIN: Duration = Duration::from_secs(30);
 
 /// The messages to publish.
 #[derive(Debug, Clone, Copy)]
@@ -62,9 +58,9 @@ impl fmt::Display for Case {
     }
 }
 
-impl Publisher {
+impl Caller for Publisher {
     /// Publishes, and waits until everything is stored.
-    async fn publish(&mut self) -> anyhow::Result<()> {
+    async fn call(&mut self) -> anyhow::Result<()> {
         match self {
             Self::Embedded { node, draft, together } => {
                 let mut last = node.publish(INSTANCE, draft)?;
@@ -90,36 +86,14 @@ pub(crate) fn draft(payload_bytes: usize) -> anyhow::Result<Draft> {
 
 /// Lets publishers publish for a while.
 pub(crate) async fn store(system: &RunningSystem, case: &Case) -> anyhow::Result<Stored> {
-    let storing = async {
-        let mut publishers = Vec::new();
-        for _ in 0..case.publishers {
-            publishers.push(system.publisher(case).await?);
-        }
-        let began = Instant::now();
-        let mut running = JoinSet::new();
-        for mut publisher in publishers {
-            running.spawn(async move {
-                let mut waits = Vec::new();
-                while began.elapsed() < PASS {
-                    let start = Instant::now();
-                    publisher.publish().await?;
-                    waits.push(start.elapsed().as_nanos() as u64);
-                }
-                anyhow::Ok(waits)
-            });
-        }
-        let mut waits = Vec::new();
-        while let Some(publisher) = running.join_next().await {
-            waits.extend(publisher??);
-        }
-        waits.sort_unstable();
-        Ok(Stored {
-            messages_per_s: (waits.len() * case.together) as f64 / began.elapsed().as_secs_f64(),
-            p50_ns: percentile(&waits, 500) as f64,
-            p99_ns: percentile(&waits, 990) as f64,
-        })
-    };
-    timeout(WITHIN, storing)
-        .await
-        .with_context(|| format!("not stored within {WITHIN:?}"))?
+    let mut publishers = Vec::new();
+    for _ in 0..case.publishers {
+        publishers.push(system.publisher(case).await?);
+    }
+    let calls = callers::run(&mut publishers, PASS).await?;
+    Ok(Stored {
+        messages_per_s: calls.per_s * case.together as f64,
+        p50_ns: calls.p50_ns,
+        p99_ns: calls.p99_ns,
+    })
 }

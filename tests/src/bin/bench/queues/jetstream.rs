@@ -54,7 +54,7 @@ pub(super) async fn work(workers: usize, server: &JetStreamServer) -> anyhow::Re
         running.spawn(async move {
             tokio::select! {
                 biased;
-                worked = client.work(CAPACITY, || progress.count()) => worked?,
+                worked = client.work("jobs.work", CAPACITY, || progress.count()) => worked?,
                 () = progress.is_over.cancelled() => {}
             }
             client.flush().await
