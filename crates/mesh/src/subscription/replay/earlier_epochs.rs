@@ -112,6 +112,9 @@ impl ReplayTask<'_> {
                 at => at,
             };
             self.positions.set(&feed.source, Start { epoch, at });
+            // If another node has restarted before the first round, this feed was opened before. A later round would
+            // take that feed, and deliver its messages again.
+            self.opened.retain(|earlier| earlier.source != feed.source);
             self.opened.push(feed);
         }
     }
