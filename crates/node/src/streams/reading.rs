@@ -126,8 +126,7 @@ impl Stream {
                 ..Page::default()
             });
         }
-        let has_topics = !read.patterns.is_empty() && read.patterns.iter().all(|pattern| pattern.is_literal());
-        let mut found = match (read.last_per_topic, has_topics) {
+        let mut found = match (read.last_per_topic, read.has_only_topics()) {
             (true, _) => self.newest_of_topics(&read, last, read.max)?,
             (false, true) => self.rows_of_topics(&read, last)?,
             (false, false) => return self.search(&read, last),
@@ -273,16 +272,21 @@ impl Stream {
                 }
             }
         };
+        let mut visit = |topic: &str, row: Row| {
+            if row.number <= read.after || !read.selects(topic) {
+                return;
+            }
+            match self.with_state(|state| state.removed.has(topic, row.number)) {
+                true => replaced.push((Box::<str>::from(topic), row)),
+                false => add(row),
+            }
+        };
         for beginning in read.beginnings() {
-            self.topics.for_each_topic(beginning, |topic, row| {
-                if row.number <= read.after || !read.selects(topic) {
-                    return;
-                }
-                match self.with_state(|state| state.removed.has(topic, row.number)) {
-                    true => replaced.push((Box::<str>::from(topic), row)),
-                    false => add(row),
-                }
-            })?;
+            if !read.has_only_topics() {
+                self.topics.for_each_topic(beginning, &mut visit)?;
+            } else if let Some(row) = self.topics.newest(beginning)? {
+                visit(beginning, row);
+            }
         }
         // Where the last message was removed alone, the one before it is the newest.
         for (topic, row) in replaced {
@@ -377,6 +381,11 @@ impl ReadStream {
             max: self.max.max(1),
             ..*self
         }
+    }
+
+    /// Whether it names its topics without wildcards, so that each can be looked up in the index.
+    fn has_only_topics(&self) -> bool {
+        !self.patterns.is_empty() && self.patterns.iter().all(|pattern| pattern.is_literal())
     }
 
     /// The beginnings that the selected topics have.
