@@ -317,14 +317,15 @@ impl Home {
             Some(stream) => stream.clone(),
             None => {
                 let (this, id) = (self.clone(), definition.id);
-                // No other thread may open the same files after the caller has gone.
-                let opening = async move {
+                // No other thread may open the same files after the caller has gone. Boxed, because this large future would
+                // otherwise be a part of each request.
+                let opening = Box::pin(async move {
                     let stream = cell.get_or_try_init(|| this.open_first(id)).await?.clone();
                     if !stream.is_started.swap(true, Ordering::Relaxed) {
                         this.start_tasks(&stream);
                     }
                     Ok::<_, StreamError>(stream)
-                };
+                });
                 self.complete(opening).await?
             }
         };
