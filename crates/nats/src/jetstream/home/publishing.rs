@@ -36,6 +36,8 @@ pub(crate) struct Targets {
     changes: watch::Receiver<()>,
     has_streams: bool,
     known: HashMap<(Instance, Topic), Option<Arc<Target>>>,
+    /// To read the configuration of a stream costs more than an append, so it is not done for each topic.
+    streams: HashMap<StreamName, Arc<Target>>,
 }
 
 /// What a publisher asks for, beside storing its message.
@@ -65,6 +67,7 @@ impl Targets {
             changes,
             has_streams: false,
             known: HashMap::new(),
+            streams: HashMap::new(),
         }
     }
 
@@ -74,6 +77,7 @@ impl Targets {
         if self.changes.has_changed().unwrap_or(false) {
             self.changes.mark_unchanged();
             self.known.clear();
+            self.streams.clear();
             self.has_streams = !server.node.streams().list().is_empty();
         }
         if !self.has_streams {
@@ -84,10 +88,13 @@ impl Targets {
             return known.clone();
         }
         let streams = server.node.streams();
-        let found = streams.stream_of(instance, topic).and_then(|name| streams.get(&name));
-        let target = found.map(|info| {
+        let target = streams.stream_of(instance, topic).and_then(|name| {
+            if let Some(known) = self.streams.get(&name) {
+                return Some(known.clone());
+            }
+            let info = streams.get(&name)?;
             let config = HomeConfig::of(&info);
-            Arc::new(Target {
+            let target = Arc::new(Target {
                 name: info.name.clone(),
                 max_message: usize::try_from(config.number("max_msg_size"))
                     .ok()
@@ -95,7 +102,9 @@ impl Targets {
                 is_silent: config.flag("no_ack"),
                 allows_rollup: config.flag("allow_rollup_hdrs"),
                 is_sealed: config.flag("sealed"),
-            })
+            });
+            self.streams.insert(name, target.clone());
+            Some(target)
         });
         if self.known.len() >= MAX_KNOWN {
             self.known.clear();
