@@ -3,6 +3,7 @@
 
 use anyhow::Context;
 use serde::Deserialize;
+use serde_json::json;
 
 use super::results::Metric;
 use super::system::{Kept, Servers, System, start_all, stop_all};
@@ -76,10 +77,18 @@ pub(super) async fn measure(run: &mut Run<'_>) -> anyhow::Result<()> {
                         topics: topics.map(|topic| (topic, 1)).collect(),
                     }
                 }
-                _ => Appender {
-                    connection: Connection::Nats(running.client().await?),
-                    topics: topics.map(|topic| (topic, topic + 1)).collect(),
-                },
+                _ => {
+                    let (mut client, mut numbered) = (running.client().await?, Vec::new());
+                    for topic in topics {
+                        let request = json!({"last_by_subj": Kept::Stream.subject(topic)});
+                        let last = client.ask("$JS.API.STREAM.MSG.GET.bench", &request).await?;
+                        numbered.push((topic, last["message"]["seq"].as_u64().context("no number")?));
+                    }
+                    Appender {
+                        connection: Connection::Nats(client),
+                        topics: numbered,
+                    }
+                }
             });
         }
         turns.push((running.system, appenders));

@@ -195,7 +195,7 @@ impl Running {
         Ok(())
     }
 
-    /// Adds messages in order. The message with index `i` is on the topic `i % topics`.
+    /// Adds messages. The message with index `i` is on the topic `i % topics`.
     pub(super) async fn fill(&self, indices: Range<u64>, topics: u64) -> anyhow::Result<()> {
         if let Servers::Postgres(server) = &self.servers {
             let (first, end, bytes) = (indices.start, indices.end, PAYLOAD.len());
