@@ -284,7 +284,11 @@ impl NatsClient {
                         false => Frame::Message { reply },
                     });
                 }
-                ["PING"] => self.out.extend_from_slice(b"PONG\r\n"),
+                ["PING"] => {
+                    // With the requests that wait: this may have been the last frame until they are sent.
+                    self.out.extend_from_slice(b"PONG\r\n");
+                    self.send().await?;
+                }
                 ["PONG"] => return Ok(Frame::Pong),
                 ["INFO", ..] | ["+OK"] => {}
                 _ => bail!("the server has sent `{line}`"),
