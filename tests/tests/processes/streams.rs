@@ -1,4 +1,5 @@
-//! Streams with a home: whatever was answered is there after all nodes were killed, and after the home was lost.
+//! Streams with a home: whatever was answered is there after all nodes were killed, and after the home was lost,
+//! and the order of a client is kept.
 
 mod ledger;
 mod load;
@@ -9,6 +10,8 @@ use bellwether_tests::deadline::{eventually, patiently};
 use bellwether_tests::environment::is_soak;
 use bellwether_tests::{Lab, Process};
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 use self::ledger::{Ledger, read_all};
 use self::load::Load;
@@ -129,4 +132,30 @@ async fn nothing_answered_is_missing_after_the_home_was_lost() {
     elsewhere.until_answered(ANSWERS).await;
     elsewhere.finish().await;
     ledger.check_stream(STREAM, &read_all(&holder, STREAM).await);
+}
+
+/// Goal: a NATS client that does not wait for each acknowledgement finds its messages in its order. Method: it writes many
+/// more publishes at once than a task of tokio handles before it yields.
+#[tokio::test]
+async fn publishes_of_one_nats_client_are_numbered_in_their_order() {
+    const MESSAGES: usize = 2000;
+    let lab = Lab::default();
+    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    create(&node, "orders", 0).await;
+    let sent: Vec<String> = (0..MESSAGES).map(|index| format!("order-{index}")).collect();
+    let publish = |text: &String| format!("PUB audit.orders.new _INBOX.1 {}\r\n{text}\r\n", text.len());
+    let requests = format!(
+        "CONNECT {{\"verbose\":false}}\r\n{}",
+        sent.iter().map(publish).collect::<String>()
+    );
+    let mut connection = TcpStream::connect(node.nats()).await.unwrap();
+    connection.write_all(requests.as_bytes()).await.unwrap();
+
+    let messages = eventually("all are appended", async || {
+        Some(read_all(&node, "orders").await).filter(|messages| messages.len() >= MESSAGES)
+    })
+    .await;
+    for (read, sent) in messages.iter().zip(&sent) {
+        assert_eq!(read.message.payload, *sent, "number {}", read.number);
+    }
 }

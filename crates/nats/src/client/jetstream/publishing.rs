@@ -110,7 +110,8 @@ impl Client {
         let draft = self.drafts.complete(message.payload);
         let appending = target.clone().append(&self.server, message, draft, may_purge);
         let reply = String::from_utf8_lossy(message.reply.unwrap_or_default()).into_owned();
-        match appending {
+        // An append that tokio interrupts before it is queued would be overtaken by later ones of this client.
+        match appending.map(tokio::task::unconstrained) {
             Ok(appending) => self
                 .jetstream()
                 .call(&reply, async move { Some((String::new(), appending.await)) }),
