@@ -63,7 +63,8 @@ impl Client {
     ) {
         let (target, streams) = (target.clone(), self.server.node.streams());
         self.jetstream().call(reply, async move {
-            let outcome = target.append(&streams, messages).await;
+            // An append that tokio interrupts before it is queued would be overtaken by later ones of this client.
+            let outcome = tokio::task::unconstrained(target.append(&streams, messages)).await;
             let batch = batch.as_ref().map(|(id, count)| (id.as_str(), *count));
             Some((String::new(), target.answer(outcome, batch)))
         });
