@@ -354,7 +354,7 @@ impl Stream {
 
     /// Publishes appended messages on their topics.
     async fn publish_appended(self: &Arc<Self>) {
-        let mut stored = self.stored.subscribe();
+        let (mut stored, mut scan) = (self.stored.subscribe(), None);
         loop {
             let last = stored.borrow_and_update().last;
             let after = self.exchange.progress.lock().published;
@@ -364,7 +364,7 @@ impl Stream {
                 }
                 continue;
             }
-            let (messages, through) = match self.next_stored(after).await {
+            let (messages, through) = match self.next_stored(after, &mut scan).await {
                 Ok(next) => next,
                 Err(err) => {
                     tracing::warn!(stream = %self.name(), %err, "appended messages cannot be read: they are published on their topics later");
@@ -417,7 +417,9 @@ impl Stream {
     }
 
     /// The next messages after a number, also those that were removed since, and the number up to which these are all.
-    async fn next_stored(&self, after: u64) -> io::Result<(Vec<Envelope>, u64)> {
+    /// `scan` is kept from one call to the next while they are on disk: a new one reads its file from the beginning.
+    async fn next_stored(&self, after: u64, scan: &mut Option<StreamScan>) -> io::Result<(Vec<Envelope>, u64)> {
+        let continued = scan.take().filter(|scan| scan.next_number() == after + 1);
         let in_memory = self.with_state(|state| {
             let has_next = state.tail.front()?.first_seq() <= after + 1;
             let next = state.tail.iter().find(|batch| batch.last_seq() > after)?;
@@ -427,8 +429,10 @@ impl Stream {
             let messages = batch.envelopes().filter(|message| message.seq() > after);
             return Ok((messages.collect(), batch.last_seq()));
         }
-        let log = self.log.clone();
-        let next = on_disk(&*self.node.disk, move || StreamScan::new(log, after + 1).next_part()).await?;
+        let mut reading = continued.unwrap_or_else(|| StreamScan::new(self.log.clone(), after + 1));
+        let (next, reading) = on_disk(&*self.node.disk, move || (reading.next_part(), reading)).await;
+        let next = next?;
+        *scan = next.is_some().then_some(reading);
         Ok(match next {
             Some(part) => {
                 let messages = part.messages.into_iter().map(|(message, _)| message);
