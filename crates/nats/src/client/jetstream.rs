@@ -171,10 +171,13 @@ impl Client {
         self.jetstream.get_or_insert_default()
     }
 
-    /// Publishes a request for those that subscribe to its subject, if the client may publish there.
+    /// Publishes a request for those that subscribe to its subject, if the client may publish there and is within its limits.
     fn show_request(&mut self, message: &Publish<'_>) {
         let is_watched = place_of(message.subject).is_ok_and(|(_, topic)| self.server.is_watched(&topic));
-        if is_watched && let Ok(instance) = self.prepare_draft(message) {
+        if is_watched
+            && matches!(self.check_limits(message), Ok(None))
+            && let Ok(instance) = self.prepare_draft(message)
+        {
             // The request is carried out in any case.
             let _ = self
                 .server

@@ -233,7 +233,7 @@ impl Client {
     }
 
     /// Counts a message. Over the rate limit, returns a pause: the client is not read until the message is allowed.
-    fn check_limits(&self, message: &Publish<'_>) -> Result<Option<Hold>, Fault> {
+    pub(super) fn check_limits(&self, message: &Publish<'_>) -> Result<Option<Hold>, Fault> {
         let bytes = message.payload.len();
         let session = self.session.as_ref().filter(|_| self.rights.has_limit_for(bytes));
         match session.map_or(Ok(()), |session| session.spend(bytes, self.input_at)) {

@@ -1,6 +1,8 @@
 //! Events of JetStream, for those that subscribe to them by name. Wildcards such as `>` or `events:*` alone get none: work
 //! groups and webhooks with such patterns expect only what programs publish.
 
+use std::sync::Arc;
+
 use bellwether::{DEFAULT_EVENT, Draft, Instance, Pattern, Timestamp, Topic};
 use serde_json::{Value, json};
 
@@ -31,18 +33,19 @@ impl ServerContext {
         );
     }
 
-    /// Announces that a client gives up a message.
-    pub(crate) fn advise_terminated(&self, ack: &AckSubject<'_>, reason: &str) {
+    /// Returns the function that announces that a client has given up a message.
+    pub(crate) fn advise_terminated(
+        self: &Arc<Self>,
+        ack: &AckSubject<'_>,
+        reason: &str,
+    ) -> impl FnOnce() + Send + use<> {
         let AckSubject { stream, consumer, .. } = ack;
         let fields = json!({
             "stream": stream, "consumer": consumer, "consumer_seq": ack.number, "stream_seq": ack.sequence,
             "deliveries": ack.delivery, "reason": reason,
         });
-        self.advise(
-            &format!("CONSUMER.MSG_TERMINATED.{stream}.{consumer}"),
-            "terminated",
-            fields,
-        );
+        let (this, subject) = (self.clone(), format!("CONSUMER.MSG_TERMINATED.{stream}.{consumer}"));
+        move || this.advise(&subject, "terminated", fields)
     }
 
     fn advise(&self, subject: &str, kind: &str, mut advisory: Value) {

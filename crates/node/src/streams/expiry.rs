@@ -92,6 +92,17 @@ impl Writer {
             stream.next_expiry.send_replace(Some(now.after(COPIES_PAUSE)));
             return;
         }
+        let one = Purge {
+            pattern: None,
+            from: Some(1),
+            through: 1,
+        };
+        // First: after an error, the whole log is read again.
+        if let Err(err) = stream.with_state(|state| state.removed.check(&one)) {
+            tracing::warn!(stream = %stream.name(), %err, "messages of a stream have expired, and stay");
+            stream.next_expiry.send_replace(Some(now.after(MAX_PAUSE)));
+            return;
+        }
         let next = match self.remove_due(stream, now) {
             Ok(()) => self.expiring.next_due(),
             Err(err) => {

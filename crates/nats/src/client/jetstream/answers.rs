@@ -64,9 +64,10 @@ impl Client {
         {
             self.on_pull(ack.stream, ack.consumer, next, reply);
         }
-        if let Answer::GiveUp { reason } = &answer {
-            self.server.advise_terminated(ack, reason);
-        }
+        let advise = match &answer {
+            Answer::GiveUp { reason } => Some(self.server.advise_terminated(ack, reason)),
+            _ => None,
+        };
         let node = self.server.node.clone();
         let wants_confirmation = reply.is_some() && next.is_none();
         let mut answering = Box::pin(async move {
@@ -75,7 +76,12 @@ impl Client {
                 false => node.answer_job(&group, &job, answer).await,
             };
             match answered {
-                Ok(()) => wants_confirmation.then(|| (String::new(), Vec::new())),
+                Ok(()) => {
+                    if let Some(advise) = advise {
+                        advise();
+                    }
+                    wants_confirmation.then(|| (String::new(), Vec::new()))
+                }
                 // It came too late or was lost: the client must not consider the message done.
                 Err(err) => {
                     tracing::debug!(%err, "a NATS client has answered a message in vain");

@@ -60,19 +60,13 @@ impl Views for ServerContext {
                     )));
                 }
             }
-            let mut groups = self.old_groups(&name).await?;
-            let replaced = self.replace(&mut groups).await;
-            if replaced.is_err() {
-                for group in groups {
-                    // Refused for a group that is replaced already. Otherwise its pause ends by itself.
-                    let _ = self.node.set_group(&group.name, group.before);
-                }
-            }
-            replaced?;
+            self.replace_groups(&name).await?;
             if view.is_some() {
                 // Fails if another call was faster.
                 let _ =
                     self.change_definitions(|definitions| definitions.delete_stream(name.as_str(), Timestamp::now()));
+                // Clients may have created consumers of the view meanwhile.
+                self.replace_groups(&name).await?;
             }
             Ok(())
         })
@@ -109,7 +103,16 @@ impl ServerContext {
             return failed("its configuration has no JSON form".to_owned());
         };
         config.retain(|field, _| {
-            ["name", "subjects", "description", "metadata", "no_ack", "allow_direct"].contains(&field.as_str())
+            [
+                "name",
+                "subjects",
+                "description",
+                "metadata",
+                "no_ack",
+                "allow_direct",
+                "allow_msg_ttl",
+            ]
+            .contains(&field.as_str())
         });
         let (_, mut settings) =
             HomeConfig::read(config).map_err(|err| AdoptError::Failed(err.description().to_owned()))?;
@@ -121,6 +124,22 @@ impl ServerContext {
                 failed("a node does not send its messages: repeat the request when all nodes are running".to_owned())
             }
         }
+    }
+
+    /// Lets the consumers of a stream work on it. After an error, those that do not yet go on as before.
+    async fn replace_groups(&self, stream: &StreamName) -> Result<(), AdoptError> {
+        let mut groups = self.old_groups(stream).await?;
+        let replaced = self.replace(&mut groups).await;
+        if replaced.is_err() {
+            for group in groups
+                .into_iter()
+                .filter(|group| self.node.group(&group.name).is_some())
+            {
+                // Refused for a group that is replaced already. Otherwise its pause ends by itself.
+                let _ = self.node.set_group(&group.name, group.before);
+            }
+        }
+        replaced
     }
 
     /// The consumers of a stream whose groups still work on the instance.

@@ -53,10 +53,12 @@ impl Call {
         }
         let is_new = match &known {
             None if is_update => return Err(ApiError::STREAM_NOT_FOUND),
-            Some(known) if !is_update => match HomeConfig::of(known) == config || suits_adopted(known, &settings) {
-                true => false,
-                false => return Err(ApiError::NAME_IN_USE),
-            },
+            Some(known) if !is_update => {
+                match HomeConfig::of(known) == config || suits_adopted(known, &config, &settings) {
+                    true => false,
+                    false => return Err(ApiError::NAME_IN_USE),
+                }
+            }
             _ => {
                 known.iter().try_for_each(|known| config.check_update(known))?;
                 let home = config.home()?.unwrap_or_else(|| self.server.node.id().clone());
@@ -212,10 +214,17 @@ impl Call {
 
 /// Whether a stream was a view, and a client creates it as it did then. A view has not kept all of its configuration, and has
 /// had no limits: those that it has got since do not count.
-fn suits_adopted(known: &StreamInfo, wanted: &StreamSettings) -> bool {
+fn suits_adopted(known: &StreamInfo, config: &HomeConfig, wanted: &StreamSettings) -> bool {
+    let has = HomeConfig::of(known);
+    // These would have no effect.
+    let mut flags = ["allow_msg_ttl", "allow_atomic", "allow_batched", "allow_rollup_hdrs"].into_iter();
+    let size = config.number("max_msg_size");
+    if flags.any(|flag| config.flag(flag) && !has.flag(flag)) || (size > 0 && size != has.number("max_msg_size")) {
+        return false;
+    }
     let mut plain = StreamSettings::new(known.settings.instance, wanted.patterns.clone());
     plain.extra.clone_from(&wanted.extra);
     plain.additions.removes_expired = wanted.additions.removes_expired;
-    let has_subjects = patterns_of(&HomeConfig::of(known).summary().subjects) == wanted.patterns;
+    let has_subjects = patterns_of(&has.summary().subjects) == wanted.patterns;
     known.settings.additions.captures_from.is_some() && has_subjects && plain == *wanted
 }
