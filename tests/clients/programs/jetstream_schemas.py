@@ -63,7 +63,8 @@ async def main():
     for name, config in consumers.items():
         await ask(f"CONSUMER.CREATE.ORDERS.{name}", {"stream_name": "ORDERS", "config": config})
         await ask(f"CONSUMER.INFO.ORDERS.{name}")
-    await ask("CONSUMER.RESET.ORDERS.billing", fails=True)
+    await ask("CONSUMER.RESET.ORDERS.billing")
+    await ask("CONSUMER.RESET.ORDERS.nobody", fails=True)
     await ask("CONSUMER.NAMES.ORDERS")
     await ask("CONSUMER.LIST.ORDERS")
     await ask("CONSUMER.DELETE.ORDERS.reader")

@@ -143,9 +143,13 @@ async fn publishes_of_one_nats_client_are_numbered_in_their_order() {
     let node = lab.node("a").nats("127.0.0.1:0").start().await;
     create(&node, "orders", 0).await;
     let sent: Vec<String> = (0..MESSAGES).map(|index| format!("order-{index}")).collect();
-    let publish = |text: &String| format!("PUB audit.orders.new _INBOX.1 {}\r\n{text}\r\n", text.len());
+    let headers = "NATS/1.0\r\nContent-Type: text/plain\r\n\r\n";
+    let publish = |text: &String| {
+        let (head, all) = (headers.len(), headers.len() + text.len());
+        format!("HPUB audit.orders.new _INBOX.1 {head} {all}\r\n{headers}{text}\r\n")
+    };
     let requests = format!(
-        "CONNECT {{\"verbose\":false}}\r\n{}",
+        "CONNECT {{\"verbose\":false,\"headers\":true}}\r\n{}",
         sent.iter().map(publish).collect::<String>()
     );
     let mut connection = TcpStream::connect(node.nats()).await.unwrap();

@@ -66,6 +66,8 @@ fn every_operation_has_a_summary_and_responses() {
             "/take",
             "/test",
             "/enable",
+            "/move",
+            "/adopt",
             "/v1/reload",
             "/v1/drain",
             "/v1/leave",
