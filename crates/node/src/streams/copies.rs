@@ -11,9 +11,11 @@
 //! A [survey](CopyQuestion::Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
 //! a home that was replaced can change a copy.
 
+mod following;
 mod held;
 mod holding;
 mod moving;
+mod restoring;
 mod sending;
 
 use std::io;
