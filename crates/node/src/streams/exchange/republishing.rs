@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bellwether_message::{Draft, Envelope, Headers, IDEMPOTENCY_KEY, Topic};
 use bellwether_streams::Republish;
+use bellwether_text::percent_decoded;
 
 use crate::streams::RESERVED_HEADERS;
 use crate::streams::home::on_disk;
@@ -78,11 +79,5 @@ impl Stream {
 /// The subject of a topic below `$nats`, whose levels are percent-encoded tokens.
 fn subject_of(topic: &str) -> String {
     let levels = topic.split_once(':').map_or("", |(_, levels)| levels).replace(':', ".");
-    let mut parts = levels.split('%');
-    let mut subject = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let (code, rest) = part.split_at_checked(2).unwrap_or_default();
-        subject.extend(u8::from_str_radix(code, 16).into_iter().chain(rest.bytes()));
-    }
-    String::from_utf8_lossy(&subject).into_owned()
+    percent_decoded(levels.as_bytes()).unwrap_or(levels)
 }
