@@ -92,7 +92,7 @@ list_routes! {
 
     /// Give a JetStream stream of release 0.1 a home
     /// This node must serve NATS clients, and becomes the home. The stream gets the messages that the nodes retain, and
-    /// its consumers go on with those that are open. After an error, the request can be repeated.
+    /// its consumers go on with the open messages. After an error, the request can be repeated.
     /// 200 Stream - the stream as it is now
     POST "/v1/streams/{stream}/adopt" adopt_stream = adopt, with STREAM_NAME,
         errors BadQuery BadField UnknownStream HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;

@@ -94,7 +94,7 @@ struct Create {
     /// Number of other nodes that keep a copy, up to 4 [default: 0]
     #[arg(long, value_name = "N", value_parser = copies)]
     copies: Option<Value>,
-    /// Node that is to keep a new bucket [default: the one that is asked]
+    /// Node that is to keep a new bucket [default: the node that is asked]
     #[arg(long, value_name = "NODE")]
     home: Option<NodeId>,
 }

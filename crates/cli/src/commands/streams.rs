@@ -81,7 +81,7 @@ struct Create {
     /// Patterns of its topics, such as `orders:*`; each topic belongs to one stream
     #[arg(required = true, value_name = "PATTERN")]
     patterns: Vec<Pattern>,
-    /// Node that is to keep the stream [default: the one that is asked]
+    /// Node that is to keep the stream [default: the node that is asked]
     #[arg(long, value_name = "NODE")]
     home: Option<NodeId>,
     #[command(flatten)]

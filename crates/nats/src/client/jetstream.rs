@@ -171,7 +171,7 @@ impl Client {
         self.jetstream.get_or_insert_default()
     }
 
-    /// Publishes a request for those that subscribe to its subject, if the client may publish there and is within its limits.
+    /// Publishes a request for the subscribers of its subject, if the client may publish there and is within its limits.
     fn show_request(&mut self, message: &Publish<'_>) {
         let is_watched = place_of(message.subject).is_ok_and(|(_, topic)| self.server.is_watched(&topic));
         if is_watched

@@ -1,4 +1,4 @@
-//! Events of JetStream, for those that subscribe to them by name. Wildcards such as `>` or `events:*` alone get none: work
+//! Events of JetStream, for clients that subscribe to them by name. Wildcards such as `>` or `events:*` alone get none: work
 //! groups and webhooks with such patterns expect only what programs publish.
 
 use std::sync::Arc;

@@ -23,7 +23,7 @@ pub trait Views: Send + Sync {
 
 impl Streams {
     /// Makes this node the home of a JetStream stream that release 0.1 has created. The stream gets the messages that the
-    /// nodes retain, and its consumers go on with those that are open. The node must serve NATS clients.
+    /// nodes retain, and its consumers go on with the open messages. The node must serve NATS clients.
     ///
     /// If it fails, or the future is dropped, clients go on as before, and it can be called again.
     ///

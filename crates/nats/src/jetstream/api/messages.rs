@@ -114,7 +114,7 @@ impl Call {
     }
 }
 
-/// The headers of the response to a direct get: the place of the message, and those of its publisher.
+/// The headers of the response to a direct get: the place of the message, and its publisher's headers.
 pub(crate) fn direct_headers(stream: &Stream, subject: &str, envelope: &Envelope) -> String {
     let mut lines = format!(
         "\r\nNats-Stream: {}\r\nNats-Subject: {subject}\r\nNats-Sequence: {}\r\nNats-Time-Stamp: {}",
