@@ -14,7 +14,7 @@ try {
   const row = page.locator('#alerts-list li').filter({ hasText: 'The disk of the archive is full' });
   await until('the alert is listed', async () => /critical/.test(await row.innerText()));
   await until('it is among the findings', async () => /An alert is open \(critical\): The disk of the archive is full/.test(await text(page, '#findings')));
-  assert.equal(await text(page, '#tally-alerts'), '1');
+  await until('the navigation counts it', async () => (await text(page, '#tally-alerts')) === '1');
   await until('it is counted', async () => /1$/.test(await text(page, '[data-metric=alerts]')));
   await screenshot(page, 'alerts-open-1440-light');
 

@@ -73,10 +73,11 @@ try {
   await until('there are no findings', async () => (await text(page, '#verdict-words')) === 'All is well');
   for (const [name, url] of Object.entries(urls)) {
     const members = await (await fetch(`${url}/v1/members`)).json();
-    assert.equal(await member(page, name).locator('[data-label=Epoch]').innerText(), String(members.find((one) => one.node === name).epoch));
+    const epoch = String(members.find((one) => one.node === name).epoch);
+    await until(`the epoch of ${name} is shown`, async () => (await member(page, name).locator('[data-label=Epoch]').innerText()) === epoch);
   }
   await until('the links are shown with their round-trip times', async () => (await page.locator('#topology .round-trip').count()) === 3);
-  assert.equal(await page.locator('#topology line.edge[data-edge=up]').count(), 3);
+  await until('all links are up', async () => (await page.locator('#topology line.edge[data-edge=up]').count()) === 3);
   await until('the lanes are shown', async () => /urgent .* lost/.test(await text(page, '#links-table [data-label=Lanes]')));
 
   await page.locator('#instances-idle').click();

@@ -16,13 +16,13 @@ try {
   await order('kill c');
   await memberIs(page, 'c', 'down');
   await until('it is among the findings, with the time', async () => /c is down\.[\s\S]*since \d\d:\d\d:\d\d/.test(await text(page, '#findings')));
-  assert.match(await text(page, '#verdict-words'), /problem/);
-  assert.equal(await text(page, '[data-metric=up]'), '2 of 3');
+  await until('the verdict names a problem', async () => /problem/.test(await text(page, '#verdict-words')));
+  await until('two nodes are up', async () => (await text(page, '[data-metric=up]')) === '2 of 3');
   await until('there is an alert, too', async () => (await text(page, '#alerts-list')).includes('Node c is down'));
   await until('one finding stands for both', async () => (await text(page, '#findings')).match(/c is down/g).length === 1);
   const health = (name) => page.locator(`#nodes [data-node=${name}]`);
-  assert.equal(await health('c').getAttribute('data-level'), 'bad');
-  assert.match(await health('c').getAttribute('aria-label'), /^c: c is down/);
+  await until('c has a problem', async () => (await health('c').getAttribute('data-level')) === 'bad');
+  await until('its button names the problem', async () => /^c: c is down/.test(await health('c').getAttribute('aria-label')));
   await health('b').press('Enter');
   await until('the instances are those of b', async () => (await page.locator('#scope').inputValue()) === 'b');
   await health('b').press('Enter');
@@ -50,7 +50,7 @@ try {
   await until('the tail shows the message', async () => /life:one/.test(await text(page, '#tail-rows')));
   await order('kill a');
   await until('the page reports the lost connection', async () => /This page has lost its connection to a /.test(await text(page, '#findings')));
-  assert.match(await text(page, '#connection'), /^lost a at/);
+  await until('so does its header', async () => /^lost a at/.test(await text(page, '#connection')));
   await screenshot(page, 'life-a-is-lost-dark');
   await order('start a');
   await until('the page is connected again', async () => (await text(page, '#connection')) === 'connected to a');

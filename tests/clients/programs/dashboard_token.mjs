@@ -28,7 +28,7 @@ try {
   // A test message can be published where the token permits it.
   await page.locator('#publish').waitFor();
   await page.locator('#publish summary').press(' ');
-  assert.deepEqual(await page.locator('#publish-instance option').allTextContents(), ['alerts']);
+  await until('only `alerts` is offered', async () => (await page.locator('#publish-instance option').allTextContents()).join() === 'alerts');
   await page.fill('#publish-payload', '{"exact":12345678901234567890}');
   await page.fill('#publish-topic', 'tests:form');
   await page.locator('#publish-topic').press('Enter');

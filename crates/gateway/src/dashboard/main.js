@@ -104,7 +104,7 @@ async function loadData() {
   endpoints.load();
   publishForm.load();
   try {
-    mesh.setMembers(await getJson('v1/members'));
+    mesh.onMembers(await getJson('v1/members'));
   } catch {
     // A lost node is reported already, and the next request will try again.
   }

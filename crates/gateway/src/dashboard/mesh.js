@@ -117,8 +117,18 @@ export class Mesh {
   #reporting = [];
   #links = new Map();
 
+  /**
+   * Takes a list of members that was requested. While the viewer's snapshots arrive, only they count: an older snapshot may
+   * follow the list, and a node would change its state back and forth.
+   */
+  onMembers(members) {
+    const viewer = this.nodes.get(this.viewer);
+    const isOfViewer = members.some((member) => member.state === 'self' && member.node === this.viewer);
+    if (!viewer || !isOfViewer || this.isSilent(viewer)) this.#setMembers(members);
+  }
+
   /** Updates the members from the viewer node's list. Nodes that have left are missing in it. */
-  setMembers(members) {
+  #setMembers(members) {
     for (const member of members) {
       if (member.state === 'self') this.viewer = member.node;
       this.#setState(this.#node(member.node), member.state);
@@ -137,7 +147,7 @@ export class Mesh {
     const node = this.#formerNodes.get(snapshot.node) ?? this.#node(snapshot.node);
     const before = node.onSnapshot(snapshot, now, Math.floor(Date.now() / 1000));
     if (before) this.#recordDrops(before, snapshot);
-    if (snapshot.node === this.viewer) this.setMembers(snapshot.members);
+    if (snapshot.node === this.viewer) this.#setMembers(snapshot.members);
   }
 
   #node(name) {
