@@ -15,6 +15,7 @@ mod processes {
     mod jobs;
     mod joining;
     mod membership;
+    mod orders;
     mod publishing;
     mod reporting;
     mod resuming;

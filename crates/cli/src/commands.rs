@@ -19,6 +19,7 @@ mod kv;
 mod later;
 mod lists;
 mod message_command;
+mod processes;
 mod publish;
 mod reply;
 mod request;
@@ -81,6 +82,7 @@ commands! {
     "Distribute work" {
         Work(work::Work),
         Groups(groups::Groups),
+        Processes(processes::Processes),
     }
     "Keep events" {
         Streams(streams::Streams),

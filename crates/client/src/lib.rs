@@ -100,7 +100,7 @@ pub use self::streams::{
     AppendError, Appended, Expect, ReadStream, StreamHandle, StreamMessage, StreamPage, StreamReader,
 };
 pub use self::subscription::{Item, StreamError, Subscribe, SubscribeError, Subscription};
-pub use self::work::{Job, Work, WorkItem, Worker};
+pub use self::work::{Job, MessageOutcome, Work, WorkItem, Worker};
 pub use bellwether_message::views::{
     ClientInfo, EpochEnded, ForeignNode, Gap, GroupFigures, InstanceInfo, InstanceSnapshot, LaneSnapshot, LaterMessage,
     Link, Live, Member, PeerOutcome, ProcessSnapshot, Snapshot, Subscriber, WorstSubscriber,

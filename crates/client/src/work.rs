@@ -15,6 +15,7 @@ use bytes::Bytes;
 use hyper::Request;
 use serde::Deserialize;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 pub use self::job::Job;
 use self::job_json::{is_job, parse_job};
@@ -24,6 +25,9 @@ use crate::error::CallError;
 use crate::event_stream::{EventStream, Loss};
 use crate::lasting_stream::{Change, LastingStream};
 use crate::query::Path;
+
+/// Longest wait for an outcome that a node allows in one request.
+const MAX_WAIT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Works on the messages of a work group: each message is a [`Job`] for one worker in the mesh, and is handed out
@@ -56,6 +60,69 @@ impl Client {
             capacity: 1,
         }
     }
+
+    /// Waits for up to `within` until a work group is done with the message of its stream that has this number. So a
+    /// program that has appended it can read what the workers have made of it.
+    ///
+    /// # Errors
+    /// [`CallError`] if the request fails.
+    pub async fn outcome(&self, group: &str, number: u64, within: Duration) -> Result<MessageOutcome, CallError> {
+        self.wait_for_outcome(group, ("number", number), within).await
+    }
+
+    /// Waits for up to `within` until a work group is done with all messages of its stream up to this number. If any of
+    /// them is a dead letter, that is the outcome.
+    ///
+    /// # Errors
+    /// [`CallError`] if the request fails.
+    pub async fn outcome_through(
+        &self,
+        group: &str,
+        number: u64,
+        within: Duration,
+    ) -> Result<MessageOutcome, CallError> {
+        self.wait_for_outcome(group, ("through", number), within).await
+    }
+
+    async fn wait_for_outcome(
+        &self,
+        group: &str,
+        (parameter, number): (&str, u64),
+        within: Duration,
+    ) -> Result<MessageOutcome, CallError> {
+        #[derive(Deserialize)]
+        struct Answer {
+            outcome: MessageOutcome,
+        }
+
+        let began = Instant::now();
+        // The rest of the time for an answer is for a home that is away.
+        let longest = MAX_WAIT.min(self.settings().options.answer_timeout / 2);
+        loop {
+            let left = within.saturating_sub(began.elapsed());
+            let mut query = Path::new("/v1/groups").segment(group).segment("outcome").query();
+            query.add(parameter, &number.to_string());
+            query.add("wait", &format!("{}ms", left.min(longest).as_millis()));
+            let Answer { outcome } = self.get(&query).await?;
+            if outcome != MessageOutcome::Open || left <= longest {
+                return Ok(outcome);
+            }
+        }
+    }
+}
+
+/// What a work group has done with messages of its stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum MessageOutcome {
+    /// No work is left: workers are done, or the group leaves the messages out, or they were removed.
+    Done,
+    /// A message has become a dead letter.
+    Dead,
+    /// A message waits, is worked on, or is not in the stream yet.
+    #[serde(other)]
+    Open,
 }
 
 /// A worker that has not begun yet.

@@ -191,6 +191,10 @@ reasons! {
     /// The stream refuses messages at its limit, or the streams of the node have reached theirs.
     StreamFull 507 "stream_full"
     TooManyPurges 409 "too_many_purges"
+    UnknownProcess 404 "unknown_process"
+    UnknownRun 404 "unknown_run"
+    /// The request conflicts with the process, with the state of a run, or with a stream or work group of the same name.
+    ProcessConflict 409 "process_conflict"
     /// A published log filter excludes the log entry.
     Excluded 409 "excluded"
     /// No capacity became free in time: subscribers read more slowly than messages are published.

@@ -115,9 +115,16 @@ const COMMAND_LINE: &str = "bellwether/";
 
 /// Whether a request comes from a probe or an operator. They are served even if programs use up all connections.
 pub(crate) fn is_from_operator(uri: &Uri, headers: &HeaderMap) -> bool {
-    let is_message_path = MESSAGE_PATHS.iter().any(|path| uri.path().starts_with(path));
+    let path = uri.path();
+    // Programs wait there for the result of their messages.
+    let is_result = path.ends_with("/outcome") || (path.starts_with("/v1/processes/") && waits(uri));
+    let is_message_path = is_result || MESSAGE_PATHS.iter().any(|beginning| path.starts_with(beginning));
     let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
     !is_message_path || agent.starts_with(COMMAND_LINE.as_bytes())
+}
+
+fn waits(uri: &Uri) -> bool {
+    uri.query().is_some_and(|query| query.contains("wait="))
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Client {

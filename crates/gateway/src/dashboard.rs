@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 31] = files![
+const FILES: [File; 32] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -69,6 +69,7 @@ const FILES: [File; 31] = files![
     "series.js": SCRIPT,
     "snapshots.js": SCRIPT,
     "streams.js": SCRIPT,
+    "processes.js": SCRIPT,
     "subscriptions.js": SCRIPT,
     "tail.js": SCRIPT,
     "theme.js": SCRIPT,

@@ -7,7 +7,9 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::work::{GroupBegin, GroupError, GroupFigures, GroupName, GroupSettings};
 use bellwether::{Instance, Node, NodeId};
-use bellwether_delivery::{Reason, Refusal, check_has_own_settings, may_affect_endpoint, pattern_warning};
+use bellwether_delivery::{
+    Reason, Refusal, check_has_own_settings, may_affect_endpoint, may_receive_all, pattern_warning,
+};
 use bellwether_text::quantity::Unit;
 use bellwether_text::{excerpt, without_middle};
 use serde::{Deserialize, Serialize};
@@ -19,6 +21,7 @@ use crate::request::{Call, InPath, path_parameters};
 use crate::response::json;
 use crate::routes::list_routes;
 use crate::streams;
+use crate::work::parse_wait;
 
 /// Maximum size of a group's settings: 256 patterns of 240 bytes, escaped.
 const SETTINGS_BYTES: usize = 512 * 1024;
@@ -77,12 +80,22 @@ list_routes! {
 
     /// Delete a work group
     /// 200 {group: text, removed: boolean} - deleted; its workers end
-    DELETE "/v1/groups/{group}" delete_group = delete, with GROUP_NAME, errors BadQuery BadField UnknownGroup;
+    DELETE "/v1/groups/{group}" delete_group = delete, with GROUP_NAME, errors BadQuery BadField UnknownGroup OtherGroup;
+
+    /// Wait until a work group is done with a message of its stream
+    /// A program that has appended the message can then read what the workers have made of it.
+    /// ?number count (4711) - the number of the message
+    /// ?through count (4711) - in place of `number`: all messages up to this number
+    /// ?wait text (5s) - how long to wait: seconds, or a duration, up to 30 s; default: 0
+    /// 200 {group: text, outcome: 'done'|'dead'|'open'} - `dead`: a message has become a dead letter; `open`: the time is
+    ///   over
+    GET "/v1/groups/{group}/outcome" group_outcome = outcome, with GROUP_NAME,
+        errors BadField UnknownGroup OtherGroup HomeAway;
 
     /// Hand out everything again from a place on, also what is done
     /// body exactly {begin: text (time:2026-01-01T00:00:00Z)}
     /// 200 Group - the group as it is now
-    POST "/v1/groups/{group}/rewind" rewind_group = rewind, with GROUP_NAME, errors BadQuery UnknownGroup;
+    POST "/v1/groups/{group}/rewind" rewind_group = rewind, with GROUP_NAME, errors BadQuery UnknownGroup OtherGroup;
 }
 
 /// A group with its state in the whole mesh.
@@ -185,12 +198,46 @@ pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Resu
     client.may_administer()?;
     let name = parse_name(path)?;
     may_affect_endpoint(client.caller(), &name)?;
+    if api.node.group(&name).is_some_and(|settings| settings.is_step) {
+        return Err(GroupError::OfProcess { name }.into());
+    }
     if !api.node.delete_group(&name) {
         return Err(unknown(&name));
     }
     tracing::info!(group = %name, by = client.name(), "a client has deleted a work group");
     client.audit(GROUP, name.as_str(), "delete");
     Ok(json(&json!({"group": name.as_str(), "removed": true})))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OutcomeQuery {
+    number: Option<u64>,
+    through: Option<u64>,
+    wait: Option<String>,
+}
+
+/// Waits until a group is done with messages of its stream.
+pub(crate) async fn outcome(
+    Call { api, client, query }: Call<OutcomeQuery>,
+    path: InPath,
+) -> Result<Response, Refusal> {
+    let (name, node) = (parse_name(path)?, &api.node);
+    // A program that reads the events need not see the state of the mesh.
+    client.may_look().map_err(Refusal::from).or_else(|denied| {
+        let settings = node.group(&name).ok_or_else(|| denied.clone())?;
+        may_receive_all(client.caller(), settings.instance, &settings.patterns).map_err(|_| denied)
+    })?;
+    let wait = query.wait.as_deref().map(parse_wait).transpose()?.unwrap_or_default();
+    let outcome = match (query.number, query.through) {
+        (Some(number @ 1..), None) => node.outcome(&name, number, wait).await?,
+        (None, Some(number)) => node.outcome_through(&name, number, wait).await?,
+        _ => {
+            let words = "name either the `number` of a message, from 1 on, or all messages `through` a number";
+            return Err(Refusal::new(Reason::BadQuery, words));
+        }
+    };
+    Ok(json(&json!({"group": name.as_str(), "outcome": outcome})))
 }
 
 /// Hands out all messages from a position on again, including those that are done.

@@ -65,6 +65,7 @@ mod dashboard;
 mod mesh_view;
 mod metrics;
 mod probes;
+mod processes;
 mod topics;
 mod views;
 

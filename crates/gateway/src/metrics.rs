@@ -13,6 +13,7 @@ use std::sync::OnceLock;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use bellwether::processes::RunFigures;
 use bellwether::streams::StreamFigures;
 use bellwether::work::GroupFigures;
 use bellwether::{IntegrationStatus, ProcessFigures, SpanCounts, Timestamp};
@@ -78,6 +79,24 @@ const STREAMS: [Metric<StreamFigures>; 5] = metrics! {
     bellwether_stream_missing_copies: |stream| stream.missing_copies as u64;
 };
 
+/// The processes whose home is this node.
+const PROCESSES: [Metric<RunFigures>; 7] = metrics! {
+    /// Runs of the process that do or undo a step.
+    bellwether_process_running_runs: |process| process.running;
+    /// Runs of the process that wait for a person.
+    bellwether_process_stuck_runs: |process| process.stuck;
+    /// Runs of the process that are done.
+    bellwether_process_done_total: |process| process.done;
+    /// Runs of the process that are undone. A run that has to be undone once more is not counted meanwhile.
+    bellwether_process_undone_runs: |process| process.undone;
+    /// Messages that were removed from the stream before the process has read them.
+    bellwether_process_missed_total: |process| process.missed;
+    /// Age of the oldest run that has not ended; 0 if all have.
+    bellwether_process_oldest_seconds: |process| process.oldest.map_or(0.0, age);
+    /// Whether the process cannot use its log, or cannot read its events.
+    bellwether_process_halted: |process| u8::from(process.problem.is_some());
+};
+
 fn age(oldest: Timestamp) -> f64 {
     Timestamp::now().since(oldest).as_secs_f64()
 }
@@ -107,6 +126,9 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
     let streams = node.streams().kept_here().into_iter();
     let streams = streams.map(|(stream, figures)| (format!("stream=\"{stream}\""), figures));
     out.table(&STREAMS, &streams.collect::<Vec<_>>());
+    let processes = node.processes().kept_here().into_iter();
+    let processes = processes.map(|(process, figures)| (format!("process=\"{process}\""), figures));
+    out.table(&PROCESSES, &processes.collect::<Vec<_>>());
     write_expiries(&api, &mut out);
     write_process(&mut out);
     if let Some(count) = api.dropped_log_lines {

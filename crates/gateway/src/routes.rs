@@ -24,7 +24,7 @@ use crate::api::Api;
 use crate::request::accepts;
 use crate::{
     alerts, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, groups, integration,
-    job_answer, later, mesh_view, metrics, probes, publish, socket, streams, subscribe, subscription_health,
+    job_answer, later, mesh_view, metrics, probes, processes, publish, socket, streams, subscribe, subscription_health,
     thresholds, topics, typed_publish, views, work,
 };
 
@@ -74,6 +74,7 @@ fn all() -> Vec<Route> {
         streams::append::routes(),
         streams::messages::routes(),
         buckets::routes(),
+        processes::routes(),
         control::routes(),
         endpoints::routes(),
         routes(),

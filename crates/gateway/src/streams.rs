@@ -100,7 +100,7 @@ list_routes! {
     /// Delete a stream with all its messages
     /// 200 {stream: text, removed: boolean} - deleted; its readers end
     DELETE "/v1/streams/{stream}" delete_stream = delete, with STREAM_NAME,
-        errors BadQuery BadField UnknownStream HomeAway StreamLost StorageFailed Stopping;
+        errors BadQuery BadField UnknownStream HomeAway StreamLost StreamConflict StorageFailed Stopping;
 
     /// Remove messages of a stream for good
     /// Without parameters, all messages are removed.
@@ -108,7 +108,7 @@ list_routes! {
     /// ?through count (4711) - only up to this number
     /// 200 {stream: text, purged: count} - the number of messages that were removed
     DELETE "/v1/streams/{stream}/messages" purge_stream = purge, with STREAM_NAME,
-        errors BadPattern BadField UnknownStream HomeAway StreamLost TooFewCopies TooManyPurges StorageFailed Stopping;
+        errors BadPattern BadField UnknownStream HomeAway StreamLost StreamConflict TooFewCopies TooManyPurges StorageFailed Stopping;
 }
 
 /// A stream with what it has at present.
@@ -155,6 +155,8 @@ impl StreamView {
     fn new(mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
         // Only clients of the other protocol understand it. Without it, a change keeps it.
         (info.settings.extra, info.settings.additions) = (None, Additions::default());
+        // `/v1/processes` shows it.
+        info.settings.process = None;
         let has_copies = info.settings.copies > 0;
         Self {
             stream: info.name,

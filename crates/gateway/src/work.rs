@@ -257,7 +257,7 @@ fn parse_jobs(name: &str, text: &str) -> Result<u32, Refusal> {
     })
 }
 
-fn parse_wait(text: &str) -> Result<Duration, Refusal> {
+pub(crate) fn parse_wait(text: &str) -> Result<Duration, Refusal> {
     let wait = quantity::seconds(text).filter(|wait| *wait <= MAX_WAIT);
     wait.ok_or_else(|| {
         let words = format!(

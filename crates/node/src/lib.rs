@@ -46,7 +46,8 @@
 //!
 //! # Keep
 //!
-//! A [stream](streams) has one home, which numbers its messages, checks conditions on them and keeps them.
+//! A [stream](streams) has one home, which numbers its messages, checks conditions on them and keeps them. Its events
+//! start [processes], whose steps are all done, or undone.
 //!
 //! # Report
 //!
@@ -62,8 +63,9 @@ pub mod host;
 pub mod keys;
 pub mod later;
 mod node;
+mod os_process;
 mod problems;
-mod process;
+pub mod processes;
 pub mod publishing;
 mod readiness;
 mod reporting;
@@ -144,7 +146,7 @@ pub mod status {
     pub use bellwether_reporting::InstanceInfo;
 
     pub use crate::node::Stopped;
-    pub use crate::process::ProcessFigures;
+    pub use crate::os_process::ProcessFigures;
     pub use crate::readiness::Readiness;
     pub use crate::snapshot::{InstanceRow, LaneRow, LinkRow, ProcessRow, SNAPSHOTS, Snapshot, WorstRow};
     pub use crate::span_counts::SpanCounts;

@@ -23,6 +23,7 @@ pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
 use crate::directory_lock::DirectoryLock;
 use crate::later::LaterMessages;
+use crate::processes::Desks;
 use crate::publishing::Elsewhere;
 use crate::spans::Spans;
 use crate::storage::Feeds;
@@ -57,6 +58,7 @@ struct Inner {
     elsewhere: Arc<Elsewhere>,
     groups: Groups,
     streams: Arc<Home>,
+    desks: Arc<Desks>,
     witness: Witness,
 }
 
@@ -282,6 +284,10 @@ impl Node {
 
     pub(crate) fn groups_state(&self) -> &Groups {
         &self.inner.groups
+    }
+
+    pub(crate) fn desks(&self) -> &Arc<Desks> {
+        &self.inner.desks
     }
 
     pub(crate) fn streams_state(&self) -> &Arc<Home> {

@@ -7,7 +7,7 @@ use bellwether_message::{Draft, Instance, NodeId, Topic};
 use bellwether_reporting::InstanceInfo;
 
 use crate::node::Node;
-use crate::process::ProcessFigures;
+use crate::os_process::ProcessFigures;
 
 /// Topic of all snapshots, on the instance `diagnostics`. A node publishes its own on `$bw:snapshot:<node>`.
 pub const SNAPSHOTS: &str = "$bw:snapshot";

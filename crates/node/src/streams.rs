@@ -32,6 +32,7 @@ mod feed;
 mod home;
 mod keeper;
 mod news;
+mod of_processes;
 mod opening;
 mod questions;
 mod queue;
@@ -162,6 +163,8 @@ pub struct Append {
     pub expect_newest: Option<(Vec<Pattern>, u64)>,
     /// When a captured message was published.
     published_at: Option<Timestamp>,
+    /// Whether a process appends to its own log.
+    is_of_process: bool,
 }
 
 impl Append {
@@ -175,6 +178,7 @@ impl Append {
             expect_last_key: None,
             expect_newest: None,
             published_at: None,
+            is_of_process: false,
         }
     }
 
@@ -480,6 +484,9 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]; the stream is still there.
     pub async fn delete(&self, name: &StreamName) -> Result<bool, StreamError> {
+        if self.0.logs_of_processes().iter().any(|log| log.name == *name) {
+            return Err(self.0.belongs_to_process(name));
+        }
         self.0.delete(name).await
     }
 

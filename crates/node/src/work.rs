@@ -23,6 +23,7 @@ mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_message::{MessageId, NodeId, Timestamp};
 use bellwether_work::Messages;
@@ -32,16 +33,19 @@ use bellwether_work::rules::Selection;
 pub use bellwether_work::rules::DoneBefore;
 pub use bellwether_work::rules::definitions::MAX_GROUPS;
 #[doc(inline)]
+pub use bellwether_work::rules::dispatcher::{MAX_KNOWN_DEAD, MessageOutcome};
+#[doc(inline)]
 pub use bellwether_work::rules::{
     Answer, AnswerError, DEAD_LETTERS, GroupBegin, GroupBeginError, GroupError, GroupFigures, GroupName,
     GroupNameError, GroupSettings, JobId, JobIdError, MAX_ACK_WAIT, MAX_GROUP_NAME_BYTES, MAX_GROUP_PATTERNS,
-    MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED, OrderKey, OrderKeyError, SettingsError,
+    MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED, OrderKey, OrderKeyError, OutcomeError, SettingsError,
 };
 #[doc(inline)]
 pub use bellwether_work::{Job, SendAgainError, Worker};
 
 use self::streams::HomeStreams;
 use crate::node::Node;
+use crate::processes::Desks;
 use crate::selection::select;
 use crate::streams::{Home, is_done_before};
 
@@ -93,7 +97,7 @@ impl Node {
     /// Hands out all messages from `begin` on again, including those that are done.
     ///
     /// # Errors
-    /// [`GroupError::Unknown`].
+    /// [`GroupError`]; nothing has changed.
     pub fn rewind_group(&self, name: &GroupName, begin: GroupBegin) -> Result<(), GroupError> {
         self.groups_state().rewind(name, begin)
     }
@@ -111,6 +115,34 @@ impl Node {
     /// [`GroupError::Unknown`].
     pub async fn mesh_group_figures(&self, name: &GroupName) -> Result<(GroupFigures, Vec<NodeId>), GroupError> {
         self.groups_state().mesh_figures(name).await
+    }
+
+    /// Waits for up to `within` until a group is done with the message of its stream that has this number. So a program
+    /// that has appended it can read what the workers have made of it.
+    ///
+    /// # Errors
+    /// [`OutcomeError`].
+    pub async fn outcome(
+        &self,
+        name: &GroupName,
+        number: u64,
+        within: Duration,
+    ) -> Result<MessageOutcome, OutcomeError> {
+        self.groups_state().outcome(name, (number, number), within).await
+    }
+
+    /// Waits for up to `within` until a group is done with all messages of its stream up to this number. If any of them is
+    /// a dead letter, that is the outcome.
+    ///
+    /// # Errors
+    /// [`OutcomeError`].
+    pub async fn outcome_through(
+        &self,
+        name: &GroupName,
+        number: u64,
+        within: Duration,
+    ) -> Result<MessageOutcome, OutcomeError> {
+        self.groups_state().outcome(name, (1, number), within).await
     }
 
     /// What a group has done with the messages of each member, or a member that does not answer.
@@ -171,9 +203,9 @@ impl Node {
 }
 
 /// What groups need to know about the messages of a node with these streams.
-pub(crate) fn messages(streams: &Arc<Home>) -> Messages {
+pub(crate) fn messages(streams: &Arc<Home>, desks: &Arc<Desks>) -> Messages {
     Messages {
-        streams: Arc::new(HomeStreams(streams.clone())),
+        streams: Arc::new(HomeStreams(streams.clone(), desks.clone())),
         select: selection_of,
     }
 }

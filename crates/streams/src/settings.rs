@@ -63,6 +63,10 @@ pub struct StreamSettings {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_default")]
     pub additions: Additions,
+    /// The definition of the process whose log the stream is, as JSON. Only that process appends and removes messages.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub process: Option<Box<str>>,
 }
 
 /// What a stream does at its limit of bytes or messages.
@@ -106,6 +110,7 @@ impl StreamSettings {
             copies: 0,
             extra: None,
             additions: Additions::default(),
+            process: None,
         }
     }
 

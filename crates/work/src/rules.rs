@@ -30,7 +30,7 @@ mod settings;
 
 pub use self::dead_letter::{dead_letter, original_topic};
 pub use self::done_before::DoneBefore;
-pub use self::error::{AnswerError, GroupError};
+pub use self::error::{AnswerError, GroupError, OutcomeError};
 pub use self::job::{Answer, JobId, JobIdError, place_of};
 pub use self::now::Now;
 pub use self::selection::Selection;

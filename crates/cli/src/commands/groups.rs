@@ -1,8 +1,10 @@
 //! `bellwether groups`: lists and changes the work groups of the mesh, and handles their dead letters.
 
+use std::time::Duration;
+
 use bellwether::streams::StreamName;
 use bellwether::work::{GroupBegin, GroupName, OrderKey};
-use bellwether_client::{CallError, Path};
+use bellwether_client::{CallError, MessageOutcome, Path};
 use bellwether_message::{MessageId, Timestamp};
 use bellwether_text::with_causes;
 use clap::{Args, Subcommand};
@@ -10,10 +12,11 @@ use serde_json::{Value, json};
 
 use crate::arguments;
 use crate::ask::{Answer, Fields, Method, NodeOptions, given, print_fields, print_table};
+use crate::commands::streams;
 use crate::commands::sub::pairs;
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
-use crate::output::printable;
+use crate::output::{Format, print, printable};
 use crate::runtime::block_on;
 use crate::table::Columns;
 
@@ -62,6 +65,19 @@ enum Action {
         group: GroupName,
         /// `earliest` or `time:RFC3339`; `now` leaves out what is pending
         begin: GroupBegin,
+    },
+    /// Wait until a group is done with a message of its stream
+    Wait {
+        /// Name of the group
+        group: GroupName,
+        /// Number of the message in the stream
+        number: u64,
+        /// Also wait for all earlier messages
+        #[arg(long)]
+        through: bool,
+        /// Longest wait
+        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration::parse)]
+        within: Duration,
     },
     /// List the messages that workers could not finish
     Dead {
@@ -196,6 +212,12 @@ impl Groups {
                 let body = json!({"begin": begin.to_string()}).to_string();
                 print_group(&self.node.ask(Method::Post, &path, body)?)
             }
+            Some(Action::Wait {
+                group,
+                number,
+                through,
+                within,
+            }) => self.wait(group, (*number, *through), *within),
             Some(Action::Dead { group, last }) => self.dead(group, *last),
             Some(Action::Again { group, ids }) => self.again(group, ids),
         }
@@ -232,6 +254,30 @@ impl Groups {
             let body = Value::from(settings).to_string();
             print_group(&self.node.send(&client, Method::Put, &path, body).await?)
         })
+    }
+
+    fn wait(&self, group: &GroupName, (number, is_through): (u64, bool), within: Duration) -> Result<(), Failure> {
+        let outcome = block_on(async {
+            let client = self.node.connect().await?;
+            let outcome = match is_through {
+                true => client.outcome_through(group.as_str(), number, within).await,
+                false => client.outcome(group.as_str(), number, within).await,
+            };
+            outcome.map_err(|err| streams::failure(err, &client))
+        })?;
+        let what = if is_through { "a message up to" } else { "message" };
+        match (outcome, self.node.format()) {
+            (MessageOutcome::Done, Format::Json) => print(json!({"group": group, "outcome": "done"}).to_string()),
+            (MessageOutcome::Done, Format::Text) => print("done"),
+            (MessageOutcome::Dead, _) => {
+                let hint = format!("`bellwether groups dead {group}` shows why.");
+                Err(Failure::new(format!("{what} {number} has become a dead letter")).hint(hint))
+            }
+            _ => {
+                let hint = format!("`bellwether groups show {group}` shows whether the group has workers.");
+                Err(Failure::new(format!("{what} {number} is not done yet")).hint(hint))
+            }
+        }
     }
 
     fn dead(&self, group: &GroupName, last: u32) -> Result<(), Failure> {

@@ -2,11 +2,12 @@
 
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
 use bellwether::later::{CancelError, LaterError};
+use bellwether::processes::ProcessError;
 use bellwether::status::{NotStored, StorageProblem};
 use bellwether::streams::{
     AdoptError, AppendError, DefinitionError, MoveError, PurgeError, SetStreamError, StreamError,
 };
-use bellwether::work::{AnswerError, GroupError, SendAgainError};
+use bellwether::work::{AnswerError, GroupError, OutcomeError, SendAgainError};
 use bellwether::{DraftError, PublishConfirmedError, PublishError, PublishTypedError, SubscribeError};
 use bellwether_access::{AuthenticateError, Denied, LimitExceeded};
 use bellwether_text::with_causes;
@@ -171,7 +172,9 @@ impl From<GroupError> for Refusal {
         let reason = match err {
             GroupError::Unknown { .. } => Reason::UnknownGroup,
             GroupError::Settings(_) => Reason::BadField,
-            GroupError::OtherInstance { .. } | GroupError::OtherStream { .. } => Reason::OtherGroup,
+            GroupError::OtherInstance { .. } | GroupError::OtherStream { .. } | GroupError::OfProcess { .. } => {
+                Reason::OtherGroup
+            }
             GroupError::UnknownStream { .. } => Reason::UnknownStream,
             GroupError::TooMany { .. } => Reason::TooManyGroups,
             GroupError::Stopping => Reason::Stopping,
@@ -294,6 +297,35 @@ impl From<PurgeError> for Refusal {
             PurgeError::TooFewCopies(_) => Reason::TooFewCopies,
             PurgeError::QueueGroup => Reason::BadPattern,
             _ => Reason::Internal,
+        };
+        Self::new(reason, err.to_string())
+    }
+}
+
+impl From<OutcomeError> for Refusal {
+    fn from(err: OutcomeError) -> Self {
+        let reason = match err {
+            OutcomeError::Group(err) => return err.into(),
+            OutcomeError::NoStream { .. } => Reason::OtherGroup,
+            OutcomeError::HomeAway { .. } => Reason::HomeAway,
+            _ => Reason::Internal,
+        };
+        Self::new(reason, err.to_string())
+    }
+}
+
+impl From<ProcessError> for Refusal {
+    fn from(err: ProcessError) -> Self {
+        let reason = match err {
+            ProcessError::Log(err) => return err.into(),
+            ProcessError::Group(err) => return err.into(),
+            ProcessError::Stream(err) => return err.into(),
+            ProcessError::Unknown { .. } => Reason::UnknownProcess,
+            ProcessError::UnknownRun { .. } | ProcessError::NoEvent { .. } => Reason::UnknownRun,
+            ProcessError::Settings(_) => Reason::BadField,
+            ProcessError::Halted { .. } => Reason::StorageFailed,
+            ProcessError::UnknownOutcome => Reason::UnknownOutcome,
+            _ => Reason::ProcessConflict,
         };
         Self::new(reason, err.to_string())
     }

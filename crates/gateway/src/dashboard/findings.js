@@ -55,17 +55,18 @@ const ALERT_CAUSES = {
   circuit_breaker_open: 'breaker',
   endpoint_failing: 'endpoint',
   endpoint_disabled: 'endpoint',
+  process_stuck: 'process',
 };
 
 /**
  * Returns a list of `{id, level, words, since, section, nodes}`, one for each cause. `since` is null if unknown.
  * `nodes` are the names of the nodes that have the problem; missing if it is not one of nodes.
  */
-export function findings(mesh, { alerts, unhealthy, breakers, endpoints, deadLetters }) {
+export function findings(mesh, { alerts, unhealthy, breakers, endpoints, deadLetters, processes }) {
   // Of several findings with the same cause the first one is listed.
   const rules = [
     members(mesh), links(mesh), versions(mesh), storage(mesh), drops(mesh), buffers(mesh), subscriptions(unhealthy),
-    openBreakers(breakers, mesh.viewer), held(endpoints), groups(mesh), unfinished(deadLetters),
+    openBreakers(breakers, mesh.viewer), held(endpoints), groups(mesh), unfinished(deadLetters), stuck(processes),
   ];
   const causes = new Causes();
   const found = rules.flatMap((rule) => [...rule]).filter((finding) => causes.add(finding));
@@ -246,5 +247,14 @@ function* openBreakers(breakers, viewer) {
     const cause = `breaker:${viewer}:${service}`;
     const causes = [guards ? `subscription:${guards.store}:${guards.subscription}` : cause];
     yield { id: `breaker ${service}`, level: 'warn', words, since: null, section: 'subscriptions', causes, explains: [cause] };
+  }
+}
+
+/** @param {{process: string, stuck?: number, problem?: string}[]} processes */
+function* stuck(processes) {
+  for (const { process, stuck: runs = 0, problem } of processes) {
+    const finding = { since: null, section: 'processes' };
+    if (runs > 0) yield { ...finding, id: `process:${process}`, level: 'bad', words: `${plural(runs, 'run')} of ${process} cannot go on without a person.` };
+    if (problem !== undefined) yield { ...finding, id: `halted ${process}`, level: 'warn', words: `The process ${process} has a problem: ${problem}.` };
   }
 }

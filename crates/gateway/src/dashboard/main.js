@@ -16,6 +16,7 @@ import { Mesh, instanceTotals } from './mesh.js';
 import { getJson } from './node.js';
 import { PublishForm } from './publish_form.js';
 import { watchSnapshots } from './snapshots.js';
+import { Processes } from './processes.js';
 import { Streams } from './streams.js';
 import { Subscriptions } from './subscriptions.js';
 import { Tail } from './tail.js';
@@ -54,6 +55,7 @@ const gaps = new Gaps();
 const alerts = new Alerts(invalidate);
 const subscriptions = new Subscriptions(invalidate, () => tail.subscriptions);
 const streams = new Streams(invalidate);
+const processes = new Processes(invalidate);
 const endpoints = new Endpoints(invalidate);
 const members = new Members(choose);
 const topology = new Topology(choose);
@@ -101,6 +103,7 @@ async function loadData() {
   alerts.load();
   subscriptions.load();
   streams.load();
+  processes.load();
   endpoints.load();
   publishForm.load();
   try {
@@ -165,13 +168,14 @@ function drawRest() {
   fold('subscriptions', false);
   fold('groups', groups.show(mesh, scope));
   fold('streams', streams.show());
+  fold('processes', processes.show());
   fold('endpoints', endpoints.show());
 }
 
 function showSummary() {
   const isLost = connection.state !== 'open';
   const { unhealthy, breakers } = subscriptions;
-  const all = findings(mesh, { alerts: alerts.known, unhealthy, breakers, endpoints: endpoints.known, deadLetters: deadLetters.waiting() });
+  const all = findings(mesh, { alerts: alerts.known, unhealthy, breakers, endpoints: endpoints.known, deadLetters: deadLetters.waiting(), processes: processes.known });
   const viewer = mesh.viewer ?? 'the node';
   if (isLost && connection.state !== 'connecting') {
     const lost = connection.words || `This page has lost its connection to ${viewer} and is reconnecting. Its data is out of date.`;

@@ -63,7 +63,7 @@ list_routes! {
     ///   reply_to?: text (events/answers:7)}
     POST "/v1/append/{stream}/{*topic}" append = append, with STREAM_NAME TRACE RELATIONS,
         errors UnknownStream HomeAway StreamLost BadTopic ReservedTopic BadContentType BadCloudEvent TooManyCalls WrongVersion
-            StreamFull TooFewCopies UnknownOutcome NotStored StorageFailed Stopping;
+            StreamFull StreamConflict TooFewCopies UnknownOutcome NotStored StorageFailed Stopping;
 }
 
 #[derive(Debug, Deserialize)]

@@ -283,7 +283,7 @@ async fn a_permission_for_a_severity_covers_all_words_for_it() {
 }
 
 /// Requests that read state.
-const LOOKING: [&str; 25] = [
+const LOOKING: [&str; 27] = [
     "GET /v1/mesh",
     "GET /v1/topics",
     "GET /v1/members",
@@ -304,6 +304,8 @@ const LOOKING: [&str; 25] = [
     "GET /v1/groups/mail",
     "GET /v1/streams",
     "GET /v1/streams/orders",
+    "GET /v1/processes",
+    "GET /v1/processes/checkout",
     "GET /v1/kv",
     "GET /v1/kv/settings",
     "GET /v1/keys",
@@ -311,7 +313,7 @@ const LOOKING: [&str; 25] = [
     "GET /metrics",
 ];
 /// Requests that administer the node.
-const CHANGING: [&str; 17] = [
+const CHANGING: [&str; 20] = [
     r#"PUT /v1/integration {"enabled":true}"#,
     r#"PUT /v1/thresholds/x {"metric_name":"m","kind":"max","warning":1}"#,
     "DELETE /v1/thresholds/x",
@@ -324,6 +326,9 @@ const CHANGING: [&str; 17] = [
     "POST /v1/streams/orders/move?to=a",
     "DELETE /v1/streams/orders/messages",
     "DELETE /v1/streams/orders",
+    "PUT /v1/processes/checkout {}",
+    r#"POST /v1/processes/checkout/runs/1/continue {"with":"skip"}"#,
+    "DELETE /v1/processes/checkout",
     "PUT /v1/kv/settings",
     "DELETE /v1/kv/settings",
     "POST /v1/reload",

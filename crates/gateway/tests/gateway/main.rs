@@ -28,6 +28,7 @@ mod metrics;
 mod openapi;
 mod phoenix;
 mod policy_changes;
+mod processes;
 mod publish;
 mod resuming;
 mod sessions;

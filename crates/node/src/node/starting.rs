@@ -23,6 +23,7 @@ use crate::directory_lock::DirectoryLock;
 use crate::epoch_file;
 use crate::host::Host;
 use crate::later::LaterMessages;
+use crate::processes::{self, Desks};
 use crate::publishing::Elsewhere;
 use crate::snapshot;
 use crate::spans::Spans;
@@ -131,7 +132,8 @@ impl Node {
             (&supervisor, &reporting),
         );
         streams.start();
-        let messages = work::messages(&streams);
+        let desks = Arc::new(Desks::default());
+        let messages = work::messages(&streams, &desks);
         let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
         streams.set_groups(groups.states());
         let (witness, requests) = Witness::new();
@@ -152,6 +154,7 @@ impl Node {
                 elsewhere,
                 groups,
                 streams,
+                desks,
                 witness,
             }),
         };
@@ -163,6 +166,8 @@ impl Node {
         node.supervisor().spawn_forever("publish snapshots", publishing);
         let witnessing = witness::run(node.clone(), requests);
         node.supervisor().spawn_forever("publish heads of feeds", witnessing);
+        node.supervisor()
+            .spawn_forever("processes", processes::run(node.clone()));
         Ok(node)
     }
 }

@@ -72,7 +72,12 @@ impl Home {
         if !(1..=MAX_APPENDED).contains(&count) {
             return Err(AppendError::Count { count });
         }
-        let max_payload = self.max_payload_bytes(settings.instance);
+        let max_payload = match (&settings.process, append.is_of_process) {
+            (None, _) => self.max_payload_bytes(settings.instance),
+            // Another node may have accepted the payload.
+            (Some(_), true) => MAX_PAYLOAD_BYTES,
+            (Some(_), false) => return Err(self.belongs_to_process(name).into()),
+        };
         let mut bytes = 0;
         for (draft, _) in &mut append.messages {
             draft.topic = canonical_topic(settings.instance, &draft.topic).into_owned();
@@ -261,6 +266,7 @@ impl Home {
                 expect_last_key: head.expect_last_key,
                 expect_newest: head.expect_newest,
                 published_at: None,
+                is_of_process: false,
             };
             waiting.push(match self.check(&name, &settings, &mut append) {
                 Ok(bytes) => {

@@ -292,7 +292,7 @@ impl Stream {
             std::future::pending::<()>().await;
         };
         let capturing = async {
-            if !self.copying.definition.borrow().is_branch {
+            if !self.copying.definition.borrow().is_branch && self.settings().process.is_none() {
                 self.capture().await;
             }
             *self.exchange.published.lock() = None;

@@ -187,7 +187,7 @@ impl Home {
     }
 
     /// Tells operators of a stream that they have to look at.
-    pub(super) fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
+    pub(crate) fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
         let context = json!({"alert_key": format!("{alert_type}:{stream}"), "stream": stream});
         // A failed broadcast has already been logged.
         let _ = self
@@ -197,7 +197,7 @@ impl Home {
     }
 
     /// Ends such an alert, if it is open.
-    pub(super) fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
+    pub(crate) fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
         let (key, known) = (format!("{alert_type}:{stream}"), self.reporting.alerts().all());
         if known
             .iter()
@@ -213,6 +213,9 @@ impl Home {
 
     /// Removes messages of a stream of this node.
     pub(super) async fn purge(&self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
+        if stream.settings().process.is_some() {
+            return Err(self.belongs_to_process(&stream.name()).into());
+        }
         // The ids of captured messages go with their files. Without them, the position has to be on disk.
         stream.exchange.store().await;
         let instance = stream.settings().instance;

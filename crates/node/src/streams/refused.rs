@@ -109,7 +109,7 @@ impl From<StreamError> for Refused {
             StreamError::CopiesAway { holders, present, .. } => Self::CopiesAway(holders, present),
             StreamError::Lost { .. } => Self::Lost,
             StreamError::Storage { source, .. } => Self::Storage(source.to_string()),
-            other => Self::words(&other),
+            StreamError::Refused { words, .. } => Self::Words(words),
         }
     }
 }

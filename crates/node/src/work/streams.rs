@@ -1,4 +1,4 @@
-//! Gives work groups the streams of this node.
+//! Gives work groups the streams of this node, and connects the groups of steps with their process.
 
 use std::io;
 use std::sync::Arc;
@@ -6,19 +6,40 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
+use bellwether_work::rules::dispatcher::JobEnd;
 use bellwether_work::{GroupStates, StreamPart, Streams};
 use tokio::sync::watch;
 
+use crate::processes::Desks;
 use crate::streams::{Home, StreamFeed};
 
 #[derive(Debug)]
-pub(super) struct HomeStreams(pub(super) Arc<Home>);
+pub(super) struct HomeStreams(pub(super) Arc<Home>, pub(super) Arc<Desks>);
+
+/// A stream as a group reads it.
+#[derive(Debug)]
+struct Feed {
+    stream: StreamFeed,
+    /// If the stream is the log of a process: where its desk is found.
+    desk: Option<(Arc<Desks>, StreamId)>,
+}
 
 #[async_trait]
 impl Streams for HomeStreams {
     async fn feed(&self, id: StreamId, term: u64) -> io::Result<Option<Box<dyn bellwether_work::StreamFeed>>> {
         let feed = self.0.feed(id, term).await.map_err(io::Error::other)?;
-        Ok(feed.map(|feed| Box::new(feed) as _))
+        let is_log = self
+            .0
+            .settings_of(id)
+            .is_some_and(|(_, settings)| settings.process.is_some());
+        Ok(feed.map(|stream| {
+            let desk = is_log.then(|| (self.1.clone(), id));
+            Box::new(Feed { stream, desk }) as _
+        }))
+    }
+
+    fn on_ends(&self, id: StreamId, ends: Vec<(u64, JobEnd)>) {
+        self.1.of(id).on_ends(ends);
     }
 
     fn home_of(&self, id: StreamId) -> Option<NodeId> {
@@ -63,7 +84,7 @@ impl Streams for HomeStreams {
 }
 
 #[async_trait]
-impl bellwether_work::StreamFeed for StreamFeed {
+impl bellwether_work::StreamFeed for Feed {
     async fn read(
         &mut self,
         next: u64,
@@ -71,40 +92,44 @@ impl bellwether_work::StreamFeed for StreamFeed {
         patterns: &[Pattern],
         newest_through: u64,
     ) -> io::Result<Option<StreamPart>> {
-        let read = Self::read(self, next, max, patterns, newest_through).await;
-        read.map_err(io::Error::other)
+        let read = self.stream.read(next, max, patterns, newest_through).await;
+        let mut part = read.map_err(io::Error::other)?;
+        if let (Some((desks, log)), Some(StreamPart::Messages(messages, _))) = (&self.desk, &mut part) {
+            desks.of(*log).keep_open_jobs(messages).await?;
+        }
+        Ok(part)
     }
 
     async fn count(&self, next: u64, patterns: &[Pattern], newest_through: u64) -> io::Result<(u64, u64)> {
-        let counted = Self::count(self, next, patterns, newest_through).await;
+        let counted = self.stream.count(next, patterns, newest_through).await;
         counted.map_err(io::Error::other)
     }
 
     async fn number_at(&self, time: Timestamp) -> u64 {
-        Self::number_at(self, time).await
+        self.stream.number_at(time).await
     }
 
     fn has_ended(&self) -> bool {
-        Self::has_ended(self)
+        self.stream.has_ended()
     }
 
     fn removes_done(&self) -> bool {
-        Self::removes_done(self)
+        self.stream.removes_done()
     }
 
     async fn remove(&self, done: &Ranges) -> io::Result<()> {
-        Self::remove(self, done).await.map_err(io::Error::other)
+        self.stream.remove(done).await.map_err(io::Error::other)
     }
 
     fn has_removed(&mut self) -> bool {
-        Self::has_removed(self)
+        self.stream.has_removed()
     }
 
     fn is_removed(&self, message: &Envelope) -> bool {
-        Self::is_removed(self, message)
+        self.stream.is_removed(message)
     }
 
     async fn changed(&mut self) {
-        Self::changed(self).await;
+        self.stream.changed().await;
     }
 }

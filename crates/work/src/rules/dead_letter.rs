@@ -1,7 +1,7 @@
 //! Dead letters: messages that no worker could finish.
 
 use bellwether_message::dead_letter::{DEAD_LETTERS, ORIGINAL_TOPIC};
-use bellwether_message::{Draft, Envelope, GroupName, Headers, Topic};
+use bellwether_message::{Draft, Envelope, GroupName, Headers, MessageId, Topic};
 use bellwether_text::shortened;
 
 const ID: &str = "dead-letter-id";
@@ -44,6 +44,14 @@ pub fn dead_letter(group: &GroupName, envelope: &Envelope, reason: &str, deliver
 /// The topic that a message was first published on: for a dead letter, the topic of the message in it.
 pub fn original_topic(envelope: &Envelope) -> &str {
     bellwether_message::dead_letter::original_topic(envelope).unwrap_or(envelope.topic())
+}
+
+/// The id of the message that a dead letter is about. For other messages, their own id.
+pub(crate) fn original_id(envelope: &Envelope) -> Option<MessageId> {
+    match original_topic(envelope) == envelope.topic() {
+        true => Some(envelope.id()),
+        false => envelope.head().headers().get(ID)?.parse().ok(),
+    }
 }
 
 /// Cuts a reason off that is too long.

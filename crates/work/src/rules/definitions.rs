@@ -97,6 +97,7 @@ impl Definitions {
         let known = self.changeable(name, &settings)?;
         if let Some(before) = known.and_then(|known| known.settings.as_ref()) {
             settings.done_before.clone_from(&before.done_before);
+            settings.is_step |= before.is_step;
         }
         if known.and_then(|known| known.settings.as_ref()) == Some(&settings) {
             return Ok(false);
@@ -153,6 +154,9 @@ impl Definitions {
                 name: name.clone(),
                 stream: known.stream.clone(),
             }),
+            Some(known) if known.is_step && !known.has_selection_of(settings) => {
+                Err(GroupError::OfProcess { name: name.clone() })
+            }
             None if self.groups().count() >= MAX_GROUPS => Err(GroupError::TooMany { limit: MAX_GROUPS }),
             _ => Ok(known),
         }

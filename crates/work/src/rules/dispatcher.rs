@@ -6,6 +6,7 @@
 
 mod beginning;
 mod dead_letters;
+mod ends;
 mod handing_out;
 mod outcomes;
 mod reading;
@@ -21,6 +22,7 @@ use bellwether_streams::Ranges;
 
 pub use self::beginning::{Since, Start};
 pub use self::dead_letters::Dead;
+pub use self::ends::{JobEnd, MAX_KNOWN_DEAD, MessageOutcome, Withdrawn};
 pub use self::handing_out::{HandedOut, JobRef};
 pub use self::outcomes::Outcome;
 use crate::rules::ahead::Ahead;
@@ -61,6 +63,10 @@ pub struct Dispatcher {
     unlisted: Option<Duration>,
     /// Dead letters that are not published yet.
     dead: VecDeque<Place>,
+    /// Numbers of the newest messages of a stream that have become dead letters.
+    buried: BTreeSet<u64>,
+    /// How jobs of a step have ended since the last call, by their numbers.
+    ends: Vec<(u64, JobEnd)>,
     /// Number of jobs that are handed out, and number of jobs that wait for their time.
     handed_out: usize,
     delayed: usize,
@@ -94,6 +100,8 @@ struct Job {
     /// Whether an earlier delivery was reported as done after its time. The answer to the present one no longer
     /// matters, but jobs with the same key wait until it ends.
     is_done: bool,
+    /// Whether a worker has answered that it can never be done.
+    has_given_up: bool,
     key: Option<Arc<str>>,
     expires_at: Option<Timestamp>,
     stage: Stage,
@@ -131,6 +139,8 @@ impl Dispatcher {
             due: BTreeSet::new(),
             unlisted: None,
             dead: VecDeque::new(),
+            buried: BTreeSet::new(),
+            ends: Vec::new(),
             handed_out: 0,
             delayed: 0,
             bytes: 0,

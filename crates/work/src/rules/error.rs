@@ -1,6 +1,6 @@
 //! Why work groups refuse something.
 
-use bellwether_message::{GroupName, Instance};
+use bellwether_message::{GroupName, Instance, NodeId};
 use bellwether_streams::StreamName;
 
 use crate::rules::settings::SettingsError;
@@ -39,6 +39,15 @@ pub enum GroupError {
         /// Stream of the group, if it has one.
         stream: Option<StreamName>,
     },
+    /// The group belongs to a process, which decides what it hands out.
+    #[error(
+        "the work group `{name}` has the jobs of a step, and its process decides which these are: change or delete the \
+         process; times and limits of the group can be changed"
+    )]
+    OfProcess {
+        /// The name.
+        name: GroupName,
+    },
     /// The stream does not exist.
     #[error("there is no stream `{stream}` on which a group could work: check its name, or create it")]
     UnknownStream {
@@ -58,6 +67,27 @@ pub enum GroupError {
 
 fn described(stream: Option<&StreamName>) -> String {
     stream.map_or_else(|| "no stream".to_owned(), |stream| format!("the stream `{stream}`"))
+}
+
+/// Why it is unknown what a group has done with a message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum OutcomeError {
+    /// The group does not exist.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// The messages of the group have no numbers.
+    #[error("the work group `{name}` works on no stream, so its messages have no numbers: create one with `stream`")]
+    NoStream {
+        /// The name.
+        name: GroupName,
+    },
+    /// The home of the stream does not answer.
+    #[error("the node `{home}`, which keeps the stream, is away: try again once it is back")]
+    HomeAway {
+        /// The node.
+        home: NodeId,
+    },
 }
 
 /// Why an answer has no effect.

@@ -3,7 +3,7 @@
 //! Records are added with each change, and replaced by the whole state from time to time. If some are lost or come
 //! twice, messages are only worked on again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bellwether_message::codec::{self, Decode, Encode};
@@ -30,6 +30,8 @@ pub enum Record {
     Again(Place),
     /// Messages from before the beginning were missing, and may have come back since.
     AwaitsEarlier,
+    /// Whether the message of a stream with this number is a dead letter. False once that was sent again, and is done.
+    Dead(u64, bool),
 }
 
 impl Record {
@@ -49,7 +51,7 @@ impl Record {
             | Self::Done(epoch, ..)
             | Self::HandedOut(epoch, ..)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
-            Self::AwaitsEarlier => {}
+            Self::AwaitsEarlier | Self::Dead(..) => {}
         }
         self
     }
@@ -73,6 +75,7 @@ pub(crate) struct Changes {
     done: BTreeMap<Epoch, Ranges>,
     delivered: RingMap<Place, Delivered>,
     again: Vec<Place>,
+    dead: BTreeMap<u64, bool>,
     /// Whether the whole state has to be written, because there were too many changes, or the group began again.
     needs_all: bool,
 }
@@ -86,7 +89,7 @@ impl Changes {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        !self.needs_all && self.done.is_empty() && self.delivered.is_empty() && self.again.is_empty()
+        !self.needs_all && self.done.is_empty() && self.len() == 0
     }
 
     pub(crate) fn on_done(&mut self, epoch: Epoch, first: u64, last: u64) {
@@ -107,8 +110,18 @@ impl Changes {
         self.check_size();
     }
 
+    pub(crate) fn on_dead(&mut self, number: u64, is_dead: bool) {
+        self.dead.insert(number, is_dead);
+        self.check_size();
+    }
+
+    /// Number of changes that are not in ranges.
+    fn len(&self) -> usize {
+        self.delivered.len() + self.again.len() + self.dead.len()
+    }
+
     fn check_size(&mut self) {
-        if self.delivered.len() + self.again.len() > MAX_CHANGES {
+        if self.len() > MAX_CHANGES {
             *self = Self::all();
         }
     }
@@ -118,7 +131,12 @@ impl Changes {
         let changes = std::mem::take(self);
         let delivered = changes.delivered.iter();
         let delivered = delivered.map(|(place, known)| (place, known.deliveries, known.to.as_deref()));
-        (!changes.needs_all).then(|| records(delivered, &changes.done, changes.again))
+        // First: if only a part is stored, a dead letter must not count as done.
+        let dead = changes
+            .dead
+            .iter()
+            .map(|(number, is_dead)| Record::Dead(*number, *is_dead));
+        (!changes.needs_all).then(|| dead.chain(records(delivered, &changes.done, changes.again)).collect())
     }
 }
 
@@ -157,6 +175,7 @@ pub struct Restored {
     pub(crate) delivered: BTreeMap<Place, Delivered>,
     pub(crate) again: Vec<Place>,
     pub(crate) awaits_earlier: bool,
+    pub(crate) dead: BTreeSet<u64>,
 }
 
 impl Restored {
@@ -194,6 +213,8 @@ impl Restored {
                 }
                 Record::Again(place) => this.again.push(place),
                 Record::AwaitsEarlier => this.awaits_earlier = true,
+                Record::Dead(number, true) => drop(this.dead.insert(number)),
+                Record::Dead(number, false) => drop(this.dead.remove(&number)),
             }
         }
         this.begin.is_some().then_some(this)
@@ -210,18 +231,19 @@ mod tests {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 5] = [
+        let records: [(Record, &[u8]); 6] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
             (Record::Again(place), b"\x03\x01\x02"),
             (Record::AwaitsEarlier, b"\x04"),
+            (Record::Dead(7, true), b"\x05\x07\x01"),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);
             assert_eq!(Record::decode(bytes), Some(record));
         }
-        assert_eq!(Record::decode(b"\x05\x01"), None, "of a later version");
+        assert_eq!(Record::decode(b"\x06\x01"), None, "of a later version");
         assert_eq!(Record::decode(b"\x03"), None, "damaged");
     }
 }

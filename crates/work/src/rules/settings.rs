@@ -43,6 +43,10 @@ pub struct GroupSettings {
     #[doc(hidden)]
     #[serde(skip)]
     pub done_before: Vec<DoneBefore>,
+    /// Whether the group hands out the jobs of a step of a process. A change of the settings keeps this.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_step: bool,
     /// Messages of the stream up to this number are left out. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
@@ -109,6 +113,7 @@ impl GroupSettings {
             stream: None,
             stream_id: None,
             done_before: Vec::new(),
+            is_step: false,
             after: None,
             newest_through: None,
             begin: GroupBegin::Now,
@@ -175,6 +180,11 @@ impl GroupSettings {
             order_by.check()?;
         }
         Ok(())
+    }
+
+    /// Whether both work on the same messages of a stream.
+    pub(crate) fn has_selection_of(&self, other: &Self) -> bool {
+        (&self.patterns, self.after, self.newest_through) == (&other.patterns, other.after, other.newest_through)
     }
 
     /// The time for an answer to this delivery, counted from 1.

@@ -14,7 +14,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
 use bellwether_streams::StreamId;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use self::reading::Rest;
 pub(super) use self::reading::Task;
@@ -23,7 +23,7 @@ pub(super) use self::takers::ToTaker;
 use super::disk::Disk;
 use super::origins::Origins;
 use super::streams::{StreamFeed, Streams};
-use crate::rules::dispatcher::{Dispatcher, HandedOut, Start};
+use crate::rules::dispatcher::{Dispatcher, HandedOut, MessageOutcome, Start};
 use crate::rules::pool::Pool;
 use crate::rules::record::{Record, Restored};
 use crate::rules::{DoneBefore, GroupFigures, GroupName, GroupSettings, Now, Selection};
@@ -48,6 +48,8 @@ pub(crate) struct Group {
     pub(super) wake: Notify,
     /// Notified when it has found the place from which it reads.
     begun: Notify,
+    /// Notified of each change, while programs wait for the outcome of a message.
+    changed: watch::Sender<()>,
 }
 
 /// The parts of the node that a group uses.
@@ -143,6 +145,7 @@ impl Group {
             state: Mutex::new(state),
             wake: Notify::new(),
             begun: Notify::new(),
+            changed: watch::Sender::new(()),
         }
     }
 
@@ -173,6 +176,11 @@ impl Group {
             state.pool.take_wakers(&mut wakers);
             state.signal_takers();
             self.store_changes(&mut state);
+            let ends = state.dispatcher.take_ends();
+            if let Some(stream) = self.stream.filter(|_| !ends.is_empty()) {
+                // Under the lock: whoever finds that a job has ended also finds how.
+                self.node.streams.on_ends(stream, ends);
+            }
             if let Some(stream) = self
                 .stream
                 .filter(|_| state.term.is_some() && now.elapsed >= state.reports_at)
@@ -189,6 +197,8 @@ impl Group {
         if wakes_task {
             self.wake.notify_one();
         }
+        // Does nothing without receivers.
+        let _ = self.changed.send(());
         changed
     }
 
@@ -313,6 +323,24 @@ impl Group {
         }
         self.count_stream(feed.as_ref()).await;
         Some(self.metrics())
+    }
+
+    /// Waits until the messages of its stream with these numbers are not open, or the time is over. `None` if this node
+    /// does not hand them out, or no longer.
+    pub(super) async fn outcome(&self, (first, last): (u64, u64), until: Instant) -> Option<MessageOutcome> {
+        let mut changes = self.changed.subscribe();
+        loop {
+            let outcome = {
+                let state = self.lock();
+                state.term.filter(|_| !state.is_deleted)?;
+                state.dispatcher.outcome(first, last)
+            };
+            if outcome != MessageOutcome::Open || Instant::now() >= until {
+                return Some(outcome);
+            }
+            // The next round finds out which of both it was.
+            let _ = timeout_at(until, changes.changed()).await;
+        }
     }
 
     /// The messages of this node that need no more work; `None` until the group has found its beginning.

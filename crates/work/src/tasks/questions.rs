@@ -1,19 +1,30 @@
 //! Groups of streams at the home of their stream, which hands out all of their jobs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_mesh::{Lane, MemberState, Mesh};
 use bellwether_message::NodeId;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::LOG_TARGET;
 use super::group::Group;
 use super::groups::Groups;
 use crate::rules::definitions::Definition;
-use crate::rules::{GroupFigures, GroupName};
+use crate::rules::dispatcher::{MessageOutcome, Withdrawn};
+use crate::rules::{GroupError, GroupFigures, GroupName, OutcomeError};
 
 /// Subject of the questions: the definition of a group, as JSON. So a group that was created just now is known at the
 /// home, too. The answer has the figures of the group there.
 const SUBJECT: &str = "stream_group";
+/// Subject of the questions for an outcome: the definition and two numbers, as JSON. The answer is a [`MessageOutcome`].
+const OUTCOME: &str = "group_outcome";
+/// Pause before another node is asked again about an open message, and the longest one. A question that waited there would
+/// take one of the few places of a link, which appends need.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const LAST_PAUSE: Duration = Duration::from_millis(100);
+/// How long a home may be away. A restart takes about a second.
+const AWAY_WITHIN: Duration = Duration::from_secs(3);
 
 impl Groups {
     /// Answers the questions of other nodes.
@@ -29,6 +40,74 @@ impl Groups {
                 serde_json::to_vec(&figures).ok()
             }
         });
+        let this = Arc::downgrade(&self.0);
+        mesh.answer(OUTCOME, move |question| {
+            let this = this.upgrade().map(Self);
+            async move {
+                let (definition, numbers): (Definition, (u64, u64)) = serde_json::from_slice(&question).ok()?;
+                let (this, name) = (this?, definition.name.clone());
+                this.learn(vec![definition]);
+                let group = this.get(&name).ok().filter(|_| numbers.0 <= numbers.1)?;
+                serde_json::to_vec(&group.outcome(numbers, Instant::now()).await?).ok()
+            }
+        });
+    }
+
+    /// Waits until the messages with the numbers from `first` to `last` are no longer open, for up to `within`.
+    ///
+    /// # Errors
+    /// [`OutcomeError`].
+    pub async fn outcome(
+        &self,
+        name: &GroupName,
+        (first, last): (u64, u64),
+        within: Duration,
+    ) -> Result<MessageOutcome, OutcomeError> {
+        let (began, numbers) = (Instant::now(), (first.max(1), last));
+        let (mut answered_at, mut pause) = (began, FIRST_PAUSE);
+        loop {
+            let group = self.get(name)?;
+            group
+                .stream()
+                .ok_or_else(|| OutcomeError::NoStream { name: name.clone() })?;
+            // Without its stream, the group is about to be deleted.
+            let home = group.home().ok_or_else(|| GroupError::Unknown { name: name.clone() })?;
+            let outcome = match home == self.broker().source().node {
+                _ if numbers.0 > numbers.1 => Some(MessageOutcome::Done),
+                true => group.outcome(numbers, began + within).await,
+                false => self.outcome_at(&home, name, numbers).await,
+            };
+            match outcome {
+                Some(MessageOutcome::Open) if began.elapsed() < within => answered_at = Instant::now(),
+                Some(outcome) => return Ok(outcome),
+                None if began.elapsed() < within || answered_at.elapsed() < AWAY_WITHIN => {}
+                None => return Err(OutcomeError::HomeAway { home }),
+            }
+            sleep(pause).await;
+            pause = LAST_PAUSE.min(pause * 2);
+        }
+    }
+
+    async fn outcome_at(&self, home: &NodeId, name: &GroupName, numbers: (u64, u64)) -> Option<MessageOutcome> {
+        let question = serde_json::to_vec(&(self.definition(name)?, numbers)).ok()?;
+        let asking = self.origins()?.mesh.ask(home, Lane::Urgent, OUTCOME, &question);
+        serde_json::from_slice(&timeout(AWAY_WITHIN, asking).await.ok()?.ok()?).ok()
+    }
+
+    /// Takes back the job of a step, see [`Dispatcher::take_back`](crate::rules::dispatcher::Dispatcher::take_back).
+    pub fn take_back(&self, name: &GroupName, number: u64, keeps_doubtful: bool) -> Withdrawn {
+        let group = self.get(name).ok();
+        let taken = group.map(|group| group.change(|state, _| state.dispatcher.take_back(number, keeps_doubtful)));
+        taken.unwrap_or(Withdrawn::InDoubt)
+    }
+
+    /// Returns the jobs among these that a group no longer has. If it has seen their ends, these are reported by now.
+    pub fn ended_among(&self, name: &GroupName, mut numbers: Vec<u64>) -> Vec<u64> {
+        match self.get(name) {
+            Ok(group) => group.change(|state, _| numbers.retain(|number| state.dispatcher.has_ended(*number))),
+            Err(_) => numbers.clear(),
+        }
+        numbers
     }
 
     /// The state of a group at the home of its stream. `None` if that does not answer.
@@ -36,8 +115,7 @@ impl Groups {
         if *home == self.broker().source().node {
             return group.metrics_of_stream().await;
         }
-        let definition = self.definitions().get(&group.name).cloned()?;
-        let question = serde_json::to_vec(&definition).ok()?;
+        let question = serde_json::to_vec(&self.definition(&group.name)?).ok()?;
         let mesh = &self.origins()?.mesh;
         let answer = mesh.ask(home, Lane::Urgent, SUBJECT, &question).await.ok()?;
         serde_json::from_slice(&answer).ok()

@@ -9,6 +9,8 @@ use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
 use tokio::sync::watch;
 
+use crate::rules::dispatcher::JobEnd;
+
 /// The progress of the groups of a stream: the encoded records of each, by its name.
 pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
 
@@ -29,6 +31,9 @@ pub trait Streams: Debug + Send + Sync {
 
     /// A group has made progress, which the copies of its stream are to get from [`Groups::states`](super::Groups::states).
     fn on_progress(&self, id: StreamId);
+
+    /// Jobs of a step have ended, which the process with this stream is to learn. The group is locked meanwhile.
+    fn on_ends(&self, id: StreamId, ends: Vec<(u64, JobEnd)>);
 
     /// The node that has kept a stream, if the stream is deleted.
     fn former_home_of(&self, id: StreamId) -> Option<NodeId>;

@@ -140,6 +140,11 @@ async fn the_dashboard_shows_streams_with_their_copies() {
 }
 
 #[tokio::test]
+async fn a_stuck_run_is_shown_as_a_tree_and_continued_in_the_dashboard() {
+    start_a_and_b().await.run_program("dashboard_processes.mjs", &[]).await;
+}
+
+#[tokio::test]
 async fn the_dashboard_asks_for_a_token_when_the_node_requires_one() {
     let lab = Lab::default();
     let policy = lab.write("policy.toml", "[access]\n");

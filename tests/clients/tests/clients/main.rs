@@ -12,6 +12,7 @@ mod async_nats_jetstream;
 mod balancer;
 mod browser_phoenix;
 mod browser_sse;
+mod checkout;
 mod curl;
 mod dashboard;
 mod elixir;

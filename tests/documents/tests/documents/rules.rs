@@ -4,8 +4,9 @@
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-const FOLDERS: [&str; 4] = [
+const FOLDERS: [&str; 5] = [
     "mesh/src/records",
+    "node/src/processes/rules",
     "outside/src/rules",
     "reporting/src/rules",
     "work/src/rules",

@@ -50,6 +50,7 @@ impl Home {
                     Some(_) => settings.additions.with_beginning_of(&before.additions),
                     None => before.additions.clone(),
                 };
+                self.keep_process(name, &mut settings, before)?;
             }
             if settings.extra.is_none() {
                 // Who does not know it keeps it.
@@ -151,7 +152,7 @@ impl Home {
 
     /// Deletes a stream, at its home. If the home is gone, it deletes its files when it returns. Returns whether there was
     /// one.
-    pub(in crate::streams) async fn delete(self: &Arc<Self>, name: &StreamName) -> Result<bool, StreamError> {
+    pub(crate) async fn delete(self: &Arc<Self>, name: &StreamName) -> Result<bool, StreamError> {
         let stream = match self.find(name).await {
             Err(StreamError::Unknown { .. }) => return Ok(false),
             found => found?,

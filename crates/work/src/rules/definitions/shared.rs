@@ -36,6 +36,8 @@ struct OfStream {
     patterns: Vec<Pattern>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     done_before: Vec<DoneBefore>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_step: bool,
 }
 
 pub(super) fn serialize<S: Serializer>(settings: &Option<GroupSettings>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -48,6 +50,7 @@ pub(super) fn serialize<S: Serializer>(settings: &Option<GroupSettings>, seriali
                 id,
                 patterns,
                 done_before,
+                is_step: settings.is_step,
             }
         });
         Shared { settings, of_stream }
@@ -66,10 +69,11 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
                 id,
                 patterns,
                 done_before,
+                is_step,
             }) = of_stream
             {
                 (settings.stream_id, settings.patterns) = (Some(id), patterns);
-                settings.done_before = done_before;
+                (settings.done_before, settings.is_step) = (done_before, is_step);
             }
             settings
         },

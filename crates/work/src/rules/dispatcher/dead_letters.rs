@@ -55,6 +55,7 @@ impl Dispatcher {
         }
         if is_published {
             self.counts.dead += 1;
+            self.note_buried(place, true);
             self.settle(place);
         } else {
             self.due.insert((now.elapsed.saturating_add(BURY_AGAIN_AFTER), place));
@@ -64,6 +65,9 @@ impl Dispatcher {
     pub(super) fn set_dead(&mut self, place: Place, reason: String) {
         if is_planted(Planted::DeadLetterSkipped) {
             return self.settle(place);
+        }
+        if self.settings.is_step {
+            return self.fail_step(place, reason);
         }
         if let Some(job) = self.jobs.get_mut(&place) {
             job.stage = Stage::Dead { reason };

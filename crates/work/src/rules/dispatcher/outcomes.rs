@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Epoch, Place};
 
-use super::{Dispatcher, JobRef, Stage};
+use super::{Dispatcher, JobEnd, JobRef, Stage};
 use crate::rules::job::Answer;
 use crate::rules::now::Now;
 use crate::rules::settings::MAX_ACK_WAIT;
@@ -62,7 +62,13 @@ impl Dispatcher {
                 let reason = Some(reason.as_str()).filter(|reason| !reason.is_empty());
                 self.on_failure(place, reason.unwrap_or("the workers have failed"), after, now);
             }
-            Outcome::Answered(Answer::GiveUp { reason }) => self.set_dead(place, reason),
+            Outcome::Answered(Answer::GiveUp { reason }) => {
+                // The worker answers for the earlier deliveries, too.
+                if let Some(job) = self.jobs.get_mut(&place) {
+                    job.has_given_up = true;
+                }
+                self.set_dead(place, reason);
+            }
             Outcome::Dropped => {
                 // A program may go on after its connection was lost, and answer when it is done.
                 if let Some(job) = self.jobs.get_mut(&place) {
@@ -113,6 +119,7 @@ impl Dispatcher {
         let place = job.place;
         if *outcome == Outcome::Answered(Answer::Done) {
             self.counts.acknowledged += 1;
+            self.note_end(place, JobEnd::Done);
             self.settle_range(place.epoch, place.seq, place.seq);
             self.note_finished(place);
             return true;
@@ -136,6 +143,10 @@ impl Dispatcher {
     /// letter.
     fn on_late_done(&mut self, JobRef { place, delivery }: JobRef) -> bool {
         let Some(job) = self.jobs.get_mut(&place) else {
+            // The process may have undone the step meanwhile.
+            if self.is_done(place) {
+                self.note_end(place, JobEnd::Done);
+            }
             return false;
         };
         match job.stage {
@@ -255,8 +266,12 @@ impl Dispatcher {
     }
 
     /// Removes a job that a worker is done with.
-    fn finish(&mut self, place: Place) {
+    pub(super) fn finish(&mut self, place: Place) {
         self.counts.acknowledged += 1;
+        self.note_end(place, JobEnd::Done);
+        if self.progress.is_again(place) {
+            self.note_buried(place, false);
+        }
         self.settle(place);
     }
 

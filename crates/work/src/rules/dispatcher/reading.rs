@@ -230,6 +230,7 @@ impl Dispatcher {
             deliveries,
             late: 0,
             is_done: false,
+            has_given_up: false,
             key,
             expires_at,
             stage: if is_first { Stage::Ready } else { Stage::Behind },

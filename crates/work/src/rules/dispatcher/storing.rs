@@ -17,7 +17,7 @@ impl Dispatcher {
         let Some(begin) = restored.begin else { return };
         (self.since, self.is_beginning) = (None, false);
         self.awaits_earlier = restored.awaits_earlier;
-        self.progress = Progress::new(begin);
+        (self.progress, self.buried) = (Progress::new(begin), restored.dead);
         for (epoch, first, last) in restored.done {
             self.progress.settle(epoch, first, last);
         }
@@ -49,6 +49,7 @@ impl Dispatcher {
         let unread = unread.map(|(place, known)| (*place, known.deliveries, known.to.as_deref()));
         let mut all = vec![Record::Begin(change, begin)];
         all.extend(self.awaits_earlier.then_some(Record::AwaitsEarlier));
+        all.extend(self.buried.iter().map(|number| Record::Dead(*number, true)));
         all.extend(records(jobs.chain(unread), done, again.iter().copied()));
         all
     }

@@ -66,9 +66,13 @@ impl Groups {
     /// Hands out all messages from `begin` on again.
     ///
     /// # Errors
-    /// [`GroupError::Unknown`].
+    /// [`GroupError`]; nothing has changed.
     pub fn rewind(&self, name: &GroupName, begin: GroupBegin) -> Result<(), GroupError> {
         let rewound = self.change(name, |definitions, source, time| {
+            let settings = definitions.get(name).and_then(|known| known.settings.as_ref());
+            if settings.is_some_and(|settings| settings.is_step) {
+                return Err(GroupError::OfProcess { name: name.clone() });
+            }
             Ok(definitions.rewind(name, begin, &source.node, time))
         });
         match rewound? {
@@ -162,6 +166,10 @@ impl Groups {
         let table = self.lock();
         let known = table.definitions.get(name)?;
         Some((known.started.by.clone(), known.version.node.clone()))
+    }
+
+    pub(in crate::tasks) fn definition(&self, name: &GroupName) -> Option<Definition> {
+        self.lock().definitions.get(name).cloned()
     }
 
     /// All definitions, deleted groups included.

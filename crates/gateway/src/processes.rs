@@ -1,0 +1,337 @@
+//! `/v1/processes`: the processes of the mesh, and their runs.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bellwether::processes::{
+    Continuation, MAX_LISTED_RUNS, ProcessInfo, ProcessSettings, Processes, RunFigures, RunState, Step,
+};
+use bellwether::streams::{StreamInfo, StreamName};
+use bellwether::work::GroupName;
+use bellwether::{NodeId, Topic};
+use bellwether_delivery::{Reason, Refusal, may_receive_all};
+use bellwether_text::{excerpt, with_causes, without_middle};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::task::JoinSet;
+
+use crate::body::read_json;
+use crate::client::Client;
+use crate::request::{Call, InPath, path_parameters, query_flag};
+use crate::response::json;
+use crate::routes::list_routes;
+use crate::work::parse_wait;
+
+/// Maximum size of a definition: 32 steps with 64 pauses each, and much space between.
+const DEFINITION_BYTES: usize = 256 * 1024;
+/// Maximum size of a continuation as JSON.
+const CONTINUATION_BYTES: usize = 4096;
+/// Default number of runs in a list.
+const DEFAULT_RUNS: usize = 100;
+/// Type of the resource on `audit`.
+const PROCESS: &str = "process";
+
+/// The settings of a process and of a step, as they are written.
+const SETTINGS: [&str; 7] = ["stream", "start", "steps", "begin", "max_running", "keep", "copies"];
+const STEP_SETTINGS: [&str; 6] = ["name", "undo", "within", "ack_wait", "max_deliveries", "retry_delays"];
+/// What `GET` and `PUT` return beside the settings and the figures.
+const STATE: [&str; 6] = ["process", "home", "version", "groups", "problem", "warning"];
+
+const NAME: &str = " {process} text<32> (checkout) - letters, digits, `_` and `-`";
+const RUN: &str = " {run} text (4711) - the number of a run, or the topic of its event: then the newest run there";
+
+list_routes! {
+    /// The processes of the mesh
+    /// 200 Process[] - all processes, by name
+    /// Process = {process home stream start keep: text, version max_running copies: count, steps: Step[], groups: text[],
+    ///   begin: 'now'|'earliest', running? stuck? done? undone? started_through? missed?: count, oldest?: time|null,
+    ///   problem? warning?: text}
+    /// Step = {name: text (charge), undo?: boolean|'skip', within? ack_wait?: count|text (30s)|null,
+    ///   max_deliveries?: count|null, retry_delays?: (count|text (1s))[]|null}
+    GET "/v1/processes" processes = list, errors BadQuery;
+
+    /// One process
+    /// 200 Process - its definition and state
+    GET "/v1/processes/{process}" process = one, with NAME, errors BadQuery BadField UnknownProcess Stopping;
+
+    /// Create a process, or replace its definition
+    /// Each message of the `stream` with the event tag `start` starts a run. Runs that have begun keep their steps.
+    /// What `GET` returns can be sent back: the state in it is ignored.
+    /// body {stream: text (orders), start: text (order_placed), steps: Step[], begin?: 'now'|'earliest',
+    ///   max_running?: 1..100000, keep?: count|text (30d), copies?: 0..4}
+    /// 200 Process - the process as it is now
+    /// 201 Process - the new process
+    PUT "/v1/processes/{process}" put_process = put, with NAME,
+        errors BadQuery UnknownStream HomeAway StreamLost ProcessConflict StreamConflict OtherGroup TooManyStreams
+        TooManyGroups StorageFailed Stopping;
+
+    /// Delete a process with its runs and work groups
+    /// ?force boolean - also if runs have not ended; nothing undoes their steps then
+    /// 200 {process: text, removed: boolean} - deleted; its workers end
+    DELETE "/v1/processes/{process}" delete_process = delete, with NAME,
+        errors BadField UnknownProcess ProcessConflict HomeAway StreamLost StorageFailed Stopping;
+
+    /// The runs of a process that have not ended
+    /// ?state 'running'|'undoing'|'stuck' - only runs in this state
+    /// ?after count - only runs with a higher number
+    /// ?max 1..1000 - maximum number; default: 100
+    /// 200 Run[] - the runs, by their numbers
+    /// Run = {run version: count, topic: text, steps: text[], state: 'running'|'undoing'|'stuck'|'done'|'undone',
+    ///   step? reason?: text, started_at: time, ended_at?: time, history: {step: text, undo: boolean, began_at: time,
+    ///   ended_at?: time, outcome?: 'done'|'failed'|'unknown'|'skipped', reason?: text}[]}
+    GET "/v1/processes/{process}/runs" runs = runs, with NAME,
+        errors BadField UnknownProcess HomeAway StorageFailed Stopping;
+
+    /// One run of a process, also one that has ended
+    /// ?wait text (5s) - how long to wait until it has ended or is stuck: seconds, or a duration, up to 30 s; default: 0
+    /// 200 Run - the run, with all that was begun
+    GET "/v1/processes/{process}/runs/{run}" run = run, with NAME RUN,
+        errors BadField UnknownProcess UnknownRun UnknownStream HomeAway StreamLost StorageFailed Stopping;
+
+    /// Continue a run that is stuck, or undo one that is running
+    /// `retry` hands its job out again, `skip` counts the job as done, and `undo` undoes the steps that workers can undo.
+    /// body exactly {with: 'retry'|'skip'|'undo'}
+    /// 200 Run - the run as it is now
+    POST "/v1/processes/{process}/runs/{run}/continue" continue_run = continue_run, with NAME RUN,
+        errors BadQuery UnknownProcess UnknownRun UnknownStream ProcessConflict UnknownOutcome HomeAway StreamLost
+        StorageFailed Stopping;
+}
+
+/// A process with its state.
+#[derive(Debug, Serialize)]
+struct ProcessView {
+    process: StreamName,
+    home: NodeId,
+    version: u64,
+    #[serde(flatten)]
+    settings: ProcessSettings,
+    /// The work groups of its steps.
+    groups: Vec<GroupName>,
+    /// `None` if its home does not answer.
+    #[serde(flatten)]
+    figures: Option<RunFigures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
+impl ProcessView {
+    async fn of(processes: Processes, info: ProcessInfo) -> Self {
+        let (figures, problem) = match processes.figures(&info.log.name).await {
+            Ok(mut figures) => {
+                let problem = figures.problem.take();
+                (Some(figures), problem)
+            }
+            Err(err) => (None, Some(with_causes(err))),
+        };
+        Self {
+            groups: info.groups(),
+            process: info.log.name,
+            home: info.log.home,
+            version: info.version,
+            settings: info.settings,
+            figures,
+            problem,
+            warning: None,
+        }
+    }
+}
+
+fn parse_name(name: &str) -> Result<StreamName, Refusal> {
+    StreamName::new(name).map_err(|err| bad_field(err.to_string().replacen("stream", "process", 1)))
+}
+
+fn bad_field(words: impl Into<String>) -> Refusal {
+    Refusal::new(Reason::BadField, words)
+}
+
+/// Fails unless the client may read all of a stream.
+fn may_read(client: &Client, stream: &StreamInfo) -> Result<(), Refusal> {
+    may_receive_all(client.caller(), stream.settings.instance, &stream.settings.patterns)
+}
+
+pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
+    client.may_look()?;
+    // Together, since each may wait for a home that is away.
+    let processes = api.node.processes();
+    let views = processes
+        .list()
+        .into_iter()
+        .map(|info| ProcessView::of(processes.clone(), info));
+    let mut views = views.collect::<JoinSet<_>>().join_all().await;
+    views.sort_unstable_by(|one, other| one.process.cmp(&other.process));
+    Ok(json(&views))
+}
+
+pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
+    client.may_look()?;
+    let processes = api.node.processes();
+    let info = processes.find(&parse_name(&path_parameters(path)?)?).await?;
+    Ok(json(&ProcessView::of(processes, info).await))
+}
+
+pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let (name, processes) = (parse_name(&path_parameters(path)?)?, api.node.processes());
+    let settings = parse_settings(&name, read_json(body, DEFINITION_BYTES).await?)?;
+    // The jobs have the events, on other topics.
+    may_read(&client, &api.node.streams().find(&settings.stream).await?)?;
+    let warning = settings.warning();
+    let is_new = processes.set(&name, settings).await?;
+    tracing::info!(process = %name, by = client.name(), is_new, "a client has set a process");
+    client.audit(PROCESS, name.as_str(), if is_new { "create" } else { "update" });
+    let view = ProcessView::of(processes.clone(), processes.find(&name).await?).await;
+    let mut response = json(&ProcessView { warning, ..view });
+    if is_new {
+        *response.status_mut() = StatusCode::CREATED;
+    }
+    Ok(response)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeleteQuery {
+    force: Option<String>,
+}
+
+pub(crate) async fn delete(Call { api, client, query }: Call<DeleteQuery>, path: InPath) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let name = parse_name(&path_parameters(path)?)?;
+    let is_forced = query_flag("force", query.force.as_deref())?;
+    api.node.processes().delete(&name, is_forced).await?;
+    tracing::info!(process = %name, by = client.name(), is_forced, "a client has deleted a process");
+    client.audit(PROCESS, name.as_str(), "delete");
+    Ok(json(&json!({"process": name.as_str(), "removed": true})))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RunsQuery {
+    state: Option<RunState>,
+    after: Option<u64>,
+    max: Option<usize>,
+}
+
+pub(crate) async fn runs(Call { api, client, query }: Call<RunsQuery>, path: InPath) -> Result<Response, Refusal> {
+    let (name, processes) = (parse_name(&path_parameters(path)?)?, api.node.processes());
+    may_see_runs(&client, &processes, &name).await?;
+    let max = query.max.unwrap_or(DEFAULT_RUNS);
+    if !(1..=MAX_LISTED_RUNS).contains(&max) {
+        let words = format!("`max` must be a number of runs, 1 to {MAX_LISTED_RUNS}");
+        return Err(Refusal::new(Reason::BadQuery, words));
+    }
+    if query.state.is_some_and(RunState::has_ended) {
+        let words = format!(
+            "`state` must be running, undoing or stuck; runs that have ended are the events `run_done` and `run_undone` of \
+             the stream `{name}`"
+        );
+        return Err(Refusal::new(Reason::BadQuery, words));
+    }
+    let after = query.after.unwrap_or_default();
+    Ok(json(&processes.runs(&name, query.state, after, max).await?))
+}
+
+/// Fails unless the client may read the log: runs have the topics of events, and the words of workers.
+async fn may_see_runs(client: &Client, processes: &Processes, name: &StreamName) -> Result<(), Refusal> {
+    match processes.find(name).await {
+        Ok(info) => may_read(client, &info.log),
+        Err(err) => {
+            client.may_look()?;
+            Err(err.into())
+        }
+    }
+}
+
+/// Finds a run by its number, or by the topic of its event.
+async fn find_run(processes: &Processes, name: &StreamName, run: &str) -> Result<u64, Refusal> {
+    if let Ok(number) = run.parse() {
+        return Ok(number);
+    }
+    let topic = Topic::new(run).map_err(|err| bad_field(format!("a run is named by its number or a topic: {err}")))?;
+    Ok(processes.run_on(name, &topic).await?)
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RunQuery {
+    wait: Option<String>,
+}
+
+pub(crate) async fn run(
+    Call { api, client, query }: Call<RunQuery>,
+    path: InPath<(String, String)>,
+) -> Result<Response, Refusal> {
+    let (name, run) = path_parameters(path)?;
+    let (name, processes) = (parse_name(&name)?, api.node.processes());
+    may_see_runs(&client, &processes, &name).await?;
+    let wait = query.wait.as_deref().map(parse_wait).transpose()?.unwrap_or_default();
+    let run = find_run(&processes, &name, &run).await?;
+    Ok(json(&processes.run(&name, run, wait).await?))
+}
+
+pub(crate) async fn continue_run(
+    Call { api, client, .. }: Call,
+    path: InPath<(String, String)>,
+    body: Body,
+) -> Result<Response, Refusal> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Continue {
+        with: Continuation,
+    }
+
+    client.may_administer()?;
+    let (name, run) = path_parameters(path)?;
+    let (name, processes) = (parse_name(&name)?, api.node.processes());
+    let Continue { with } = read_json(body, CONTINUATION_BYTES).await?;
+    may_read(&client, &processes.find(&name).await?.log)?;
+    let run = find_run(&processes, &name, &run).await?;
+    processes.continue_run(&name, run, with, client.name()).await?;
+    tracing::info!(process = %name, run, by = client.name(), ?with, "a client has continued a run");
+    client.audit(
+        "run",
+        &format!("{name}/{run}"),
+        json!(with).as_str().unwrap_or_default(),
+    );
+    Ok(json(&processes.run(&name, run, Duration::ZERO).await?))
+}
+
+/// Parses a definition. What `GET` and `PUT` return beside it is ignored, so that a client can change the answer and send
+/// it back.
+fn parse_settings(name: &StreamName, body: Value) -> Result<ProcessSettings, Refusal> {
+    let Value::Object(mut fields) = body else {
+        return Err(bad_field(
+            r#"a process is a JSON object such as {"stream":"orders","start":"order_placed","steps":[{"name":"ship"}]}"#,
+        ));
+    };
+    if fields.get("process").is_some_and(|process| process != name.as_str()) {
+        return Err(bad_field("`process` differs from the name in the path; leave it out"));
+    }
+    let figures = json!(RunFigures::default());
+    fields.retain(|field, _| !STATE.contains(&field.as_str()) && figures.get(field).is_none());
+    check_fields(&fields, "a process", &SETTINGS).map_err(bad_field)?;
+    let steps = fields.get("steps").and_then(Value::as_array).into_iter().flatten();
+    for (step, nth) in steps.zip(1..) {
+        let checked = match step {
+            Value::Object(fields) => check_fields(fields, "a step", &STEP_SETTINGS),
+            _ => Err(r#"a step is a JSON object such as {"name":"charge","undo":true,"within":"30s"}"#.to_owned()),
+        };
+        let parsed = checked.and_then(|()| Step::deserialize(step).map_err(without_middle));
+        parsed.map_err(|words| bad_field(format!("step {nth}: {words}")))?;
+    }
+    serde_json::from_value(fields.into()).map_err(|err| bad_field(without_middle(err)))
+}
+
+fn check_fields(fields: &Map<String, Value>, what: &str, known: &[&str]) -> Result<(), String> {
+    match fields.keys().find(|field| !known.contains(&field.as_str())) {
+        Some(unknown) => Err(format!(
+            "{what} has no setting `{}`; it has {}",
+            excerpt(unknown),
+            known.join(", ")
+        )),
+        None => Ok(()),
+    }
+}

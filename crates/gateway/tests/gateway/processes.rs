@@ -1,0 +1,217 @@
+//! Processes and views over HTTP.
+
+use bellwether_access::Grant;
+use bellwether_tests::Client;
+use bellwether_tests::deadline::eventually;
+use bellwether_tests::json::AssertHas;
+use serde_json::{Value, json};
+
+use crate::access::{closed_server, grant, looking};
+use crate::server::TestServer;
+
+const ORDERS: &str = r#"PUT /v1/streams/orders {"instance":"events","patterns":["orders:*"]}"#;
+const CHECKOUT: &str = r#"PUT /v1/processes/checkout {"stream":"orders","start":"placed","steps":[{"name":"charge","undo":true,"within":"1h","max_deliveries":2},{"name":"ship"}]}"#;
+const PLACE: &str = "POST /v1/append/orders/orders:7?expect=any&event=placed x";
+
+async fn succeed(client: &mut Client, request: &str) -> Value {
+    let answer = client.call(request).await;
+    assert!(answer.status.is_success(), "{request}: {answer:?}");
+    answer.json()
+}
+
+/// Takes the next job of a group, and answers it.
+async fn work(client: &mut Client, group: &str, op: &str) -> Value {
+    let job = succeed(client, &format!("POST /v1/work/{group}/take?wait=20")).await[0].take();
+    let answer = json!({"op": op, "job": job["job"]});
+    succeed(client, &format!("POST /v1/work/{group}/answer {answer}")).await;
+    job
+}
+
+#[tokio::test]
+async fn a_process_is_a_resource_whose_runs_can_be_shown_and_continued() {
+    let [a, b] = TestServer::pair().await;
+    let (mut home, mut client) = (a.client().await, b.client().await);
+    succeed(&mut home, ORDERS).await;
+    let created = client.call(CHECKOUT).await;
+    assert_eq!(created.status, 201, "{created:?}");
+    let mut process = created.json();
+    let groups = ["checkout-charge", "checkout-charge-undo", "checkout-ship"];
+    process.assert_has(json!({"process": "checkout", "home": "a", "version": 1, "groups": groups, "running": 0}));
+    client
+        .get("/v1/groups/checkout-charge")
+        .await
+        .json()
+        .assert_has(json!({"max_deliveries": 2}));
+    // The answer can be changed and sent back.
+    process["steps"][0]["undo"] = false.into();
+    let changed = succeed(&mut client, &format!("PUT /v1/processes/checkout {process}")).await;
+    assert!(
+        changed["warning"]
+            .as_str()
+            .unwrap()
+            .starts_with("`charge` cannot be undone")
+    );
+    succeed(&mut client, CHECKOUT).await.assert_has(json!({"version": 3}));
+    succeed(&mut client, CHECKOUT).await.assert_has(json!({"version": 3}));
+
+    succeed(&mut client, PLACE).await;
+    let job = work(&mut client, "checkout-charge", "give_up").await;
+    job["message"]["headers"].assert_has(json!({"process-run": "1", "process-topic": "orders:7"}));
+    work(&mut client, "checkout-charge-undo", "give_up").await;
+    let run = succeed(&mut client, "GET /v1/processes/checkout/runs/orders:7?wait=20").await;
+    run.assert_has(json!({"run": 1, "state": "stuck", "step": "charge", "steps": ["charge", "ship"]}));
+    let stuck = succeed(&mut client, "GET /v1/processes/checkout/runs?state=stuck").await;
+    stuck[0].assert_has(json!({"run": 1, "topic": "orders:7"}));
+    assert_eq!(
+        succeed(&mut client, "GET /v1/processes/checkout/runs?after=1").await,
+        json!([])
+    );
+    let metric = r#"bellwether_process_stuck_runs{process="checkout"}"#;
+    eventually("it is counted", async || home.metric(metric).await == 1).await;
+    client.expect_errors(r#"
+        DELETE /v1/processes/checkout                               | 409 process_conflict | run 1 has not ended
+        POST /v1/processes/checkout/runs/1/continue {"with":"undo"} | 409 process_conflict | choose `retry` or `skip`
+        POST /v1/processes/checkout/runs/2/continue {"with":"skip"} | 404 unknown_run      | no run 2
+        POST /v1/processes/checkout/runs/1/continue {"with":"go"}   | 400 bad_field        | `retry`, `skip`, `undo`
+        GET /v1/processes/checkout/runs/orders:8                    | 404 unknown_run      | no event `placed` on `orders:8`
+        GET /v1/processes/checkout/runs/a::b                        | 400 bad_field        | its number or a topic
+        GET /v1/processes/checkout/runs?state=done                  | 400 bad_query        | `run_done`
+        GET /v1/processes/checkout/runs?max=0                       | 400 bad_query        | 1 to 1000
+        GET /v1/processes/orders                                    | 404 unknown_process  | no process `orders`
+        DELETE /v1/groups/checkout-ship                             | 409 other_group      | change or delete the process
+        DELETE /v1/streams/checkout                                 | 409 stream_conflict  | log of a process
+        DELETE /v1/streams/checkout/messages                        | 409 stream_conflict  | log of a process
+        POST /v1/append/checkout/processes:checkout:a?expect=any x  | 409 stream_conflict  | log of a process
+    "#).await;
+    let continued = succeed(
+        &mut client,
+        r#"POST /v1/processes/checkout/runs/1/continue {"with":"skip"}"#,
+    )
+    .await;
+    continued.assert_has(json!({"state": "undone"}));
+    succeed(&mut client, "DELETE /v1/processes/checkout").await;
+    assert_eq!(succeed(&mut client, "GET /v1/processes").await, json!([]));
+}
+
+#[tokio::test]
+async fn mistakes_in_a_definition_are_named_with_their_step() {
+    let (_server, mut client) = TestServer::with_client().await;
+    succeed(&mut client, ORDERS).await;
+    succeed(
+        &mut client,
+        r#"PUT /v1/streams/other {"instance":"events","patterns":["other"]}"#,
+    )
+    .await;
+    succeed(
+        &mut client,
+        r#"PUT /v1/groups/p-taken {"instance":"events","patterns":["a"]}"#,
+    )
+    .await;
+    succeed(&mut client, CHECKOUT).await;
+    let table = r#"
+        PUT /v1/processes/p []                                           | 400 bad_field | a process is a JSON object
+        PUT /v1/processes/p {"stream":"orders","steps":[]}               | 400 bad_field | missing field `start`
+        PUT /v1/processes/p {"step":[],STEPS[]}                          | 400 bad_field | no setting `step`; it has stream
+        PUT /v1/processes/p {STEPS[]}                                    | 400 bad_field | has 0 steps
+        PUT /v1/processes/p {STEPS["a"]}                                 | 400 bad_field | step 1: a step is a JSON object
+        PUT /v1/processes/p {STEPS[{"name":"a"},{"name":"a"}]}           | 400 bad_field | step 2, `a`: an earlier step
+        PUT /v1/processes/p {STEPS[{"name":"a-b"}]}                      | 400 bad_field | such as `charge_card`
+        PUT /v1/processes/p {STEPS[{"name":"undo"}]}                     | 400 bad_field | is not `undo`
+        PUT /v1/processes/p {STEPS[{"name":"a","timeout":1}]}            | 400 bad_field | step 1: a step has no setting `timeout`
+        PUT /v1/processes/p {STEPS[{"name":"a","undo":"refund"}]}        | 400 bad_field | step 1: `undo` must be true
+        PUT /v1/processes/p {STEPS[{"name":"a","within":"soon"}]}        | 400 bad_field | step 1: `soon` is not a duration
+        PUT /v1/processes/p {STEPS[{"name":"a","within":0}]}             | 400 bad_field | leave it out for no limit
+        PUT /v1/processes/p {STEPS[{"name":"a","ack_wait":"8d"}]}        | 400 bad_field | from 1 ms to 7 days
+        PUT /v1/processes/p {"max_running":0,STEPS[{"name":"a"}]}        | 400 bad_field | from 1 to 100000
+        PUT /v1/processes/p {"copies":1,STEPS[{"name":"a"}]}             | 409 stream_conflict | choose fewer
+        PUT /v1/processes/p {STEPS[{"name":"taken"}]}                    | 409 process_conflict | work group `p-taken`
+        PUT /v1/processes/a.b {STEPS[{"name":"a"}]}                      | 400 bad_field | name of the process contains '.'
+        PUT /v1/processes/a_name_that_has_more_than_32_bytes {STEPS[{"name":"a"}]} | 400 bad_field | at most 32 bytes
+        PUT /v1/processes/orders {STEPS[{"name":"a"}]}                   | 400 bad_field | choose another name
+        PUT /v1/processes/other {STEPS[{"name":"a"}]}                    | 409 process_conflict | there is a stream `other`
+        PUT /v1/processes/p {"stream":"none","start":"a","steps":[{"name":"a"}]}         | 404 unknown_stream | `none`
+        PUT /v1/processes/checkout {"stream":"other","start":"a","steps":[{"name":"a"}]} | 409 process_conflict | cannot be changed
+    "#;
+    client
+        .expect_errors(&table.replace("STEPS", r#""stream":"orders","start":"placed","steps":"#))
+        .await;
+    assert_eq!(client.list::<Value>("/v1/processes").await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_program_waits_until_a_view_has_its_event() {
+    let (_server, mut client) = TestServer::with_client().await;
+    succeed(&mut client, ORDERS).await;
+    succeed(
+        &mut client,
+        r#"PUT /v1/groups/totals {"stream":"orders","begin":"earliest"}"#,
+    )
+    .await;
+    succeed(
+        &mut client,
+        r#"PUT /v1/groups/plain {"instance":"events","patterns":["a"]}"#,
+    )
+    .await;
+    for op in ["done", "give_up"] {
+        succeed(&mut client, PLACE).await;
+        work(&mut client, "totals", op).await;
+    }
+    for (query, outcome) in [
+        ("number=1&wait=20", "done"),
+        ("number=2&wait=20", "dead"),
+        ("through=0", "done"),
+        ("through=2", "dead"),
+        ("number=3&wait=10ms", "open"),
+        ("through=18446744073709551615", "open"),
+    ] {
+        let answer = succeed(&mut client, &format!("GET /v1/groups/totals/outcome?{query}")).await;
+        assert_eq!(answer, json!({"group": "totals", "outcome": outcome}), "{query}");
+    }
+    client
+        .expect_errors(
+            "
+        GET /v1/groups/totals/outcome                    | 400 bad_query     | name either the `number`
+        GET /v1/groups/totals/outcome?number=0           | 400 bad_query     | from 1 on
+        GET /v1/groups/totals/outcome?number=1&wait=1h   | 400 bad_query     | up to 30
+        GET /v1/groups/plain/outcome?number=1            | 409 other_group   | works on no stream
+        GET /v1/groups/none/outcome?number=1             | 404 unknown_group | `none`
+    ",
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn a_process_shows_events_only_to_clients_that_may_read_them() {
+    let (server, _) = closed_server().await;
+    let admin = |allowed| Grant {
+        administer: true,
+        ..grant(allowed, &[])
+    };
+    let mut all = server.client_with(&admin(&["*"])).await;
+    succeed(&mut all, ORDERS).await;
+    succeed(&mut all, CHECKOUT).await;
+    succeed(&mut all, PLACE).await;
+    let mut without_orders = server.client_with(&admin(&["events:processes:*"])).await;
+    without_orders.call(CHECKOUT).await.expect_error("403 denied", "orders");
+    succeed(&mut without_orders, "GET /v1/processes/checkout/runs/1?wait=20ms").await;
+    succeed(&mut without_orders, "GET /v1/groups/checkout-ship/outcome?number=1").await;
+    let mut looker = server.client_with(&looking()).await;
+    succeed(&mut looker, "GET /v1/processes/checkout").await;
+    let mut stranger = server.client_with(&grant(&["events:a"], &[])).await;
+    for path in ["checkout/runs", "checkout/runs/1"] {
+        looker
+            .get(&format!("/v1/processes/{path}"))
+            .await
+            .expect_error("403 denied", "");
+    }
+    for path in [
+        "processes/none/runs",
+        "groups/checkout-ship/outcome?number=1",
+        "groups/none/outcome?number=1",
+    ] {
+        stranger
+            .get(&format!("/v1/{path}"))
+            .await
+            .expect_error("403 denied", "");
+    }
+}
