@@ -13,6 +13,7 @@ use bellwether::work::GroupName;
 use bellwether::{NodeId, Topic};
 use bellwether_delivery::{Reason, Refusal, may_receive_all};
 use bellwether_text::{excerpt, with_causes, without_middle};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
@@ -36,6 +37,7 @@ const PROCESS: &str = "process";
 /// The settings of a process and of a step, as they are written.
 const SETTINGS: [&str; 7] = ["stream", "start", "steps", "begin", "max_running", "keep", "copies"];
 const STEP_SETTINGS: [&str; 6] = ["name", "undo", "within", "ack_wait", "max_deliveries", "retry_delays"];
+const COUNTS: [&str; 3] = ["max_running", "copies", "max_deliveries"];
 /// What `GET` and `PUT` return beside the settings and the figures.
 const STATE: [&str; 6] = ["process", "home", "version", "groups", "problem", "warning"];
 
@@ -312,26 +314,45 @@ fn parse_settings(name: &StreamName, body: Value) -> Result<ProcessSettings, Ref
     }
     let figures = json!(RunFigures::default());
     fields.retain(|field, _| !STATE.contains(&field.as_str()) && figures.get(field).is_none());
-    check_fields(&fields, "a process", &SETTINGS).map_err(bad_field)?;
-    let steps = fields.get("steps").and_then(Value::as_array).into_iter().flatten();
-    for (step, nth) in steps.zip(1..) {
-        let checked = match step {
-            Value::Object(fields) => check_fields(fields, "a step", &STEP_SETTINGS),
+    let steps = fields.get_mut("steps").and_then(Value::as_array_mut);
+    for (step, nth) in steps.into_iter().flatten().zip(1..) {
+        let parsed = match step {
+            Value::Object(fields) => parse_fields(fields, "a step", &STEP_SETTINGS, &Step::new("a")),
             _ => Err(r#"a step is a JSON object such as {"name":"charge","undo":true,"within":"30s"}"#.to_owned()),
         };
-        let parsed = checked.and_then(|()| Step::deserialize(step).map_err(without_middle));
         parsed.map_err(|words| bad_field(format!("step {nth}: {words}")))?;
     }
-    serde_json::from_value(fields.into()).map_err(|err| bad_field(without_middle(err)))
+    let valid = ProcessSettings::new(name.clone(), "a", []);
+    parse_fields(&mut fields, "a process", &SETTINGS, &valid).map_err(bad_field)
 }
 
-fn check_fields(fields: &Map<String, Value>, what: &str, known: &[&str]) -> Result<(), String> {
-    match fields.keys().find(|field| !known.contains(&field.as_str())) {
-        Some(unknown) => Err(format!(
-            "{what} has no setting `{}`; it has {}",
-            excerpt(unknown),
-            known.join(", ")
-        )),
-        None => Ok(()),
+/// Parses an object. `null` stands for the default, and a count may be written `"5"` or `5.0`. To name the field in an
+/// error, each is first tried alone in a `valid` object.
+fn parse_fields<T: Serialize + DeserializeOwned>(
+    fields: &mut Map<String, Value>,
+    what: &str,
+    known: &[&str],
+    valid: &T,
+) -> Result<T, String> {
+    fields.retain(|_, value| !value.is_null());
+    for (field, value) in fields.iter_mut() {
+        if !known.contains(&field.as_str()) {
+            return Err(format!(
+                "{what} has no setting `{}`; it has {}",
+                excerpt(field),
+                known.join(", ")
+            ));
+        }
+        if COUNTS.contains(&field.as_str()) {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            let count = text.strip_suffix(".0").unwrap_or(&text).parse::<u32>();
+            *value = count
+                .map_err(|_| format!("`{field}` must be a whole number, 0 or more"))?
+                .into();
+        }
+        let mut alone = json!(valid);
+        alone[field] = value.clone();
+        serde_json::from_value::<T>(alone).map_err(|err| format!("`{field}`: {}", without_middle(err)))?;
     }
+    serde_json::from_value(fields.clone().into()).map_err(without_middle)
 }

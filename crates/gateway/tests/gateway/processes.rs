@@ -118,12 +118,14 @@ async fn mistakes_in_a_definition_are_named_with_their_step() {
         PUT /v1/processes/p {STEPS[{"name":"a-b"}]}                      | 400 bad_field | such as `charge_card`
         PUT /v1/processes/p {STEPS[{"name":"undo"}]}                     | 400 bad_field | is not `undo`
         PUT /v1/processes/p {STEPS[{"name":"a","timeout":1}]}            | 400 bad_field | step 1: a step has no setting `timeout`
-        PUT /v1/processes/p {STEPS[{"name":"a","undo":"refund"}]}        | 400 bad_field | step 1: `undo` must be true
-        PUT /v1/processes/p {STEPS[{"name":"a","within":"soon"}]}        | 400 bad_field | step 1: `soon` is not a duration
+        PUT /v1/processes/p {STEPS[{"name":"a","undo":"refund"}]}        | 400 bad_field | step 1: `undo`: it must be true
+        PUT /v1/processes/p {STEPS[{"name":"a","within":"soon"}]}        | 400 bad_field | step 1: `within`: `soon` is not a duration
         PUT /v1/processes/p {STEPS[{"name":"a","within":0}]}             | 400 bad_field | leave it out for no limit
         PUT /v1/processes/p {STEPS[{"name":"a","ack_wait":"8d"}]}        | 400 bad_field | from 1 ms to 7 days
         PUT /v1/processes/p {"max_running":0,STEPS[{"name":"a"}]}        | 400 bad_field | from 1 to 100000
-        PUT /v1/processes/p {"copies":1,STEPS[{"name":"a"}]}             | 409 stream_conflict | choose fewer
+        PUT /v1/processes/p {"max_running":"n/a",STEPS[{"name":"a"}]}    | 400 bad_field | `max_running` must be a whole number
+        PUT /v1/processes/p {"begin":"then",STEPS[{"name":"a"}]}         | 400 bad_field | `begin`: unknown variant
+        PUT /v1/processes/p {"keep":null,"copies":1.0,STEPS[{"name":"a"}]}             | 409 stream_conflict | choose fewer
         PUT /v1/processes/p {STEPS[{"name":"taken"}]}                    | 409 process_conflict | work group `p-taken`
         PUT /v1/processes/a.b {STEPS[{"name":"a"}]}                      | 400 bad_field | name of the process contains '.'
         PUT /v1/processes/a_name_that_has_more_than_32_bytes {STEPS[{"name":"a"}]} | 400 bad_field | at most 32 bytes

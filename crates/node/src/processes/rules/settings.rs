@@ -318,7 +318,7 @@ impl<'de> Deserialize<'de> for Undo {
             Value::Bool(true) => Ok(Self::ByWorker),
             word if word == "skip" => Ok(Self::Skip),
             _ => Err(D::Error::custom(
-                "`undo` must be true (a worker undoes the step), false (it cannot be undone) or \"skip\" (nothing to undo)",
+                "it must be true (a worker undoes the step), false (it cannot be undone) or \"skip\" (nothing to undo)",
             )),
         }
     }
