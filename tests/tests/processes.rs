@@ -10,6 +10,7 @@ mod processes {
     mod data_directory;
     mod draining;
     mod endpoints;
+    mod event_types;
     mod exactness;
     mod idle_streams;
     mod jobs;

@@ -10,6 +10,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 mod addressed;
+mod asyncapi;
 mod broadcast;
 mod message_type;
 mod overview;
@@ -17,6 +18,7 @@ mod registry;
 
 pub mod alert;
 mod define;
+pub mod event_type;
 pub mod families;
 
 mod convert;
@@ -38,6 +40,7 @@ mod template;
 pub mod topics;
 
 pub use self::addressed::{Addressed, BroadcastError};
+pub use self::asyncapi::asyncapi_document;
 pub use self::broadcast::{Broadcast, Options};
 pub use self::define::Message;
 pub use self::families::events::EventRecord;

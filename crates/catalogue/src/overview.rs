@@ -2,7 +2,9 @@
 
 use bellwether_message::Instance;
 use serde::Serialize;
+use serde_json::Value;
 
+use crate::event_type;
 use crate::message_type::{MessageType, SCHEMA_VERSION};
 use crate::registry::{family_of, types_of};
 use crate::spelling::{Spelling, spellings};
@@ -12,7 +14,7 @@ use crate::spelling::{Spelling, spellings};
 pub struct Overview {
     /// Version of the message schemas.
     pub schema_version: u16,
-    /// All ten instances, including `events`, which has no types.
+    /// All ten instances, including `events`, which has no built-in types.
     pub instances: Vec<InstanceOverview>,
 }
 
@@ -31,6 +33,9 @@ pub struct InstanceOverview {
     pub raw_types: Vec<&'static MessageType>,
     /// The spellings of its topics.
     pub spellings: Vec<&'static Spelling>,
+    /// The [descriptions](event_type::EventType::describe) of its event types. Left out of the JSON if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub event_types: Vec<Value>,
 }
 
 impl Overview {
@@ -40,6 +45,14 @@ impl Overview {
             schema_version: SCHEMA_VERSION,
             instances: Instance::ALL.map(InstanceOverview::new).into(),
         }
+    }
+
+    /// Adds the descriptions of event types.
+    #[must_use]
+    pub fn with_event_types(mut self, described: &[Value]) -> Self {
+        let instances = self.instances.into_iter();
+        self.instances = instances.map(|instance| instance.with_event_types(described)).collect();
+        self
     }
 }
 
@@ -54,7 +67,17 @@ impl InstanceOverview {
             types,
             raw_types,
             spellings: spellings(instance).collect(),
+            event_types: Vec::new(),
         }
+    }
+
+    /// Adds the descriptions of event types, if this is their instance.
+    #[must_use]
+    pub fn with_event_types(mut self, described: &[Value]) -> Self {
+        if self.instance == event_type::INSTANCE {
+            self.event_types = described.to_vec();
+        }
+        self
     }
 }
 

@@ -47,6 +47,11 @@ impl NodeOptions {
         self.output.format
     }
 
+    /// Whether options, the environment or a context name a node, or fail to.
+    pub(crate) fn is_named(&self) -> bool {
+        !matches!(self.node.node(), Ok(None))
+    }
+
     /// The two parts, for commands that also print messages.
     pub(crate) fn into_parts(self) -> (ConnectOptions, OutputOptions) {
         (self.node, self.output)
@@ -134,7 +139,7 @@ impl Answer {
     }
 
     /// Prints what the node warns of in the settings that it was sent, such as patterns that match nothing.
-    fn print_warning(&self) {
+    pub(crate) fn print_warning(&self) {
         #[derive(Deserialize)]
         struct Warned {
             warning: Option<String>,

@@ -78,7 +78,7 @@ fn write(lines: &mut Vec<u8>, place: Option<(Instance, &Topic)>, draft: &Draft) 
         originating_node: draft.originating_node.as_ref().map(NodeId::as_str),
         correlation_id: draft.correlation_id.as_deref(),
         causation_id: draft.causation_id.as_deref(),
-        schema_version: NonZeroU16::new(draft.schema_version).filter(|version| version.get() != 1),
+        schema_version: NonZeroU16::new(draft.schema_version),
         headers: draft.headers.view(),
         reply_to: draft.reply_to.as_deref(),
     };

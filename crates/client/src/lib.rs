@@ -63,6 +63,7 @@ mod request;
 mod work;
 
 mod buckets;
+mod event_types;
 mod streams;
 
 mod mesh_watch;
@@ -89,6 +90,7 @@ pub use self::client::Client;
 pub use self::delivery::{Continuation, Delivery, Reconnected, Subscribed};
 pub use self::error::CallError;
 pub use self::event_stream::Loss;
+pub use self::event_types::{EventType, NEWEST_VERSION};
 pub use self::later::PublishedLater;
 pub use self::mesh_watch::MeshWatch;
 pub use self::message::Message;

@@ -250,7 +250,7 @@ fn publish_url(instance: Instance, draft: &Draft, assurance: &Assurance) -> Quer
     query.add_given("correlation_id", draft.correlation_id.as_deref());
     query.add_given("causation_id", draft.causation_id.as_deref());
     query.add_given("reply_to", draft.reply_to.as_deref());
-    let version = NonZeroU16::new(draft.schema_version).filter(|version| version.get() != 1);
+    let version = NonZeroU16::new(draft.schema_version);
     query.add_given("schema_version", version.map(|version| version.to_string()).as_deref());
     assurance.add_to(&mut query);
     query

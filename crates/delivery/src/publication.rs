@@ -180,7 +180,8 @@ impl Publication {
     }
 }
 
-/// Checks a message, and that the client may publish it. Removes a byte order mark before JSON.
+/// Checks a message, and that the client may publish it. Removes a byte order mark before JSON, and gives the message
+/// a schema version if it names none. The node checks it against its event type.
 pub(crate) fn check_message(
     instance: Instance,
     draft: &mut Draft,
@@ -193,6 +194,7 @@ pub(crate) fn check_message(
     }
     session.caller().may_publish(instance, draft.topic.as_str())?;
     draft.check(node.max_payload_bytes(instance))?;
+    node.event_types().name_version(instance, draft);
     if draft.content_type.is_json() {
         serde_json::from_slice::<&RawValue>(&draft.payload).map_err(|err| {
             let words = format!("the payload is not JSON, although that is its content type: {err}");

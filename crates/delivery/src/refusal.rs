@@ -18,7 +18,7 @@ pub struct Refusal {
     words: Box<str>,
     reason: Reason,
     #[serde(skip_serializing_if = "Option::is_none")]
-    fields: Option<Box<[&'static str]>>,
+    fields: Option<Box<[String]>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u64>,
 }
@@ -37,8 +37,16 @@ impl Refusal {
     /// A message that breaks a rule of the catalogue, and its invalid fields.
     pub fn violation(rule: catalogue::Reason, fields: &[&'static str], words: impl Into<String>) -> Self {
         Self {
-            fields: Some(fields.into()),
+            fields: Some(fields.iter().map(|field| (*field).to_owned()).collect()),
             ..Self::new(Reason::Invalid(rule), words)
+        }
+    }
+
+    /// A refusal with the paths of what is wrong in a JSON value.
+    fn at_paths(reason: Reason, paths: impl Into<Box<[String]>>, words: impl Into<String>) -> Self {
+        Self {
+            fields: Some(paths.into()),
+            ..Self::new(reason, words)
         }
     }
 
@@ -135,6 +143,16 @@ reasons! {
     UnknownType 422 "unknown_type"
     /// The instance has no such message type, in a path of the catalogue.
     NoSuchType 404 "unknown_type"
+    /// The payload does not match the schema of its event type.
+    SchemaMismatch 422 "schema_mismatch"
+    /// The event type has no such version.
+    UnknownVersion 422 "unknown_version"
+    /// The schema of an event type cannot be used.
+    BadSchema 422 "bad_schema"
+    /// The mesh has the maximum of event types, or the type has the maximum of versions.
+    TooManyTypes 409 "too_many_types"
+    /// The event type was removed while it was set.
+    TypeConflict 409 "type_conflict"
     UnknownHelper 404 "unknown_helper"
     /// An item of a batch names no helper.
     UnknownEventType 422 "unknown_event_type"

@@ -10,6 +10,7 @@ use std::num::NonZeroU16;
 
 use axum::http::HeaderMap;
 use bellwether::catalogue::spelling::canonical_topic;
+use bellwether::event_types::NEWEST;
 use bellwether::{ContentType, Draft, Headers, Instance, NodeId, TRACEPARENT, TRACESTATE, Timestamp, Topic};
 use bellwether_delivery::{Assurance, Publication, Reason, Refusal};
 use bellwether_message::cloud_event::{PREFIX, SPEC_VERSION, TYPED};
@@ -180,6 +181,7 @@ impl CloudEvent {
             .retain(|name, text| name != "subject" || text != topic.as_str());
         draft.correlation_id = self.attributes.remove("correlationid");
         draft.causation_id = self.attributes.remove("causationid");
+        draft.schema_version = NEWEST;
         if let Some(version) = self.attributes.remove("schemaversion") {
             let version = version
                 .parse::<NonZeroU16>()

@@ -48,6 +48,7 @@ mod buckets;
 mod control;
 mod dead_letters;
 mod endpoints;
+mod event_types;
 mod groups;
 mod integration;
 mod later;

@@ -7,6 +7,7 @@ use std::num::NonZeroU16;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bellwether::event_types::NEWEST;
 use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, Instance};
 use bellwether_delivery::{Publication, PublishOptions, Reason, Refusal, with_publish_options};
 use serde::de::IgnoredAny;
@@ -135,7 +136,7 @@ impl<'a> MessageFields<'a> {
         draft.originating_node = self.originating_node.as_deref().map(parse_node).transpose()?;
         draft.correlation_id = self.correlation_id;
         draft.causation_id = self.causation_id;
-        draft.schema_version = self.schema_version.map_or(draft.schema_version, NonZeroU16::get);
+        draft.schema_version = self.schema_version.map_or(NEWEST, NonZeroU16::get);
         draft.headers = self.headers.unwrap_or_default();
         draft.reply_to = self.reply_to.map(parse_reply_to).transpose()?;
         Ok(draft)

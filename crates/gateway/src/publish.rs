@@ -79,7 +79,7 @@ list_routes! {
     /// {topic} text<240> (orders:new) - levels joined by `:`, at most 16, without wildcards
     /// ?event text<128> - the event tag; default: `message`
     /// ?originating_node text<128> - the node where the event happened; default: this node
-    /// ?schema_version 1..65535 - version of the payload's schema; default: 1
+    /// ?schema_version 1..65535 - version of the payload's schema; default: the newest of its event type, or 1
     /// ?reply_to text<256> (events/answers:7) - address for replies: instance/topic
     /// body application/octet-stream binary
     /// body text/plain text
@@ -94,7 +94,7 @@ list_routes! {
     ///   instance?: Instance, data?: any, not data data_base64}
     POST "/v1/publish/{instance}/{*topic}" publish = publish, with TRACE RELATIONS ASSURANCE,
         errors BadInstance BadTopic ReservedTopic BadContentType BadCloudEvent NoRoom TooFewPeers NoResponders
-            UnknownOutcome TooManyLater Excluded Stopping;
+            UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 
     /// The instances in which this client may publish
     /// 200 {instances: Instance[]} - those with a topic that the client may publish to
@@ -124,7 +124,7 @@ list_routes! {
     /// Headers = {*: text|text[]}
     POST "/v1/publish" publish_body = publish_body, with TRACE ASSURANCE,
         errors BadInstance BadTopic ReservedTopic BadField BadContentType BadJson BadCloudEvent TooManyCalls NoRoom
-            TooFewPeers NoResponders UnknownOutcome TooManyLater Excluded Stopping;
+            TooFewPeers NoResponders UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 }
 
 with_publish_options! {

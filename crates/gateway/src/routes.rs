@@ -10,6 +10,7 @@ mod schema;
 use std::sync::LazyLock;
 
 use axum::Router;
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::catalogue::Broadcast;
@@ -23,9 +24,9 @@ pub(crate) use self::route::{Route, erased, list_routes};
 use crate::api::Api;
 use crate::request::accepts;
 use crate::{
-    alerts, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, groups, integration,
-    job_answer, later, mesh_view, metrics, probes, publish, socket, streams, subscribe, subscription_health,
-    thresholds, topics, typed_publish, views, work,
+    alerts, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types, groups,
+    integration, job_answer, later, mesh_view, metrics, probes, publish, socket, streams, subscribe,
+    subscription_health, thresholds, topics, typed_publish, views, work,
 };
 
 /// Version of the OpenAPI specification.
@@ -62,6 +63,7 @@ fn all() -> Vec<Route> {
         alerts::routes(),
         thresholds::routes(),
         catalogue::routes(),
+        event_types::routes(),
         mesh_view::routes(),
         views::routes(),
         topics::routes(),
@@ -105,12 +107,18 @@ async fn index(headers: HeaderMap) -> Response {
     }
 }
 
-async fn openapi() -> Response {
+async fn openapi(State(api): State<Api>) -> Response {
     static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| openapi_document().to_string().into());
-    ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.clone()).into_response()
+    let own = api.node.event_types().list();
+    if own.is_empty() {
+        return ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.clone()).into_response();
+    }
+    let mut document = openapi_document();
+    event_types::describe(&mut document, &own);
+    crate::response::json(&document)
 }
 
-/// The OpenAPI document of the listener, as it is served at `/openapi.json`.
+/// The OpenAPI document of the listener, as it is served at `/openapi.json` while there are no event types.
 pub fn openapi_document() -> Value {
     let mut schemas = common_schemas();
     let mut paths = Map::new();

@@ -5,20 +5,26 @@
 //! receivers do, answers `{"valid":true,"payload"}`, and publishes nothing.
 //!
 //! `{tag}` is the tag or the name of a type: `node_health_updated`, `NodeHealth`. The body is parsed as JSON whatever
-//! its Content-Type is.
+//! its Content-Type is. The message of an [event type](crate::event_types) is only checked, and stays as it is.
+
+use std::num::NonZeroU16;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::catalogue::spelling::canonical_topic;
-use bellwether::catalogue::{MessageType, ValidateError, types_of, unknown_type, validate_message};
-use bellwether::{Draft, Instance, Topic};
+use bellwether::catalogue::{MessageType, SCHEMA_VERSION, ValidateError, types_of, unknown_type, validate_message};
+use bellwether::event_types::{EventType, NEWEST};
+use bellwether::messages::ContentType;
+use bellwether::{Draft, Instance, Pattern, Topic};
 use bellwether_delivery::{Publication, Reason, Refusal, with_publish_options};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::api::Api;
-use crate::body::{parse_exact_json, read_within};
+use crate::body::{parse_exact_json, parse_json, read_within};
+use crate::event_types;
 use crate::idempotency::request_key;
 use crate::publication::{PublishedMessage, answer, parse_destination};
 use crate::publish::{ASSURANCE, RELATIONS, TRACE, add_message_headers};
@@ -30,6 +36,7 @@ use crate::routes::list_routes;
 const TYPED: &str = "
  {instance} Instance - the instance of the type
  {tag} text<128> (node_health_updated) - the type's tag or name
+ ?schema_version 1..65535 - the version of an event type; default: the newest
  body object";
 
 list_routes! {
@@ -40,15 +47,15 @@ list_routes! {
     /// 200 PublishedMessage - published
     /// 202 PublishedMessage|PublishedLater - published, but not confirmed as requested; or published later
     /// PublishedMessage = {id topic: text, duplicate?: boolean, confirmed? required?: count,
-    ///   peers?: {node outcome: text}[], payload: object}
+    ///   peers?: {node outcome: text}[], payload: any}
     POST "/v1/messages/{instance}/{tag}" publish_typed = publish, with TYPED TRACE RELATIONS ASSURANCE,
         errors BadInstance UnknownInstance UnknownType BadTopic ReservedTopic NoRoom TooFewPeers NoResponders
-            UnknownOutcome TooManyLater Excluded Stopping;
+            UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 
     /// Validate a typed message without publishing it
-    /// 200 {valid: boolean, payload: object} - the message is valid
+    /// 200 {valid: boolean, payload: any} - the message is valid
     POST "/v1/validate/{instance}/{tag}" validate = validate, with TYPED,
-        errors BadInstance BadQuery UnknownInstance UnknownType;
+        errors BadInstance UnknownInstance UnknownType SchemaMismatch UnknownVersion;
 }
 
 with_publish_options! {
@@ -59,7 +66,20 @@ with_publish_options! {
         topic: Option<String>,
         correlation_id: Option<String>,
         causation_id: Option<String>,
+        schema_version: Option<NonZeroU16>,
     }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ValidateQuery {
+    schema_version: Option<NonZeroU16>,
+}
+
+/// The type of a message that is published.
+enum Type {
+    BuiltIn(&'static MessageType),
+    Own(Arc<EventType>),
 }
 
 pub(crate) async fn publish(
@@ -69,13 +89,19 @@ pub(crate) async fn publish(
     body: Body,
 ) -> Result<Response, Refusal> {
     let (instance, tag) = parse_path(path)?;
-    let message_type = find_type(instance, &tag)?;
+    let message_type = match event_types::find(&api, instance, &tag, Reason::UnknownType)? {
+        Some(own) => Type::Own(own),
+        None => Type::BuiltIn(find_type(instance, &tag)?),
+    };
     let mut assurance = query.take_options().assurance()?;
     assurance.request_key = request_key(&headers);
     let topic = query.topic.as_deref().map(|topic| parse_destination(instance, topic));
     let topic = topic.transpose()?;
     let body = read_within(body, api.max_payload_bytes(instance)).await?;
-    let mut draft = draft(&api, message_type, &body, topic, query)?;
+    let mut draft = match message_type {
+        Type::BuiltIn(message_type) => draft(&api, message_type, &body, topic, query)?,
+        Type::Own(own) => own_draft(&own, &body, topic, query)?,
+    };
     add_message_headers(&headers, &mut draft.headers)?;
     let mut publication = Publication {
         instance,
@@ -93,7 +119,7 @@ pub(crate) async fn publish(
 }
 
 pub(crate) async fn validate(
-    Call { api, .. }: Call,
+    Call { api, query, .. }: Call<ValidateQuery>,
     path: InPath<(String, String)>,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -104,6 +130,14 @@ pub(crate) async fn validate(
     }
 
     let (instance, tag) = parse_path(path)?;
+    if let Some(own) = event_types::find(&api, instance, &tag, Reason::UnknownType)? {
+        let body = read_within(body, api.max_payload_bytes(instance)).await?;
+        let payload = parse_json(&body)?;
+        let version = query.schema_version.map_or(NEWEST, NonZeroU16::get);
+        own.check(version, &body)?;
+        return Ok(json(&Valid { valid: true, payload }));
+    }
+    check_built_in_version(query.schema_version)?;
     let tag = find_type(instance, &tag).map_or(tag.as_str(), |found| found.tag);
     let body = read_within(body, api.max_payload_bytes(instance)).await?;
     let (payload, numbers) = parse_exact_json(&body)?;
@@ -123,6 +157,7 @@ fn draft(
     topic: Option<Topic>,
     query: MessageQuery,
 ) -> Result<Draft, Refusal> {
+    check_built_in_version(query.schema_version)?;
     let (payload, numbers) = parse_exact_json(body)?;
     let drafted = api.node.draft_payload(message_type, payload, topic);
     let mut draft = drafted.map_err(|err| Refusal::from(err).map_words(|words| numbers.restore(words)))?;
@@ -130,6 +165,38 @@ fn draft(
     (draft.correlation_id, draft.causation_id) = (query.correlation_id, query.causation_id);
     draft.topic = canonical_topic(message_type.instance, &draft.topic).into_owned();
     Ok(draft)
+}
+
+/// Builds the message of an event type. The node checks the payload.
+fn own_draft(own: &EventType, body: &[u8], topic: Option<Topic>, query: MessageQuery) -> Result<Draft, Refusal> {
+    let only_topic = || match own.topics() {
+        [only] => Topic::new(only.as_str()).ok(),
+        _ => None,
+    };
+    let Some(topic) = topic.or_else(only_topic).filter(|topic| own.applies_on(topic)) else {
+        let patterns: Vec<&str> = own.topics().iter().map(Pattern::as_str).collect();
+        let words = format!(
+            "`{}` needs a `topic` that matches {}",
+            own.name(),
+            patterns.join(" or ")
+        );
+        return Err(Refusal::new(Reason::BadTopic, words));
+    };
+    let mut draft = Draft::new(topic, own.name().to_owned()).payload(ContentType::Json, body);
+    (draft.correlation_id, draft.causation_id) = (query.correlation_id, query.causation_id);
+    draft.schema_version = query.schema_version.map_or(NEWEST, NonZeroU16::get);
+    Ok(draft)
+}
+
+/// Refuses any version but the one that built-in types have.
+pub(crate) fn check_built_in_version(version: Option<NonZeroU16>) -> Result<(), Refusal> {
+    match version.is_none_or(|version| version.get() == SCHEMA_VERSION) {
+        true => Ok(()),
+        false => {
+            let words = format!("built-in types have only the version {SCHEMA_VERSION}");
+            Err(Refusal::new(Reason::UnknownVersion, words))
+        }
+    }
 }
 
 fn parse_path(path: InPath<(String, String)>) -> Result<(Instance, String), Refusal> {

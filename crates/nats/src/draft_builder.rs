@@ -2,8 +2,10 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
+use bellwether::event_types::NEWEST;
 use bellwether::messages::EXPIRES_AT;
 use bellwether::publishing::Attempt;
 use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, Instance, Node, NodeId, Timestamp, Topic};
@@ -55,6 +57,7 @@ impl DraftBuilder {
         if !self.is_plain {
             self.reset();
         }
+        self.draft.schema_version = NEWEST;
         self.is_plain = message.reply.is_none() && message.headers.is_none();
         if let Some(reply) = message.reply {
             let (instance, topic) = place_of(reply).map_err(|err| format!("reply subject: {err}"))?;
@@ -77,7 +80,13 @@ impl DraftBuilder {
 
     /// The subject of the last message, and its draft, in which only the payload has to be replaced.
     pub(crate) fn repeat(&mut self) -> (&[u8], &mut Draft) {
+        self.draft.schema_version = NEWEST;
         (&self.last.0, &mut self.draft)
+    }
+
+    /// Gives the prepared draft a schema version if it names none, so that the node need not copy it for that.
+    pub(crate) fn name_version(&mut self, node: &Node, instance: Instance) {
+        node.event_types().name_version(instance, &mut self.draft);
     }
 
     /// The draft as it was prepared or completed last.
@@ -203,6 +212,10 @@ impl DraftBuilder {
             self.draft.correlation_id = Some(value.to_owned());
         } else if name.eq_ignore_ascii_case("Causation-Id") {
             self.draft.causation_id = Some(value.to_owned());
+        } else if name.eq_ignore_ascii_case("Schema-Version") {
+            let version = value.parse().map(NonZeroU16::get);
+            self.draft.schema_version =
+                version.or(Err("Bellwether-Schema-Version must be a number from 1 to 65535"))?;
         }
         Ok(())
     }

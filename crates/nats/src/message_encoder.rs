@@ -74,6 +74,7 @@ fn has_only_payload(head: &Head<'_>) -> bool {
     // The node that has published a message before it was added to a stream.
     let originating_node = head.originating_node.filter(|_| head.headers().get(ORIGIN).is_none());
     head.event == DEFAULT_EVENT
+        && head.schema_version <= 1
         && visible_headers(head).next().is_none()
         && [originating_node, head.correlation_id, head.causation_id] == [None; 3]
         && head.content_type() == ContentType::Bytes
@@ -263,6 +264,9 @@ impl MessageEncoder {
             }
             if let Some(id) = head.causation_id {
                 headers::write("Bellwether-Causation-Id", id, block);
+            }
+            if head.schema_version > 1 {
+                let _ = write!(block, "Bellwether-Schema-Version: {}\r\n", head.schema_version);
             }
         }
         // A publisher's header that cannot be written from the content type is among the others.

@@ -31,7 +31,7 @@
 //! [`MessageId`]. It can have [`Headers`]. With [`Node::publish_confirmed`], peers [`Confirm`] that they hold it; the
 //! result is a [`Confirmed`]. [`Node::publish_later`] publishes a message [later]. [`PublishError`] is the reason why a
 //! message was refused. An instance can be kept [on disk](config::Storage); [`Node::stored`] waits until a message is
-//! there.
+//! there. The payloads of [event types](event_types) are checked against their schemas.
 //!
 //! # Subscribe
 //!
@@ -58,6 +58,7 @@
 mod builder;
 mod directory_lock;
 mod epoch_file;
+pub mod event_types;
 pub mod host;
 pub mod keys;
 pub mod later;

@@ -22,6 +22,7 @@ pub use self::starting::StartError;
 pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
 use crate::directory_lock::DirectoryLock;
+use crate::event_types::EventTypes;
 use crate::later::LaterMessages;
 use crate::publishing::Elsewhere;
 use crate::spans::Spans;
@@ -53,6 +54,7 @@ struct Inner {
     reporting: ReportingNode,
     spans: Spans,
     feeds: Feeds,
+    event_types: EventTypes,
     later: LaterMessages,
     elsewhere: Arc<Elsewhere>,
     groups: Groups,
@@ -130,6 +132,11 @@ impl Node {
             }
         }
         ReportingNode::apply(self.reporting(), &older.integration, &newer.integration);
+    }
+
+    /// The message types that users have defined on `events`.
+    pub fn event_types(&self) -> &EventTypes {
+        &self.inner.event_types
     }
 
     /// Name of the cluster.

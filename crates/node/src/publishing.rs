@@ -31,6 +31,13 @@ pub struct PublishedOnce {
     pub is_duplicate: bool,
 }
 
+/// When a message is checked against its event type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Now,
+    Done,
+}
+
 impl Node {
     /// Publishes a message to all matching subscriptions of the mesh. May be called from any thread; never blocks or
     /// panics. Alternative [spellings](bellwether_catalogue::spelling) of a topic are resolved to its canonical name.
@@ -80,9 +87,17 @@ impl Node {
         draft: &Draft,
         attempt: Attempt<'_>,
     ) -> Result<u64, Box<NotPublished>> {
-        self.publish_by(instance, draft, attempt, |draft| {
+        self.publish_by(instance, draft, attempt, Check::Now, |draft| {
             self.broker().publish_once(instance, draft, attempt)
         })
+    }
+
+    /// Publishes a message that was accepted earlier, whatever has happened to its event type since.
+    pub(crate) fn publish_accepted(&self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
+        let published = self.publish_by(instance, draft, Attempt::default(), Check::Done, |draft| {
+            self.broker().publish_once(instance, draft, Attempt::default())
+        });
+        self.published_once(instance, published)
     }
 
     /// Publishes a message for each payload, in this order, that otherwise is like `draft`, which must have no headers.
@@ -98,8 +113,10 @@ impl Node {
         draft: &mut Draft,
         mut payloads: impl Iterator<Item = &'a [u8]>,
     ) -> (Range<u64>, Result<(), PublishError>) {
-        // Metrics and log entries are read here, too.
-        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging);
+        self.event_types().name_version(instance, draft);
+        // Metrics, log entries and messages of event types are read here, too.
+        let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging)
+            || self.event_types().of(instance, draft).is_some();
         if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
             return self.broker().publish_many(instance, draft, payloads);
         }
@@ -120,12 +137,16 @@ impl Node {
         instance: Instance,
         draft: &Draft,
         attempt: Attempt<'_>,
+        check: Check,
         publish: impl Fn(&Draft) -> Result<u64, Box<NotPublished>>,
     ) -> Result<u64, Box<NotPublished>> {
         let mut draft = canonical_draft(instance, draft);
-        // Before the log filters: a published message must not be reported as excluded.
+        // Before the event types and the log filters: a published message must not be reported as refused.
         if let Some(id) = self.published_before(instance, &draft, attempt)? {
             return Err(Box::new(NotPublished::Before(id)));
+        }
+        if check == Check::Now {
+            self.event_types().admit(instance, &mut draft)?;
         }
         if let Some(key) = attempt.key
             && draft.headers.view().idempotency_key().is_none()
@@ -205,7 +226,7 @@ impl Node {
         draft: &Draft,
         newest_seen: u64,
     ) -> Result<PublishedOnce, PublishError> {
-        let published = self.publish_by(instance, draft, Attempt::default(), |draft| {
+        let published = self.publish_by(instance, draft, Attempt::default(), Check::Now, |draft| {
             self.broker().publish_after(instance, draft, newest_seen)
         });
         self.published_once(instance, published)

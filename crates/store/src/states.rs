@@ -15,6 +15,7 @@ const GROUPS: &str = "groups";
 const PROGRESS: &str = "states";
 const NATS: &str = "nats";
 const ENDPOINTS: &str = "endpoints";
+const TYPES: &str = "types";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
 const EXCHANGES: &str = "exchanges";
@@ -116,6 +117,14 @@ impl StateFolder {
         }
     }
 
+    /// The folder of the event types that a node knows.
+    pub fn event_types(data_dir: &Path) -> Self {
+        Self {
+            path: data_dir.join(TYPES),
+            holds: "event types",
+        }
+    }
+
     /// All folders that a data directory may have.
     fn all(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Self>> {
         let nodes = |folder: &str| match disk.list_folders(&data_dir.join(folder)) {
@@ -127,7 +136,11 @@ impl StateFolder {
                     .collect::<Vec<_>>(),
             ),
         };
-        let mut all = vec![Self::later(data_dir), Self::endpoints(data_dir)];
+        let mut all = vec![
+            Self::later(data_dir),
+            Self::endpoints(data_dir),
+            Self::event_types(data_dir),
+        ];
         for node in nodes(STREAMS)? {
             let streams = Self::streams(data_dir, &node);
             all.extend(Self::of_streams(&streams.path));

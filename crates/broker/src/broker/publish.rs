@@ -35,6 +35,20 @@ pub enum PublishError {
         /// Id of the filter.
         filter: Arc<str>,
     },
+    /// The payload does not match the schema of its event type.
+    #[error("{words}")]
+    Mismatch {
+        /// The type, its version, and what is wrong.
+        words: Box<str>,
+        /// The places that are wrong, as JSON Pointers such as `/items/0/price`.
+        paths: Box<[String]>,
+    },
+    /// The message names a version that its event type does not have.
+    #[error("{words}")]
+    UnknownVersion {
+        /// The type, the version, and the newest version.
+        words: Box<str>,
+    },
     /// The message was sent before, and it is unknown whether it was published then.
     #[error(
         "it is unknown whether the first attempt has published this message: the node has been restarted since, or that \

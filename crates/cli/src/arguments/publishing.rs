@@ -1,9 +1,10 @@
 //! Options of the commands that publish.
 
 use std::borrow::Cow;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
-use bellwether_client::{Assurance, Confirm};
+use bellwether_client::{Assurance, Confirm, NEWEST_VERSION};
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Headers, MAX_CONTENT_TYPE_BYTES, Topic};
 use bellwether_text::other_encoding;
 use bytes::Bytes;
@@ -20,6 +21,9 @@ pub(crate) struct DraftOptions {
     /// Event tag, which names the message's type, such as `critical_alert` [default: message]
     #[arg(long, value_name = "TAG", value_parser = event)]
     event: Option<String>,
+    /// Version of the payload's schema [default: the newest of its event type, or 1]
+    #[arg(long, value_name = "N")]
+    schema_version: Option<NonZeroU16>,
     /// Header of the message, such as `Trace-Id: 17`; repeatable. Nodes pass headers on unchanged
     #[arg(short = 'H', long = "header", value_name = "NAME: VALUE", value_parser = header)]
     headers: Vec<(String, String)>,
@@ -34,6 +38,7 @@ impl DraftOptions {
     pub(crate) fn draft(&self, topic: Topic) -> Result<Draft, Failure> {
         let event = self.event.clone();
         let mut draft = Draft::new(topic, event.map_or(Cow::Borrowed(DEFAULT_EVENT), Cow::Owned));
+        draft.schema_version = self.schema_version.map_or(NEWEST_VERSION, NonZeroU16::get);
         for (name, value) in &self.headers {
             draft.headers.push(name, value).map_err(error)?;
         }

@@ -1,16 +1,25 @@
-//! `bellwether catalogue`: looks up message types, their fields and the names of topics. Needs no node.
+//! `bellwether catalogue`: looks up message types, their fields and the names of topics. Only [`event_types`] need
+//! a node.
+
+mod event_types;
+
+use std::num::NonZeroU16;
 
 use bellwether::catalogue::field::{Field, Presence};
 use bellwether::catalogue::spelling::Spelling;
 use bellwether::catalogue::{InstanceOverview, MessageType, Overview, all_types, types_named, types_of};
+use bellwether::event_types::{INSTANCE, check_name};
+use bellwether_client::EventType;
 use bellwether_message::Instance;
-use bellwether_text::nearest;
+use bellwether_text::{excerpt, nearest};
 use clap::Args;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use self::event_types::Action;
+use crate::ask::NodeOptions;
 use crate::failure::Failure;
-use crate::output::{self, Colour, Format, OutputOptions, Paint};
+use crate::output::{self, Colour, Format, Paint};
 use crate::table::{self, Columns};
 
 const TYPES: Columns = Columns("INSTANCE TYPE=name TAG TOPIC FAMILY");
@@ -20,9 +29,11 @@ const FIELDS: Columns = Columns("FIELD=name GIVEN DEFAULT VALUE=kind MEANING=doc
 /// Indentation of the fields of a type.
 const INDENT: &str = "  ";
 
-/// Look up message types, their fields and the names of topics
+/// Look up message types and names of topics, or define event types
 #[derive(Debug, Args)]
 pub(crate) struct Catalogue {
+    #[command(subcommand)]
+    action: Option<Action>,
     /// Instance, event tag such as `node_health_updated`, or type name such as `NodeHealth` [default: everything]
     #[arg(value_name = "INSTANCE|TAG|TYPE", value_parser = Subject::parse)]
     subject: Option<Subject>,
@@ -32,8 +43,14 @@ pub(crate) struct Catalogue {
     /// Print an example message of the type, or a list of examples for an instance
     #[arg(long)]
     example: bool,
+    /// Show only the built-in types, and ask no node for event types
+    #[arg(long)]
+    built_in: bool,
+    /// Show this version of an event type [default: the newest]
+    #[arg(long, value_name = "N", requires = "subject")]
+    schema_version: Option<NonZeroU16>,
     #[command(flatten)]
-    output: OutputOptions,
+    node: NodeOptions,
 }
 
 #[derive(Debug, Clone)]
@@ -42,6 +59,8 @@ enum Subject {
     Instance(Instance),
     /// The types with a common tag or name, at least one.
     Types(Vec<&'static MessageType>),
+    /// A name that only a node can know.
+    EventType(String),
 }
 
 impl Subject {
@@ -54,12 +73,10 @@ impl Subject {
         if !types.is_empty() {
             return Ok(Self::Types(types));
         }
-        let names = all_types().flat_map(|message| [message.tag, message.name]);
-        let known = Instance::ALL.into_iter().map(Instance::name).chain(names);
-        Err(match nearest(text, known) {
-            Some(name) => format!("there is no such instance, tag or type; did you mean `{name}`?"),
-            None => "there is no such instance, tag or type; `bellwether catalogue` lists them".to_owned(),
-        })
+        match check_name(text) {
+            Ok(()) => Ok(Self::EventType(text.to_owned())),
+            Err(_) => Err(unknown(text, &[])),
+        }
     }
 
     fn types(&self) -> Vec<&'static MessageType> {
@@ -67,6 +84,7 @@ impl Subject {
             Self::Everything => all_types().collect(),
             Self::Instance(instance) => types_of(*instance).collect(),
             Self::Types(types) => types.clone(),
+            Self::EventType(_) => Vec::new(),
         }
     }
 
@@ -74,54 +92,114 @@ impl Subject {
         match self {
             Self::Everything => Overview::whole().instances,
             Self::Instance(instance) => vec![InstanceOverview::new(*instance)],
-            Self::Types(_) => Vec::new(),
+            Self::Types(_) | Self::EventType(_) => Vec::new(),
         }
+    }
+}
+
+/// The error for a name that is not known. `own` has the event types.
+fn unknown(text: &str, own: &[Value]) -> String {
+    let names = all_types().flat_map(|message| [message.tag, message.name]);
+    let known = Instance::ALL.into_iter().map(|instance| instance.name());
+    let known = known.chain(names).map(|name| -> &str { name });
+    match nearest(text, known.chain(own.iter().filter_map(|own| own["name"].as_str()))) {
+        Some(name) => format!(
+            "there is no such instance, tag or type; did you mean `{}`?",
+            excerpt(name)
+        ),
+        None => "there is no such instance, tag or type; `bellwether catalogue` lists them".to_owned(),
     }
 }
 
 impl Catalogue {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let subject = self.subject.unwrap_or(Subject::Everything);
-        let text = match (self.json_schema, self.example, self.output.format) {
-            (true, _, _) => subject.each(MessageType::json_schema),
-            (_, true, _) => subject.each(MessageType::example),
-            (_, _, Format::Json) => subject.json(),
-            (_, _, Format::Text) => subject.text(Paint::for_stdout(), output::columns()),
+        if let Some(action) = &self.action {
+            if self.subject.is_some() || self.json_schema || self.example {
+                let words = "`set` and `remove` come first, and have neither `--json-schema` nor `--example`";
+                return Err(Failure::usage(anyhow::Error::msg(words)));
+            }
+            return action.run(&self.node);
+        }
+        let subject = self.subject.as_ref().unwrap_or(&Subject::Everything);
+        let own = match subject {
+            Subject::EventType(name) => return self.show_event_type(name),
+            _ if self.schema_version.is_some() => {
+                return Err(Failure::usage(anyhow::Error::msg(
+                    "only event types have a `--schema-version`",
+                )));
+            }
+            Subject::Everything | Subject::Instance(INSTANCE) => self.event_types(),
+            _ => Vec::new(),
+        };
+        let of_own = |pointer| own.iter().filter_map(move |own| own.pointer(pointer).cloned());
+        let text = match (self.json_schema, self.example, self.node.format()) {
+            (true, _, _) => subject.each(MessageType::json_schema, of_own("/schema")),
+            (_, true, _) => subject.each(MessageType::example, of_own("/schema/examples/0")),
+            (_, _, Format::Json) => subject.json(&own),
+            (_, _, Format::Text) => subject.text(&own, Paint::for_stdout(), output::columns()),
         };
         output::write(text)
+    }
+
+    fn event_types(&self) -> Vec<Value> {
+        match self.built_in {
+            true => Vec::new(),
+            false => event_types::listed(&self.node),
+        }
+    }
+
+    fn show_event_type(&self, name: &str) -> Result<(), Failure> {
+        let own = self.event_types();
+        if !own.iter().any(|own| own["name"] == name) {
+            return Err(Failure::usage(anyhow::anyhow!("`{name}`: {}", unknown(name, &own))));
+        }
+        let answer = event_types::fetch(&self.node, name, self.schema_version)?;
+        let found: EventType = answer.parse()?;
+        if self.json_schema {
+            return output::print(format!("{:#}", found.schema));
+        }
+        if self.example {
+            let missing = || Failure::new(format!("the schema of `{name}` has no `examples`"));
+            return output::print(format!(
+                "{:#}",
+                found.schema.pointer("/examples/0").ok_or_else(missing)?
+            ));
+        }
+        answer.print(|| output::write(event_types::describe(&found, Paint::for_stdout())))
     }
 }
 
 impl Subject {
-    /// JSON for each type: a single value for one type, an array for several.
-    fn each(&self, render: fn(&MessageType) -> Value) -> String {
+    /// JSON for each type, followed by that of the event types: a single value for one type, an array for several.
+    fn each(&self, render: fn(&MessageType) -> Value, own: impl Iterator<Item = Value>) -> String {
         let types = self.types();
         match (self, types.as_slice()) {
             (Self::Types(_), [only]) => format!("{:#}\n", render(only)),
-            _ => format!("{:#}\n", types.into_iter().map(render).collect::<Value>()),
+            _ => format!("{:#}\n", types.into_iter().map(render).chain(own).collect::<Value>()),
         }
     }
 
-    /// Returns the same JSON as the HTTP route.
-    fn json(&self) -> String {
+    /// Returns the same JSON as the HTTP route. `own` has the event types.
+    fn json(&self, own: &[Value]) -> String {
         let types = self.types();
         let value = match (self, types.as_slice()) {
-            (Self::Everything, _) => value_of(&Overview::whole()),
-            (Self::Instance(instance), _) => value_of(&InstanceOverview::new(*instance)),
-            (Self::Types(_), [only]) => value_of(only),
-            (Self::Types(_), several) => value_of(&several),
+            (Self::Everything, _) => value_of(&Overview::whole().with_event_types(own)),
+            (Self::Instance(instance), _) => value_of(&InstanceOverview::new(*instance).with_event_types(own)),
+            (_, [only]) => value_of(only),
+            (_, several) => value_of(&several),
         };
         format!("{value}\n")
     }
 
     /// `width` is the terminal's, if there is one.
-    fn text(&self, paint: Paint, width: Option<usize>) -> String {
+    fn text(&self, own: &[Value], paint: Paint, width: Option<usize>) -> String {
         let instances = self.instances();
         if let Self::Types(types) = self {
             let types = types.iter().map(|message| describe(message, paint, width));
             return types.collect::<Vec<_>>().join("\n");
         }
-        let rows: Vec<_> = instances.iter().flat_map(type_rows).collect();
+        let own = own.iter().map(event_types::row);
+        let rows: Vec<_> = own.chain(instances.iter().flat_map(type_rows)).collect();
         let mut text = table::render(TYPES, &rows, paint, width);
         if let [only] = instances.as_slice() {
             for message in only.types.iter().chain(&only.raw_types) {
@@ -202,7 +280,7 @@ mod tests {
     use super::*;
 
     fn shown(subject: &str) -> String {
-        Subject::parse(subject).unwrap().text(Paint::NONE, None)
+        Subject::parse(subject).unwrap().text(&[], Paint::NONE, None)
     }
 
     #[test]
@@ -253,7 +331,7 @@ mod tests {
 
     #[test]
     fn everything_is_two_tables() {
-        let text = Subject::Everything.text(Paint::NONE, None);
+        let text = Subject::Everything.text(&[], Paint::NONE, None);
         let (types, spellings) = text.split_once("\n\n").unwrap();
         assert_eq!(types.lines().count(), 1 + all_types().count());
         assert_eq!(
@@ -270,7 +348,7 @@ mod tests {
             ("helth", "did you mean `health`?"),
             ("qqq", "`bellwether catalogue` lists them"),
         ] {
-            let err = Subject::parse(text).unwrap_err();
+            let err = unknown(text, &[]);
             assert!(err.contains(expected), "{text}: {err}");
         }
     }

@@ -1,18 +1,25 @@
-//! `bellwether validate`: validates a typed message. Needs no node.
+//! `bellwether validate`: validates a typed message. Only event types need a node.
+
+use std::num::NonZeroU16;
+use std::sync::Arc;
 
 use bellwether::catalogue::{LongNumbers, ValidateError, types_of, validate_message};
+use bellwether::event_types::{CheckError, EventType, INSTANCE, NEWEST, Schema, Version, check_name};
+use bellwether_client::CallError;
 use bellwether_message::Instance;
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::ask::NodeOptions;
 use crate::failure::Failure;
 use crate::input::Input;
-use crate::output::{self, Format, OutputOptions};
+use crate::output::{self, Format};
+use crate::runtime::block_on;
 
 /// Validate a typed message as a receiver does
 #[derive(Debug, Args)]
 pub(crate) struct Validate {
-    /// Instance of the message, see `bellwether instances`; `events` has no types
+    /// Instance of the message, see `bellwether instances`
     instance: Instance,
     /// Event tag or type name
     #[arg(value_name = "TYPE")]
@@ -20,8 +27,11 @@ pub(crate) struct Validate {
     /// Message: JSON, `@FILE`, or `@-` for standard input
     #[arg(default_value = "{}")]
     json: Input,
+    /// Validate against this version of an event type [default: the newest]
+    #[arg(long, value_name = "N")]
+    schema_version: Option<NonZeroU16>,
     #[command(flatten)]
-    output: OutputOptions,
+    node: NodeOptions,
 }
 
 impl Validate {
@@ -29,25 +39,62 @@ impl Validate {
         let input = self.json.read_json()?;
         let (payload, numbers) =
             LongNumbers::parse(&input).map_err(|err| Failure::new(format!("the message is not JSON: {err}")))?;
+        if self.instance == INSTANCE && check_name(&self.tag).is_ok() {
+            return self.validate_event(&input, (payload, numbers));
+        }
+        if self.schema_version.is_some() {
+            return Err(Failure::usage(anyhow::Error::msg(
+                "only event types have a `--schema-version`",
+            )));
+        }
         match validate_message(self.instance, tag_of(self.instance, &self.tag), payload) {
-            Ok(payload) => output::print(numbers.restore(match self.output.format {
-                Format::Json => json!({"valid": true, "payload": payload}).to_string(),
-                Format::Text => format!("{payload:#}"),
-            })),
+            Ok(payload) => self.print_valid(&payload, &numbers),
             Err(err) => {
-                if self.output.format == Format::Json {
-                    let fields: &[&str] = match &err {
-                        ValidateError::Invalid(invalid) => invalid.fields(),
-                        _ => &[],
-                    };
-                    let report = json!({
-                        "valid": false, "error": err.to_string(), "reason": err.reason(), "fields": fields,
-                    });
-                    output::print(numbers.restore(report.to_string()))?;
-                }
-                Err(Failure::new(numbers.restore(format!("{}: {err}", err.reason()))))
+                let fields: &[&str] = match &err {
+                    ValidateError::Invalid(invalid) => invalid.fields(),
+                    _ => &[],
+                };
+                self.report(err.reason(), &err.to_string(), json!(fields), &numbers)
             }
         }
+    }
+
+    /// Fetches the schema of an event type, and checks the message here: a client's error has no list of the paths.
+    fn validate_event(&self, input: &[u8], (payload, numbers): (Value, LongNumbers)) -> Result<(), Failure> {
+        let version = self.schema_version.map_or(NEWEST, NonZeroU16::get);
+        let found = block_on(async { Ok(self.node.connect().await?.event_type(&self.tag, version).await) })?;
+        let found = match found {
+            Ok(found) => found,
+            Err(CallError::Refused { reason, words, .. }) => return self.report(&reason, &words, json!([]), &numbers),
+            Err(err) => return Err(err.into()),
+        };
+        let only = Version {
+            number: found.version,
+            schema: Arc::new(Schema::known(found.schema)),
+        };
+        let event_type = EventType::new(&self.tag, Vec::new(), vec![only]);
+        match event_type.map(|event_type| event_type.check(NEWEST, input)) {
+            Some(Err(CheckError::Mismatch(err))) => {
+                self.report("schema_mismatch", &err.to_string(), json!(err.paths()), &numbers)
+            }
+            _ => self.print_valid(&payload, &numbers),
+        }
+    }
+
+    fn print_valid(&self, payload: &Value, numbers: &LongNumbers) -> Result<(), Failure> {
+        output::print(numbers.restore(match self.node.format() {
+            Format::Json => json!({"valid": true, "payload": payload}).to_string(),
+            Format::Text => format!("{payload:#}"),
+        }))
+    }
+
+    /// Reports an invalid message, and fails.
+    fn report(&self, reason: &str, words: &str, fields: Value, numbers: &LongNumbers) -> Result<(), Failure> {
+        if self.node.format() == Format::Json {
+            let report = json!({"valid": false, "error": words, "reason": reason, "fields": fields});
+            output::print(numbers.restore(report.to_string()))?;
+        }
+        Err(Failure::new(numbers.restore(format!("{reason}: {words}"))))
     }
 }
 

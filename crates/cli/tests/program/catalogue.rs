@@ -7,12 +7,30 @@ fn the_catalogue_needs_no_node() {
     let text = run(&["catalogue", "NodeHealth"]);
     assert!(text.output().contains("The health of a node."), "{text:?}");
     let json = |arguments: &[&str]| -> Value { run(&[&["catalogue"], arguments].concat()).json() };
-    assert_eq!(json(&["--format", "json"])["instances"].as_array().unwrap().len(), 10);
+    assert_eq!(
+        json(&["--built-in", "--format", "json"])["instances"]
+            .as_array()
+            .unwrap()
+            .len(),
+        10
+    );
     assert_eq!(json(&["health", "--format", "json"])["family"], "HealthMessages");
     assert_eq!(json(&["NodeHealth", "--format", "json"])["tag"], "node_health_updated");
     assert_eq!(json(&["node_health_updated", "--json-schema"])["title"], "NodeHealth");
     assert!(json(&["health", "--json-schema"]).as_array().unwrap().len() > 1);
     assert_eq!(json(&["NodeHealth", "--example"])["status"], "healthy");
+}
+
+#[test]
+fn the_built_in_types_are_listed_if_the_node_is_away() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = format!("unix:{}/none", folder.path().display());
+    let listed = run(&["catalogue", "--node", &node]);
+    assert_eq!(listed.output(), run(&["catalogue", "--built-in"]).output());
+    assert!(listed.stderr.contains("event types are left out"), "{listed:?}");
+    let unknown = run(&["catalogue", "Nodehealth", "--node", &node]);
+    assert_eq!(unknown.code, Some(2));
+    assert!(unknown.stderr.contains("did you mean `NodeHealth`?"), "{unknown:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 #
 #     elixir scripts/catalogue.exs > priv/catalogue.jsonl
 
-{json, 0} = System.cmd("bellwether", ~w(catalogue --format json))
+{json, 0} = System.cmd("bellwether", ~w(catalogue --built-in --format json))
 
 field = fn field ->
   kind =

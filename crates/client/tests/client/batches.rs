@@ -56,9 +56,9 @@ async fn a_batch_is_one_request_with_a_line_for_each_message() {
     assert_eq!(
         body,
         [
-            r#"{"instance":"events","topic":"t","event":"tag","text":"é\n"}"#,
-            r#"{"instance":"alerts","topic":"t","event":"e","payload":{"n": 1.0},"originating_node":"b","correlation_id":"c","headers":{"Trace-Id":"17"},"reply_to":"events/answers:7"}"#,
-            r#"{"instance":"events","topic":"t","payload_base64":"ewp9","content_type":"application/json"}"#,
+            r#"{"instance":"events","topic":"t","event":"tag","text":"é\n","schema_version":1}"#,
+            r#"{"instance":"alerts","topic":"t","event":"e","payload":{"n": 1.0},"originating_node":"b","correlation_id":"c","schema_version":1,"headers":{"Trace-Id":"17"},"reply_to":"events/answers:7"}"#,
+            r#"{"instance":"events","topic":"t","payload_base64":"ewp9","content_type":"application/json","schema_version":1}"#,
         ]
     );
 }

@@ -62,7 +62,7 @@ async fn a_publish_request_encodes_every_field() {
     );
     assert_eq!(
         first_line(&requests[1]),
-        "POST /v1/publish/alerts/t?wait=5&confirm=all&confirm_within=3 HTTP/1.1"
+        "POST /v1/publish/alerts/t?schema_version=1&wait=5&confirm=all&confirm_within=3 HTTP/1.1"
     );
 }
 

@@ -97,7 +97,7 @@ async fn a_no_responders_answer_fails_the_request_at_once() {
         inbox.starts_with("_inbox:") && inbox.len() == "_inbox:".len() + 32,
         "{subscribed}"
     );
-    assert!(asked.contains(&format!("reply_to=events%2F{inbox}:1 ")), "{asked}");
+    assert!(asked.contains(&format!("reply_to=events%2F{inbox}:1&")), "{asked}");
 }
 
 #[tokio::test]

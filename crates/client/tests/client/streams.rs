@@ -1,9 +1,10 @@
 //! Streams: appending under a condition, reading and following, also while connections break.
 
 use bellwether_client::{
-    AppendError, Appended, Client, Draft, Expect, IDEMPOTENCY_KEY, ReadStream, StreamHandle, StreamMessage,
+    AppendError, Appended, Client, Draft, Expect, IDEMPOTENCY_KEY, Instance, NEWEST_VERSION, ReadStream, StreamHandle,
+    StreamMessage, Topic,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cutting_proxy::CuttingProxy;
 use crate::test_mesh::{ServedNode, TestMesh, draft, pattern, soon};
@@ -124,4 +125,26 @@ async fn every_event_is_appended_and_read_once_over_a_connection_that_breaks() {
     let end = soon(reader.next()).await.unwrap().unwrap_err();
     assert_eq!(end.reason(), Some("unknown_stream"), "{end}");
     assert!(soon(reader.next()).await.is_none());
+}
+
+#[tokio::test]
+async fn a_draft_is_checked_against_version_1_of_its_event_type_unless_it_names_another() {
+    let mesh = TestMesh::new();
+    let (a, orders) = with_orders(&mesh).await;
+    let client = a.client().await;
+    for (field, version) in [("total", 1), ("cents", 2), ("total", 1)] {
+        let schema = json!({"required": [field]});
+        let set = client.set_event_type("paid", &schema, &[pattern("orders:*")]).await;
+        assert_eq!(set.unwrap().version, version);
+    }
+    let newest = client.event_type("paid", NEWEST_VERSION).await.unwrap();
+    assert_eq!(client.event_types().await.unwrap(), [newest]);
+    let mut paid = Draft::new(Topic::new("orders:7").unwrap(), "paid").json(r#"{"total":12}"#);
+    client.publish(Instance::Events, &paid).await.unwrap();
+    append(&orders, Expect::Any, paid.clone()).await;
+    paid.schema_version = NEWEST_VERSION;
+    let refused = client.publish(Instance::Events, &paid).await.unwrap_err().to_string();
+    assert!(refused.contains("`/cents`: missing"), "{refused}");
+    client.remove_event_type("paid").await.unwrap();
+    client.publish(Instance::Events, &paid).await.unwrap();
 }

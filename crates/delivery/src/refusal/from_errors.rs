@@ -1,6 +1,7 @@
 //! The reason and the message for each error of the node and of access control.
 
 use bellwether::catalogue::{self, BroadcastError, Invalid, ValidateError};
+use bellwether::event_types::{CheckError, TypeError};
 use bellwether::later::{CancelError, LaterError};
 use bellwether::status::{NotStored, StorageProblem};
 use bellwether::streams::{
@@ -64,6 +65,8 @@ impl From<PublishError> for Refusal {
             PublishError::Closed => Self::new(Reason::Stopping, err.to_string()),
             PublishError::UnknownOutcome => Self::new(Reason::UnknownOutcome, err.to_string()),
             PublishError::Excluded { .. } => Self::new(Reason::Excluded, err.to_string()),
+            PublishError::Mismatch { words, paths } => Self::at_paths(Reason::SchemaMismatch, paths, words),
+            PublishError::UnknownVersion { words } => Self::new(Reason::UnknownVersion, words),
             PublishError::Storage(problem) => {
                 let reason = match problem {
                     StorageProblem::Full => Reason::DiskFull,
@@ -133,6 +136,36 @@ impl From<ValidateError> for Refusal {
             ValidateError::UnknownType { .. } => Reason::UnknownType,
         };
         Self::new(reason, err.to_string())
+    }
+}
+
+impl From<CheckError> for Refusal {
+    fn from(err: CheckError) -> Self {
+        match &err {
+            CheckError::Mismatch(mismatch) => Self::at_paths(Reason::SchemaMismatch, mismatch.paths(), err.to_string()),
+            CheckError::UnknownVersion { .. } => Self::new(Reason::UnknownVersion, err.to_string()),
+        }
+    }
+}
+
+impl From<TypeError> for Refusal {
+    fn from(err: TypeError) -> Self {
+        let reason = match &err {
+            TypeError::Schema(schema) => {
+                let paths: Vec<String> = schema.problems.iter().map(|problem| problem.path.clone()).collect();
+                return Self::at_paths(Reason::BadSchema, paths, err.to_string());
+            }
+            TypeError::Name(_) | TypeError::TooManyTopics => Reason::BadField,
+            TypeError::TooLargeToShare { .. } => Reason::TooLarge,
+            TypeError::ReservedTopic { .. } => Reason::ReservedTopic,
+            TypeError::Full | TypeError::TooManyVersions => Reason::TooManyTypes,
+            TypeError::Unknown { .. } => Reason::NoSuchType,
+            TypeError::Removed => Reason::TypeConflict,
+            TypeError::Storage { .. } => Reason::NotStored,
+            TypeError::Stopping => Reason::Stopping,
+            _ => Reason::Internal,
+        };
+        Self::new(reason, with_causes(err))
     }
 }
 
@@ -240,6 +273,7 @@ impl From<AppendError> for Refusal {
     fn from(err: AppendError) -> Self {
         let reason = match err {
             AppendError::Draft(err) => return err.into(),
+            AppendError::EventType(err) => return err.into(),
             AppendError::Stream(err) => return err.into(),
             AppendError::WrongVersion(err) => {
                 return Self {

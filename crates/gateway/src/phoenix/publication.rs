@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 
 use bellwether::catalogue::{LongNumbers, MessageType, type_of};
+use bellwether::event_types::NEWEST;
 use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, NodeId, Topic};
 use bellwether_delivery::{Assurance, Publication, Reason, Refusal, check_destination, with_publish_options};
 use bellwether_text::{excerpt, without_middle};
@@ -65,7 +66,7 @@ pub(crate) fn parse(
         );
         return Err(Refusal::new(Reason::BadJson, words));
     }
-    let draft = match payload {
+    let mut draft = match payload {
         Payload::Json(json) if event == "publish" => return from_request(channel, json),
         Payload::Json(json) => {
             let (topic, json) = (own_topic(channel)?, without_metadata(json));
@@ -82,6 +83,7 @@ pub(crate) fn parse(
         }
         Payload::Bytes(bytes) => Draft::new(own_topic(channel)?, event).payload(ContentType::Bytes, bytes),
     };
+    draft.schema_version = NEWEST;
     Ok(Publication {
         instance: channel.instance,
         draft,
@@ -118,7 +120,7 @@ fn from_request(channel: &ChannelTopic, json: &str) -> Result<Publication, Refus
         originating_node.map_err(|err| bad_field(format!("`originating_node` is wrong: {err}")))?;
     draft.correlation_id = request.correlation_id;
     draft.causation_id = request.causation_id;
-    draft.schema_version = request.schema_version.map_or(draft.schema_version, NonZeroU16::get);
+    draft.schema_version = request.schema_version.map_or(NEWEST, NonZeroU16::get);
     draft.reply_to = request.reply_to.as_deref().map(reply_to).transpose()?;
     draft.headers = headers(&request.headers)?;
     let assurance = options.assurance();

@@ -311,7 +311,9 @@ const LOOKING: [&str; 25] = [
     "GET /metrics",
 ];
 /// Requests that administer the node.
-const CHANGING: [&str; 17] = [
+const CHANGING: [&str; 19] = [
+    r#"PUT /v1/catalogue/events/paid {"schema":{}}"#,
+    "DELETE /v1/catalogue/events/paid",
     r#"PUT /v1/integration {"enabled":true}"#,
     r#"PUT /v1/thresholds/x {"metric_name":"m","kind":"max","warning":1}"#,
     "DELETE /v1/thresholds/x",
@@ -390,6 +392,11 @@ async fn changes_are_on_audit_with_the_name_of_the_client() {
             ["threshold", "x", "update"],
         ),
         ("DELETE /v1/thresholds/x", ["threshold", "x", "delete"]),
+        (
+            r#"PUT /v1/catalogue/events/paid {"schema":{}}"#,
+            ["event_type", "paid", "update"],
+        ),
+        ("DELETE /v1/catalogue/events/paid", ["event_type", "paid", "delete"]),
         (set_filter.as_str(), ["log_filter", "quiet", "create"]),
         (
             r#"PUT /v1/integration {"enabled":false}"#,

@@ -18,6 +18,7 @@ mod connections;
 mod control;
 mod dashboard;
 mod endpoints;
+mod event_types;
 mod guard;
 mod idempotency;
 mod keys;

@@ -226,6 +226,7 @@ impl Client {
             }
             self.drafts.permitted_by = self.rights.version;
         }
+        self.drafts.name_version(&self.server.node, instance);
         if self.drafts.is_json() {
             check_json_depth(message.payload).map_err(|refusal| refused(refusal.words()))?;
         }
@@ -300,6 +301,9 @@ fn fault_of(subject: &[u8], err: &PublishError) -> Option<Fault> {
         // To its publisher, a log entry that a filter excludes is a message without subscribers.
         PublishError::Excluded { .. } => None,
         PublishError::Draft(err) => Some(Fault::not_published(subject, &err.to_string())),
+        PublishError::Mismatch { words, .. } | PublishError::UnknownVersion { words } => {
+            Some(Fault::not_published(subject, words))
+        }
         PublishError::Storage(_) => Some(Fault::NotStored),
         _ => Some(Fault::Stopping),
     }

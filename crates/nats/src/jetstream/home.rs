@@ -117,6 +117,7 @@ impl ApiError {
             AppendError::Full(Limit::Bytes(_)) => Self::FULL_BYTES,
             AppendError::Full(Limit::OnTopic(_)) => Self::FULL_SUBJECT,
             AppendError::Stream(err) => Self::of_stream(err),
+            AppendError::EventType(err) => Self::bad_request(err.to_string()),
             err => Refusal::from(err).into(),
         }
     }

@@ -1,5 +1,6 @@
 //! The task that keeps the messages to publish later, and publishes them when they are due.
 
+use std::borrow::Cow;
 use std::future::pending;
 use std::io;
 use std::pin::Pin;
@@ -211,6 +212,11 @@ impl Keeper {
         if let Some(id) = node.published_before(message.instance, &message.draft, attempt)? {
             return Err(LaterError::Published { id });
         }
+        let mut draft = Cow::Borrowed(&*message.draft);
+        node.event_types().admit(message.instance, &mut draft)?;
+        if let Cow::Owned(numbered) = draft {
+            message.draft = Arc::new(numbered);
+        }
         if !schedule.has_capacity_for(&message) {
             return Err(LaterError::Full);
         }
@@ -237,7 +243,7 @@ impl Keeper {
             let next = self.schedule.lock().next_due(node.broker().timestamp(), node.uptime());
             let Some(message) = next else { break };
             let id = message.id;
-            let published = match node.publish_once(message.instance, &message.draft, Attempt::default()) {
+            let published = match node.publish_accepted(message.instance, &message.draft) {
                 Ok(published) => Some(published.id),
                 // A log entry that a published log filter excludes.
                 Err(PublishError::Excluded { .. }) => None,

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::{Inner, Node};
 use crate::directory_lock::DirectoryLock;
 use crate::epoch_file;
+use crate::event_types::EventTypes;
 use crate::host::Host;
 use crate::later::LaterMessages;
 use crate::publishing::Elsewhere;
@@ -122,6 +123,7 @@ impl Node {
             later.answer_nodes(mesh, &config.name);
             elsewhere.answer_nodes(mesh, &broker, &later);
         }
+        let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
         let folder = StateFolder::groups(&data_dir, &config.name);
         let streams = Home::new(
             disk,
@@ -129,6 +131,7 @@ impl Node {
             &config.cluster,
             (&broker, mesh.as_ref()),
             (&supervisor, &reporting),
+            &event_types,
         );
         streams.start();
         let messages = work::messages(&streams);
@@ -148,6 +151,7 @@ impl Node {
                 reporting,
                 spans,
                 feeds,
+                event_types,
                 later,
                 elsewhere,
                 groups,

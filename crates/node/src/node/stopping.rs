@@ -64,6 +64,7 @@ impl Node {
             false => inner.broker.end_subscriptions(),
         }
         inner.supervisor.stop().await;
+        inner.event_types.stop().await;
         inner.groups.close().await;
         drop(inner.lock.lock().take());
         Stopped { unconfirmed }

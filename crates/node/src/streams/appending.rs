@@ -47,6 +47,7 @@ impl Home {
         let unknown = || StreamError::Unknown { name: name.clone() };
         let settings = stream.settings.as_ref().ok_or_else(unknown)?;
         let bytes = self.check(name, settings, &mut append)?;
+        let invalid = self.event_types.admit_append(settings.instance, &mut append)?;
         let space = self.space_for(bytes).await;
         let (waiting, answered) = Waiting::new(append, bytes, Some(space));
         let id = stream.id;
@@ -63,7 +64,13 @@ impl Home {
             self.pass_on(stream, waiting);
         }
         // Without an answer, the stream was deleted or its thread has panicked.
-        answered.await.unwrap_or_else(|_| Err(self.gone(id, name).into()))
+        match (
+            answered.await.unwrap_or_else(|_| Err(self.gone(id, name).into())),
+            invalid,
+        ) {
+            (Err(AppendError::WrongVersion(_) | AppendError::WrongLast { .. }), Some(err)) => Err(err.into()),
+            (appended, _) => appended,
+        }
     }
 
     /// Checks messages, and prepares them to be stored. Returns their size in bytes, a little too high.

@@ -197,6 +197,9 @@ pub enum AppendError {
     /// A message is invalid or exceeds a limit.
     #[error(transparent)]
     Draft(#[from] DraftError),
+    /// A message is refused by its event type.
+    #[error(transparent)]
+    EventType(#[from] crate::event_types::CheckError),
     /// The headers of a message are too long once the stream has added its own.
     #[error(transparent)]
     Headers(#[from] HeaderError),

@@ -35,6 +35,7 @@ use super::news::Followed;
 use super::reader::Place;
 use super::stream::Stream;
 use super::{PurgeError, StreamError, StreamInfo, Views, keeper};
+use crate::event_types::EventTypes;
 
 /// Size in KiB of the appends that wait to be stored, in all streams together. When it is reached, further ones wait for
 /// space, in their order.
@@ -68,6 +69,7 @@ pub(crate) struct Home {
     pub(super) holdings: Holdings,
     /// The listener for NATS clients, if there is one.
     pub(super) views: Mutex<Option<Weak<dyn Views>>>,
+    pub(super) event_types: EventTypes,
     reporting: ReportingNode,
     groups: OnceLock<GroupsOfStreams>,
 }
@@ -118,6 +120,7 @@ impl Home {
         cluster: &str,
         (broker, mesh): (&Broker, Option<&Mesh>),
         (supervisor, reporting): (&Supervisor, &ReportingNode),
+        event_types: &EventTypes,
     ) -> Arc<Self> {
         let folder = StateFolder::streams(data_dir, &broker.source().node);
         let path = folder.path.clone();
@@ -157,6 +160,7 @@ impl Home {
             newly_followed: Notify::new(),
             holdings,
             views: Mutex::default(),
+            event_types: event_types.clone(),
             reporting: reporting.clone(),
             groups: OnceLock::new(),
         })

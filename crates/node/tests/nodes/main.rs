@@ -7,6 +7,7 @@ mod apply_config;
 mod consumers;
 mod copies;
 mod emitters;
+mod event_types;
 mod first_version;
 mod integration;
 mod keys;

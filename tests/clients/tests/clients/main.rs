@@ -15,6 +15,7 @@ mod browser_sse;
 mod curl;
 mod dashboard;
 mod elixir;
+mod event_types;
 mod jetstream;
 mod nats_js;
 mod nats_nodes;

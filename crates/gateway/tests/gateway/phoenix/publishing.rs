@@ -97,3 +97,21 @@ async fn a_push_that_waits_is_answered_at_the_end() {
     assert_eq!(reason, "too_few_peers", "{words}");
     assert!(words.ends_with("nothing was published"), "{words}");
 }
+
+#[tokio::test]
+async fn a_push_is_checked_against_the_newest_version_of_its_event_type() {
+    let (server, mut client) = connected().await;
+    for field in ["total", "cents"] {
+        let types = server.node.event_types();
+        types.set("paid", json!({"required": [field]}), &[]).await.unwrap();
+    }
+    client.join("events:orders", json!({})).await;
+    for (event, payload) in [
+        ("paid", json!({"total": 1})),
+        ("publish", json!({"event": "paid", "payload": {"total": 1}})),
+    ] {
+        let (_, response) = client.ask("events:orders", event, payload).await;
+        let message = "the payload does not match version 2 of `paid`: `/cents`: missing";
+        assert_eq!(response, json!({"reason": "schema_mismatch", "message": message}));
+    }
+}

@@ -1,0 +1,158 @@
+//! `PUT` and `DELETE /v1/catalogue/events/{tag}`, and `GET /v1/asyncapi.json`: the event types that users define.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use bellwether::catalogue::asyncapi_document;
+use bellwether::event_types::{Dialect, EventType, INSTANCE};
+use bellwether::{Instance, NodeId, Pattern};
+use bellwether_delivery::{Reason, Refusal};
+use bellwether_text::{excerpt, nearest};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::api::Api;
+use crate::body::{parse_json, read_within};
+use crate::request::{Call, InPath, parse_instance, path_parameters};
+use crate::response::json;
+use crate::routes::list_routes;
+
+/// Maximum size of a definition, in which the largest schema may be indented.
+const DEFINITION_BYTES: usize = 1024 * 1024;
+/// Type of the resource on `audit`.
+const EVENT_TYPE: &str = "event_type";
+
+list_routes! {
+    /// Define an event type on all nodes, or add a version to it
+    /// No version is added if one has this JSON Schema already. Without `topics`, a type keeps its topics, and a new
+    /// type has all. `warning` names the nodes that have not confirmed the type.
+    /// {instance} 'events' - the instance of all event types
+    /// {tag} text<128> (order_paid) - name of the type, and event tag of its messages
+    /// body exactly {schema: object|boolean, topics?: text[]}
+    /// 200 {name: text, instance: Instance, topics: text[], versions: count[], version: count, schema: any,
+    ///   new: boolean, warning?: text} - the type, and the version that has this schema
+    /// EventType = {name: text, instance: Instance, topics: text[], versions: count[], version: count, schema: any}
+    PUT "/v1/catalogue/{instance}/{tag}" put_event_type = put,
+        errors BadInstance BadQuery BadPattern ReservedTopic BadSchema TooManyTypes TypeConflict NotStored Stopping;
+
+    /// Remove an event type with all its versions
+    /// {instance} 'events' - the instance of all event types
+    /// {tag} text<128> (order_paid) - name of the type
+    /// 200 {name: text, removed: boolean, warning?: text} - removed
+    DELETE "/v1/catalogue/{instance}/{tag}" delete_event_type = delete,
+        errors BadInstance BadQuery NoSuchType NotStored Stopping;
+
+    /// All message types, with their topics and schemas
+    /// 200 object - AsyncAPI 3.0
+    GET "/v1/asyncapi.json" asyncapi = asyncapi;
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Definition {
+    schema: Value,
+    #[serde(default)]
+    topics: Vec<String>,
+}
+
+async fn put(Call { api, client, .. }: Call, path: InPath<(String, String)>, body: Body) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let name = name_in(path)?;
+    let Definition { schema, topics } = parse_json(&read_within(body, DEFINITION_BYTES).await?)?;
+    let topics = topics.iter().map(|text| {
+        let refusal = |err| Refusal::new(Reason::BadPattern, format!("`{}` in `topics`: {err}", excerpt(text)));
+        Pattern::new(text).map_err(refusal)
+    });
+    let topics = topics.collect::<Result<Vec<_>, _>>()?;
+    let set = api.node.event_types().set(&name, schema, &topics).await?;
+    if set.has_changed {
+        client.audit(EVENT_TYPE, &name, "update");
+    }
+    let mut answer = set.event_type.describe(&set.version);
+    answer["new"] = set.is_new.into();
+    Ok(with_warning(answer, &set.unconfirmed))
+}
+
+async fn delete(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let name = name_in(path)?;
+    let unconfirmed = api.node.event_types().remove(&name).await?;
+    client.audit(EVENT_TYPE, &name, "delete");
+    Ok(with_warning(json!({"name": name, "removed": true}), &unconfirmed))
+}
+
+async fn asyncapi(State(api): State<Api>) -> Response {
+    json(&asyncapi_document(&api.node.event_types().list()))
+}
+
+fn name_in(path: InPath<(String, String)>) -> Result<String, Refusal> {
+    let (instance, name) = path_parameters(path)?;
+    match parse_instance(&instance)? {
+        INSTANCE => Ok(name),
+        other => {
+            let words = format!("the types of `{other}` are built in; define event types on `{INSTANCE}`");
+            Err(Refusal::new(Reason::BadInstance, words))
+        }
+    }
+}
+
+fn with_warning(mut answer: Value, unconfirmed: &[NodeId]) -> Response {
+    if !unconfirmed.is_empty() {
+        let nodes: Vec<&str> = unconfirmed.iter().map(NodeId::as_str).collect();
+        let words = format!(
+            "not confirmed by {}: a node that is away learns of the change later, and a node of an earlier release checks \
+             no messages",
+            nodes.join(", ")
+        );
+        answer["warning"] = words.into();
+    }
+    json(&answer)
+}
+
+/// Finds an event type. `None` if the instance has no event types at all. An unknown name is refused with `reason`.
+pub(crate) fn find(
+    api: &Api,
+    instance: Instance,
+    name: &str,
+    reason: Reason,
+) -> Result<Option<Arc<EventType>>, Refusal> {
+    if instance != INSTANCE {
+        return Ok(None);
+    }
+    if let Some(found) = api.node.event_types().get(name) {
+        return Ok(Some(found));
+    }
+    let all = api.node.event_types().list();
+    let hint = match nearest(name, all.iter().map(|known| known.name())) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None if all.is_empty() => return Ok(None),
+        None => format!("GET /v1/catalogue/{INSTANCE} lists them"),
+    };
+    let words = format!("there is no event type `{}`; {hint}", excerpt(name));
+    Err(Refusal::new(reason, words))
+}
+
+/// Adds event types to the OpenAPI document: a schema for each version, and a path that publishes the newest.
+pub(crate) fn describe(document: &mut Value, event_types: &[Arc<EventType>]) {
+    let mut general = document["paths"]["/v1/messages/{instance}/{tag}"]["post"].clone();
+    if let Some(parameters) = general["parameters"].as_array_mut() {
+        parameters.retain(|parameter| parameter["in"] != "path");
+    }
+    for event_type in event_types {
+        let name = event_type.name();
+        let id = |version: u16| format!("{INSTANCE}.{name}.v{version}");
+        for version in event_type.versions() {
+            document["components"]["schemas"][id(version.number)] = version.schema.standalone(Dialect::Draft2020);
+        }
+        let newest = event_type.newest().number;
+        let mut operation = general.clone();
+        operation["operationId"] = format!("publish_{INSTANCE}_{name}").into();
+        operation["summary"] = format!("Publish `{name}`").into();
+        operation["description"] = format!("The body is that of version {newest}, the newest.").into();
+        operation["requestBody"]["content"]["application/json"]["schema"] =
+            json!({"$ref": format!("#/components/schemas/{}", id(newest))});
+        document["paths"][format!("/v1/messages/{INSTANCE}/{name}")] = json!({"post": operation});
+    }
+}

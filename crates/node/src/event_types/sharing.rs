@@ -1,0 +1,256 @@
+//! Keeps the records about event types on disk, and the same on all nodes.
+//!
+//! A node that changes a type exchanges the records about it with all members, before and after. So it knows the
+//! versions even if it has just joined, and of two nodes that add a version at the same time, each knows the other's
+//! before it answers. Members that are away learn of the change like of all shared records.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bellwether_broker::Broker;
+use bellwether_lock::{Mutex, RwLock};
+use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
+use bellwether_mesh::records::register::Record;
+use bellwether_mesh::{Lane, MemberState, Mesh, Supervisor, living};
+use bellwether_message::{Instance, NodeId, Source};
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Disk, Journal};
+use serde::{Deserialize, Serialize};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::timeout;
+
+use super::records::{Author, Records};
+use super::{EventTypes, Schema, TypeError};
+
+/// Subject of the questions between nodes, and name of the journal and of the list of records in a message.
+const TYPES: &str = "types";
+/// Longest wait for the first join of this node before a change. Without others, this node knows all there is.
+const JOINED_WITHIN: Duration = Duration::from_secs(3);
+/// Longest wait for the answer of a member.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// Upper bound for the size of a record without its schema, in bytes.
+const RECORD_BYTES: usize = 1024;
+
+/// The records of a node about one type, as JSON. The answer is the list of the other node's records.
+#[derive(Debug, Serialize, Deserialize)]
+struct Question {
+    name: String,
+    records: Vec<Record>,
+}
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) records: RwLock<Records>,
+    /// Spares publishers the lock while there are no types.
+    pub(super) has_types: AtomicBool,
+    /// Locked before `records`, and only off the runtime. An error if the files cannot be read.
+    journal: Mutex<io::Result<Journal>>,
+    may_block: bool,
+    is_stopping: AtomicBool,
+    broker: Broker,
+    mesh: Option<Mesh>,
+    supervisor: Supervisor,
+}
+
+impl EventTypes {
+    /// Reads the types from the disk, and begins to share them.
+    pub(crate) fn start(
+        disk: Arc<dyn Disk>,
+        data_dir: &Path,
+        (broker, mesh): (&Broker, Option<&Mesh>),
+        supervisor: &Supervisor,
+    ) -> Self {
+        let (may_block, folder) = (disk.may_block(), StateFolder::event_types(data_dir));
+        let mut records = Records::default();
+        let opened = Journal::open_if_there(disk, folder, TYPES, |record| serde_json::from_slice(record).ok());
+        let journal = opened.map(|(journal, stored)| {
+            records.learn(stored);
+            // They are on disk.
+            records.register.take_unstored(true);
+            journal
+        });
+        if let Err(err) = &journal {
+            tracing::error!(%err, "cannot read the event types: this node checks messages once others have sent them");
+        }
+        let has_types = records.types().next().is_some();
+        let shared = Arc::new(Shared {
+            has_types: AtomicBool::new(has_types),
+            records: RwLock::new(records),
+            journal: Mutex::new(journal),
+            may_block,
+            is_stopping: AtomicBool::new(false),
+            broker: broker.clone(),
+            mesh: mesh.cloned(),
+            supervisor: supervisor.clone(),
+        });
+        if let Some(mesh) = mesh.cloned() {
+            let answering = shared.clone();
+            mesh.answer(TYPES, move |question| answering.clone().answer(question));
+            let sharing = Sharing(shared.clone());
+            supervisor.spawn_forever("event types", async move { mesh.share(&sharing).await });
+        }
+        Self(shared)
+    }
+
+    /// Stores the last changes. Nothing is written afterwards: the data directory may belong to another node then.
+    pub(crate) async fn stop(&self) {
+        self.0.is_stopping.store(true, Ordering::Release);
+        let this = self.0.clone();
+        if this.records.read().register.is_empty() {
+            return this.close();
+        }
+        this.store_or_warn().await;
+        self.0.off_runtime(move || this.close()).await;
+    }
+}
+
+impl Shared {
+    /// Changes the records about a type at all nodes. Also returns the members that have not confirmed the change.
+    pub(super) async fn change<T>(
+        self: &Arc<Self>,
+        name: &str,
+        change: impl FnOnce(&mut Records, Author<'_>) -> Result<T, TypeError>,
+    ) -> Result<(T, Vec<NodeId>), TypeError> {
+        if let Some(mesh) = &self.mesh {
+            let _ = timeout(JOINED_WITHIN, mesh.joined()).await;
+        }
+        self.exchange(name).await;
+        if self.is_stopping.load(Ordering::Acquire) {
+            return Err(TypeError::Stopping);
+        }
+        let by = (&self.broker.source().node, self.broker.timestamp());
+        let changed = self.write(|records| change(records, by))?;
+        let (stored, unconfirmed) = tokio::join!(self.store(), self.exchange(name));
+        stored.map_err(|source| TypeError::Storage { source })?;
+        Ok((changed, unconfirmed))
+    }
+
+    /// Refuses a schema that could not be sent to a node that joins. A record may have half of a message.
+    pub(super) fn check_size(&self, schema: &Schema) -> Result<(), TypeError> {
+        // Each quote in the schema gets a backslash.
+        let needed = 2 * (2 * schema.bytes() + RECORD_BYTES);
+        match self.mesh.is_some() && needed > self.broker.max_payload_bytes(Instance::System) {
+            true => Err(TypeError::TooLargeToShare { needed }),
+            false => Ok(()),
+        }
+    }
+
+    /// Does work that takes long on another thread, except in a simulation. `None` if the runtime ends.
+    pub(super) async fn off_runtime<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        match self.may_block {
+            true => spawn_blocking(work).await.ok(),
+            false => Some(work()),
+        }
+    }
+
+    /// Sends all members the records about a type, and learns theirs. Returns the members that have not answered.
+    async fn exchange(self: &Arc<Self>, name: &str) -> Vec<NodeId> {
+        let Some(mesh) = &self.mesh else { return Vec::new() };
+        let (name, records) = (name.to_owned(), self.records.read().about(name));
+        let question: Arc<[u8]> = serde_json::to_vec(&Question { name, records })
+            .unwrap_or_default()
+            .into();
+        let mut members = mesh.members();
+        members.retain(|member| member.state != MemberState::Own);
+        let mut asked = JoinSet::new();
+        for (node, _) in living(members) {
+            let (this, mesh, question) = (self.clone(), mesh.clone(), question.clone());
+            asked.spawn(async move {
+                let answer = timeout(ANSWER_WITHIN, mesh.ask(&node, Lane::Urgent, TYPES, &question)).await;
+                let answer = answer.ok().and_then(Result::ok);
+                let records = answer.and_then(|answer| serde_json::from_slice(&answer).ok());
+                records.map(|records| this.learn(records)).is_none().then_some(node)
+            });
+        }
+        let mut silent = Vec::new();
+        while let Some(outcome) = asked.join_next().await {
+            silent.extend(outcome.ok().flatten());
+        }
+        silent.sort_unstable();
+        silent
+    }
+
+    async fn answer(self: Arc<Self>, question: Vec<u8>) -> Option<Vec<u8>> {
+        let Question { name, records } = serde_json::from_slice(&question).ok()?;
+        self.learn(records);
+        // A node that has confirmed a type checks its messages after a crash, too.
+        self.store().await.ok()?;
+        serde_json::to_vec(&self.records.read().about(&name)).ok()
+    }
+
+    fn learn(self: &Arc<Self>, records: Vec<Record>) {
+        if self.write(|known| known.learn(records)) {
+            let this = self.clone();
+            let storing = async move { this.store_or_warn().await };
+            self.supervisor.spawn("store event types", storing);
+        }
+    }
+
+    fn write<T>(&self, change: impl FnOnce(&mut Records) -> T) -> T {
+        let mut records = self.records.write();
+        let changed = change(&mut records);
+        let has_types = records.types().next().is_some();
+        self.has_types.store(has_types, Ordering::Release);
+        changed
+    }
+
+    async fn store_or_warn(self: &Arc<Self>) {
+        if let Err(err) = self.store().await {
+            tracing::warn!(%err, "event types cannot be stored: after a restart, this node asks others for them");
+        }
+    }
+
+    /// Waits until all changes so far are on disk.
+    async fn store(self: &Arc<Self>) -> io::Result<()> {
+        let this = self.clone();
+        let stored = self.off_runtime(move || this.store_now()).await;
+        stored.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into()))
+    }
+
+    fn store_now(&self) -> io::Result<()> {
+        let mut journal = self.journal.lock();
+        let journal = journal.as_mut().map_err(|err| io::Error::other(err.to_string()))?;
+        let is_whole = journal.wants_rewrite();
+        let Some((_, records)) = self.records.write().register.take_unstored(is_whole) else {
+            return Ok(());
+        };
+        let written = match is_whole {
+            true => journal.rewrite(records),
+            false => journal.append(records).and_then(|()| journal.sync()),
+        };
+        written.inspect_err(|_| self.records.write().register.set_unstored())
+    }
+
+    fn close(&self) {
+        *self.journal.lock() = Err(io::Error::other("the node has stopped"));
+    }
+}
+
+/// The records, as nodes exchange them whose digests differ. While there are none, nothing is published.
+struct Sharing(Arc<Shared>);
+
+impl SharedRecords for Sharing {
+    const TOPIC: &'static str = "$bw:types";
+    const EVENT: &'static str = "types_known";
+    const GREETS: bool = true;
+    const WAITS: bool = true;
+
+    fn digest(&self) -> (u64, bool) {
+        let register = &self.0.records.read().register;
+        (register.digest(), register.is_empty())
+    }
+
+    fn add_all(&self, parts: &mut Parts) -> u64 {
+        let register = &self.0.records.read().register;
+        parts.add(TYPES, register.records());
+        register.digest()
+    }
+
+    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+        self.0.learn(part.take(TYPES));
+        self.digest().0
+    }
+}
