@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::{Inner, Node};
 use crate::directory_lock::DirectoryLock;
 use crate::epoch_file;
+use crate::event_types::EventTypes;
 use crate::host::Host;
 use crate::later::LaterMessages;
 use crate::processes::{self, Desks};
@@ -123,6 +124,7 @@ impl Node {
             later.answer_nodes(mesh, &config.name);
             elsewhere.answer_nodes(mesh, &broker, &later);
         }
+        let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
         let folder = StateFolder::groups(&data_dir, &config.name);
         let streams = Home::new(
             disk,
@@ -130,6 +132,7 @@ impl Node {
             &config.cluster,
             (&broker, mesh.as_ref()),
             (&supervisor, &reporting),
+            &event_types,
         );
         streams.start();
         let desks = Arc::new(Desks::default());
@@ -150,6 +153,7 @@ impl Node {
                 reporting,
                 spans,
                 feeds,
+                event_types,
                 later,
                 elsewhere,
                 groups,

@@ -16,6 +16,7 @@ mod checkout;
 mod curl;
 mod dashboard;
 mod elixir;
+mod event_types;
 mod jetstream;
 mod nats_js;
 mod nats_nodes;
