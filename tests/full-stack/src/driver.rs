@@ -182,6 +182,9 @@ pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
         nodes: names.clone(),
     });
     let conditions = plan.fault.conditions();
+    if let Fault::Partition { left } = &plan.fault {
+        create_twice(world, left);
+    }
     match plan.fault {
         Fault::Flapping { each, .. } => {
             let until = Instant::now() + plan.duration;
@@ -291,6 +294,18 @@ pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
         fault: fault.into(),
         nodes: names,
     });
+}
+
+/// Has a stream created on each side of a partition that begins now.
+fn create_twice(world: &World, left: &[usize]) {
+    // Such a stream has no copy.
+    let loses_files = |plan: &FaultPlan| matches!(plan.fault, Fault::LostHome { loses_files: true, .. });
+    let right = world.numbers().into_iter().find(|number| !left.contains(number));
+    if let Some((left, right)) = left.first().zip(right)
+        && !world.plan.faults.iter().any(loses_files)
+    {
+        world.twice.ask([name(*left), name(right)]);
+    }
 }
 
 /// Kills nodes at the same time, and starts them again after `away`.

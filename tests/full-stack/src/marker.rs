@@ -6,7 +6,7 @@ use bellwether_history::{Event, Kind};
 use serde::{Deserialize, Serialize};
 
 /// The names of all markers.
-const ALL: [&str; 44] = [
+const ALL: [&str; 46] = [
     "a member is suspect",
     "append at the wrong version refused",
     "back after it was down",
@@ -45,12 +45,14 @@ const ALL: [&str; 44] = [
     "started with an older backup",
     "started with half of a file",
     "stream complete at a node",
+    "stream created on both sides of a partition",
     "stream moved",
     "stream taken over from a lost home",
     "stream with a branch",
     "stream worked on",
     "subscribed before the first join",
     "subscribed with some not confirmed",
+    "work group of a stream at its limit",
 ];
 
 /// How often each marker was reached.

@@ -74,6 +74,8 @@ pub struct StreamPlan {
     pub moves: bool,
     /// Whether its work group keeps the order of each topic.
     pub is_ordered: bool,
+    /// The `max_unacknowledged` of its work group; `None` for the default.
+    pub max_unacknowledged: Option<u32>,
 }
 
 /// The plan of one node, over all its epochs.
@@ -194,7 +196,7 @@ impl Plan {
         let has_outage = is_possible && outages.in_thousand(OUTAGE_SEEDS);
         let outage = has_outage.then(|| Outage::draw(outages, count, &instances));
         let streams = &mut Rng::of(seed, "stream");
-        let stream = draw_stream(streams, &instances, &faults, outage.as_ref());
+        let stream = draw_stream((seed, streams), &instances, &faults, outage.as_ref());
         if stream.is_some_and(|stream| stream.copies > 0) && !is_calm && !forgets {
             faults.extend((0..2).map(|_| crate::fault::draw_lost_home(streams, count)));
         }
@@ -240,7 +242,7 @@ fn draw_on_disk(rng: &mut Rng, instances: &[Instance], faults: &[FaultPlan]) -> 
 
 /// Draws a stream.
 fn draw_stream(
-    rng: &mut Rng,
+    (seed, rng): (u64, &mut Rng),
     instances: &[Instance],
     faults: &[FaultPlan],
     outage: Option<&Outage>,
@@ -261,6 +263,7 @@ fn draw_stream(
         copies: *rng.pick(&[0, 1, 1, 2]),
         moves: rng.in_thousand(600),
         is_ordered: rng.in_thousand(500),
+        max_unacknowledged: Rng::of(seed, "unacknowledged").in_thousand(500).then_some(2),
     })
 }
 

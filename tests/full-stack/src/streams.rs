@@ -4,7 +4,9 @@
 //! In the end, its numbers are 1, 2, 3, …, and so are the versions of each topic. What was appended is there unless it was
 //! removed, each message found the version that it expected, and nothing is there twice or differs from what was read
 //! before. A published message is there once if its node still has it. Each message was worked on, and if
-//! that is asked for, only after all earlier ones on its topic.
+//! that is asked for, only after all earlier ones on its topic. The work group never exceeds its limit of jobs.
+
+mod twice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use bellwether_lock::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+pub use self::twice::Twice;
 use crate::plan::StreamPlan;
 use crate::record::Record;
 use crate::rng::Rng;
@@ -26,6 +29,8 @@ const TOPICS: [&str; 3] = ["kept:a", "kept:b", "kept:eu:c"];
 const PATTERN: &str = "kept:*";
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(300);
+/// How long a slow job takes.
+const SLOW_JOB: Duration = Duration::from_millis(150);
 /// Time after the last fault within which all messages are worked on.
 const DONE_WITHIN: Duration = Duration::from_secs(120);
 /// Time in a sound mesh within which a stream has moved and has all its copies.
@@ -43,8 +48,10 @@ struct Inner {
     read: BTreeMap<u64, String>,
     /// Numbers of the messages that workers have done.
     done: BTreeSet<u64>,
-    /// The highest number of each topic that a worker has got, if the work group keeps their order.
-    handed_out: Option<BTreeMap<String, u64>>,
+    /// Messages that a worker has got and none has done, by number, with their topics.
+    open: BTreeMap<u64, String>,
+    /// The highest number of each topic that a worker has got.
+    handed_out: BTreeMap<String, u64>,
     /// Messages that clients have asked to remove, by number: the topic, and whether that was answered.
     removed: BTreeMap<u64, (&'static str, bool)>,
     /// Whether clients leave the stream where it is.
@@ -77,6 +84,8 @@ pub struct Client {
     pub creates: bool,
     /// What all clients know.
     pub known: Known,
+    /// The stream that is created on both sides of a partition.
+    pub twice: Twice,
     /// Records violations.
     pub record: Record,
     /// Decides what the client does.
@@ -106,7 +115,9 @@ impl Client {
             sleep(PAUSE).await;
         }
         let (node, known, record) = (self.node.clone(), self.known.clone(), self.record.clone());
-        let working = work(node.clone(), known.clone(), record.clone(), self.plan.is_ordered);
+        let working = work(node.clone(), known.clone(), record.clone(), self.plan);
+        let (twice, instance) = (self.twice.clone(), self.plan.instance);
+        let creating = twice.create_when_asked(node.clone(), instance);
         let moves = self.plan.moves.then(|| Rng::of(self.rng.next(), "moves"));
         let moving = move_around(node.clone(), known.clone(), record.clone(), moves);
         let writing = async {
@@ -120,6 +131,7 @@ impl Client {
             () = follow(node, known, record) => {}
             () = working => {}
             () = moving => {}
+            () = creating => {}
             _ = load.wait_for(|goes_on| !goes_on) => {}
         }
     }
@@ -229,20 +241,26 @@ fn group() -> GroupName {
 }
 
 /// Works on the stream as long as the node runs.
-async fn work(node: Node, known: Known, record: Record, is_ordered: bool) {
+async fn work(node: Node, known: Known, record: Record, plan: StreamPlan) {
     let mut settings = GroupSettings::of_stream(name());
     (settings.begin, settings.max_deliveries) = (GroupBegin::Earliest, 0);
-    if is_ordered {
-        // A job that is lost with its worker holds up its topic for this long.
-        (settings.order_by, settings.ack_wait) = (Some(OrderKey::TopicLevel(2)), Duration::from_secs(2));
-        known.0.lock().handed_out.get_or_insert_default();
+    settings.order_by = plan.is_ordered.then_some(OrderKey::TopicLevel(2));
+    settings.max_unacknowledged = plan.max_unacknowledged.unwrap_or(settings.max_unacknowledged);
+    if plan.is_ordered || plan.max_unacknowledged.is_some() {
+        // A job that is lost with its worker holds up others for this long.
+        settings.ack_wait = Duration::from_secs(2);
     }
     loop {
         if node.set_group(&group(), settings.clone()).is_ok()
             && let Ok(mut worker) = node.work(&group())
         {
             while let Some(job) = worker.next().await {
-                known.answer(job, &record).await;
+                known.on_job(&job, plan, &record);
+                // Two in a row, so that further jobs would overtake both.
+                if job.number().is_some_and(|number| number % 32 < 2) {
+                    sleep(SLOW_JOB).await;
+                }
+                known.answer(job).await;
             }
         }
         sleep(PAUSE).await;
@@ -270,23 +288,50 @@ impl Known {
         None
     }
 
-    /// Reports a job as done. Each seventh delivery is dropped.
-    async fn answer(&self, job: Job, record: &Record) {
+    /// Checks that a job may be handed out beside the open ones.
+    ///
+    /// A worker cannot know whether the home has taken its job back. But the home hands out the lowest numbers first, so
+    /// while it hands out one job, each earlier one that is open counts for the limit, whatever has failed.
+    fn on_job(&self, job: &Job, plan: StreamPlan, record: &Record) {
         let Some(number) = job.number() else { return };
+        let known = &mut *self.0.lock();
+        let is_needed = |number: &u64| !known.done.contains(number) && !known.removed.contains_key(number);
+        let earlier: Vec<_> = known.open.range(..number).filter(|(open, _)| is_needed(open)).collect();
+        if let Some(limit) = plan.max_unacknowledged.map(|limit| limit as usize) {
+            if earlier.len() >= limit {
+                record.violation(format!(
+                    "job {number} was handed out beside {earlier:?}, with a limit of {limit}"
+                ));
+            } else if earlier.len() + 1 == limit {
+                record.reached("work group of a stream at its limit");
+            }
+        }
+        let highest = known.handed_out.get(job.topic()).copied().unwrap_or_default();
+        let of_topic = earlier.iter().find(|(_, topic)| *topic == job.topic());
+        let overtaken = match of_topic {
+            Some((open, _)) => Some((number, **open)),
+            None => (number < highest && is_needed(&number)).then_some((highest, number)),
+        };
+        if let Some((later, open)) = overtaken.filter(|_| plan.is_ordered) {
+            record.violation(format!(
+                "job {later} was handed out before {open} of its topic was done"
+            ));
+        }
+        if is_needed(&number) {
+            known.open.insert(number, job.topic().to_owned());
+        }
+        known.handed_out.insert(job.topic().to_owned(), number.max(highest));
+    }
+
+    /// Reports a job as done. Each seventh delivery is dropped.
+    async fn answer(&self, job: Job) {
+        let Some(number) = job.number() else { return };
+        if (number + u64::from(job.delivery())) % 7 == 0 {
+            return;
+        }
         {
-            let known = &mut *self.0.lock();
-            if let Some(handed_out) = &mut known.handed_out {
-                let highest = handed_out.entry(job.topic().to_owned()).or_default();
-                if number < *highest && !known.done.contains(&number) && !known.removed.contains_key(&number) {
-                    record.violation(format!(
-                        "job {highest} was handed out before {number} of its topic was done"
-                    ));
-                }
-                *highest = number.max(*highest);
-            }
-            if (number + u64::from(job.delivery())) % 7 == 0 {
-                return;
-            }
+            let mut known = self.0.lock();
+            known.open.remove(&number);
             known.done.insert(number);
         }
         // If the answer is lost, the job comes again.
@@ -294,7 +339,7 @@ impl Known {
     }
 
     /// Works on what is left, and checks that nothing was left out.
-    pub async fn finish_work(&self, node: &Node, record: &Record) {
+    pub async fn finish_work(&self, node: &Node, plan: StreamPlan, record: &Record) {
         let Ok(mut worker) = node.work(&group()) else { return };
         let all = async {
             loop {
@@ -303,7 +348,8 @@ impl Known {
                     return;
                 }
                 while let Ok(Some(job)) = timeout(PAUSE, worker.next()).await {
-                    self.answer(job, record).await;
+                    self.on_job(&job, plan, record);
+                    self.answer(job).await;
                 }
             }
         };
@@ -387,7 +433,12 @@ impl Known {
         if let Some((text, _)) = found.first_key_value() {
             violation(format!("nobody has sent `{text}`"));
         }
-        if node.streams().list().len() > 1 {
+        if node
+            .streams()
+            .list()
+            .iter()
+            .any(|stream| stream.name.as_str().starts_with("kept-"))
+        {
             record.reached("stream with a branch");
         }
         record.reached("stream complete at a node");

@@ -25,7 +25,7 @@ use crate::plan::{NodePlan, Plan, name};
 use crate::process::{OnFailure, Process};
 use crate::record::Record;
 use crate::rng::Rng;
-use crate::streams::{Client, Known};
+use crate::streams::{Client, Known, Twice};
 use crate::subscriber::Pace;
 
 /// Time after which a failed node is started again, as by a service manager.
@@ -45,6 +45,8 @@ pub struct World {
     directory: PathBuf,
     /// What clients know of the stream with a home.
     pub stream: Known,
+    /// What they know of the stream that is created on both sides of a partition.
+    pub twice: Twice,
     slots: BTreeMap<usize, Mutex<NodeSlot>>,
     /// Number of the secret that all nodes share. Locked while it is being replaced.
     secret: Mutex<u64>,
@@ -71,6 +73,7 @@ impl World {
             slots: plan.nodes.iter().map(slot).collect(),
             secret: Mutex::default(),
             stream: Known::default(),
+            twice: Twice::default(),
             record: Record::default(),
             net,
             load: watch::Sender::new(true),
@@ -133,6 +136,7 @@ impl World {
                         plan,
                         creates: number == 1,
                         known: self.stream.clone(),
+                        twice: self.twice.clone(),
                         record: self.record.clone(),
                         rng: Rng::of(self.plan.seed, &format!("stream at {number}/{epoch}")),
                     },
@@ -335,19 +339,18 @@ impl World {
 
     /// Checks the stream with a home at all nodes.
     pub async fn check_stream(&self) {
-        if self.plan.stream.is_none() {
-            return;
-        }
+        let Some(plan) = self.plan.stream else { return };
         let nodes = self.running_nodes().await;
         let running: Vec<String> = nodes
             .iter()
             .map(|node| format!("{}/{}", node.id(), node.epoch()))
             .collect();
         if let Some(node) = nodes.last() {
-            self.stream.finish_work(node, &self.record).await;
+            self.stream.finish_work(node, plan, &self.record).await;
         }
         for node in &nodes {
             self.stream.check(node, &running, &self.record).await;
+            self.twice.check(node, &self.record).await;
         }
     }
 
