@@ -9,6 +9,10 @@ mod read;
 mod results;
 mod system;
 
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
 use anyhow::Context;
 use bellwether_tests::benchmark::{Report, StatusLine};
 use clap::ValueEnum;
@@ -17,7 +21,7 @@ use tokio::process::Command;
 use tokio::time::Duration;
 
 use self::results::Results;
-use self::system::System;
+use self::system::{Running, System};
 use crate::arguments::{Streams, StreamsPart};
 use crate::callers::{self, Caller, Calls};
 
@@ -30,6 +34,8 @@ struct Run<'a> {
     passes: usize,
     status: &'a StatusLine,
     results: Results,
+    /// Systems whose files are read before each of their turns, with their folders.
+    cached: Vec<(System, PathBuf)>,
 }
 
 pub(crate) async fn measure(options: &Streams, passes: usize, status: &StatusLine) -> anyhow::Result<Report> {
@@ -39,6 +45,7 @@ pub(crate) async fn measure(options: &Streams, passes: usize, status: &StatusLin
         passes,
         status,
         results,
+        cached: Vec::new(),
     };
     let parts = if only.is_empty() {
         StreamsPart::value_variants()
@@ -46,6 +53,7 @@ pub(crate) async fn measure(options: &Streams, passes: usize, status: &StatusLin
         only
     };
     for part in parts {
+        run.cached.clear();
         match part {
             StreamsPart::Publish => publish::measure(&mut run, &publish::WITHOUT_COPIES).await?,
             StreamsPart::Copies => publish::measure(&mut run, &publish::WITH_COPIES).await?,
@@ -70,10 +78,20 @@ impl Run<'_> {
         self.status.show(format_args!("streams: {system}: {what}"));
     }
 
+    /// Lets these systems begin each turn with their files in the page cache. Some hosts empty it within a minute, which
+    /// would be to the disadvantage of the system that was filled first.
+    fn keep_cached(&mut self, all: &[Running]) {
+        let folders = all.iter().map(|running| (running.system, running.folder().to_owned()));
+        self.cached = folders.collect();
+    }
+
     /// Begins a turn: no system pays for what another has left unwritten.
     async fn begin_turn(&self, system: System, what: &str) -> anyhow::Result<()> {
         self.show(system, what);
         Command::new("sync").status().await.context("cannot run `sync`")?;
+        for (_, folder) in self.cached.iter().filter(|(cached, _)| *cached == system) {
+            read_all(folder).with_context(|| format!("cannot read {}", folder.display()))?;
+        }
         Ok(())
     }
 
@@ -94,4 +112,25 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// Reads all files in a folder and below it.
+fn read_all(folder: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let read = match path.is_file() {
+            true => File::open(&path).and_then(|mut file| io::copy(&mut file, &mut io::sink()).map(drop)),
+            false if path.is_dir() => read_all(&path),
+            false => Ok(()),
+        };
+        // A running server deletes files.
+        read.or_else(|err| {
+            if err.kind() == io::ErrorKind::NotFound {
+                Ok(())
+            } else {
+                Err(err)
+            }
+        })?;
+    }
+    Ok(())
 }

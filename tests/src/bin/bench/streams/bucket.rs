@@ -31,6 +31,7 @@ impl Caller for User {
 pub(super) async fn measure(run: &mut Run<'_>, keys: u64) -> anyhow::Result<()> {
     let systems = [System::Home, System::JETSTREAM, System::JETSTREAM_SYNCED];
     let all = start_all(run, &systems, Kept::Bucket, (keys, keys)).await?;
+    run.keep_cached(&all);
     for metric in [Metric::Get, Metric::Put] {
         let puts = metric == Metric::Put;
         // Syncing makes no difference to gets.

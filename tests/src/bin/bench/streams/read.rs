@@ -62,6 +62,7 @@ pub(super) async fn measure(run: &mut Run<'_>, messages: u64) -> anyhow::Result<
     let messages = topics * EVENTS;
     let systems = [System::Home, System::JETSTREAM, System::Postgres];
     let all = start_all(run, &systems, Kept::Stream, (messages, topics)).await?;
+    run.keep_cached(&all);
     let mut turns = Vec::new();
     for running in &all {
         let connection = match &running.servers {

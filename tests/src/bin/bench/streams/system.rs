@@ -218,6 +218,10 @@ impl Running {
         Ok(())
     }
 
+    pub(super) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
     pub(super) async fn client(&self) -> anyhow::Result<NatsClient> {
         NatsClient::with_inbox(self.address()?).await
     }
