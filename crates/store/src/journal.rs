@@ -176,8 +176,21 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes records on a thread that may wait for the disk, and syncs them: in place of all others if the journal
-    /// [wants that](Self::wants_rewrite), otherwise after them. Returns the journal, and any error of the file system.
+    /// Writes and syncs records: in place of all others if the journal [wants that](Self::wants_rewrite), otherwise after
+    /// them.
+    ///
+    /// # Errors
+    /// Any error of the file system. The journal wants a rewrite then.
+    pub fn store(&mut self, records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<()> {
+        let written = match self.wants_rewrite() {
+            true => self.rewrite(records),
+            false => self.append(records).and_then(|()| self.sync()),
+        };
+        written.inspect_err(|_| self.want_rewrite())
+    }
+
+    /// [Stores](Self::store) records on a thread that may wait for the disk. Returns the journal, and any error of the file
+    /// system.
     ///
     /// # Errors
     /// The thread has panicked, and the journal is lost.
@@ -186,10 +199,7 @@ impl Journal {
         records: impl IntoIterator<Item = impl AsRef<[u8]>> + Send + 'static,
     ) -> io::Result<(Self, io::Result<()>)> {
         let writing = spawn_blocking(move || {
-            let written = match self.wants_rewrite() {
-                true => self.rewrite(records),
-                false => self.append(records).and_then(|()| self.sync()),
-            };
+            let written = self.store(records);
             (self, written)
         });
         writing.await.map_err(io::Error::other)

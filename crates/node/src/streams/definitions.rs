@@ -54,16 +54,11 @@ impl DefinitionFile {
 
     fn write(&mut self, changed: &[Definition]) -> io::Result<()> {
         let encode = |definition: &Definition| serde_json::to_vec(definition).ok();
-        let written = match self.journal.wants_rewrite() {
+        let definitions: Vec<&Definition> = match self.journal.wants_rewrite() {
             // One damaged record would otherwise hide a whole stream, so all are there twice.
-            true => self
-                .journal
-                .rewrite(self.all.all().chain(self.all.all()).filter_map(encode)),
-            false => self
-                .journal
-                .append(changed.iter().filter_map(encode))
-                .and_then(|()| self.journal.sync()),
+            true => self.all.all().chain(self.all.all()).collect(),
+            false => changed.iter().collect(),
         };
-        written.inspect_err(|_| self.journal.want_rewrite())
+        self.journal.store(definitions.into_iter().filter_map(encode))
     }
 }

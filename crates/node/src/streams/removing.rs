@@ -67,14 +67,8 @@ impl StoredPurge {
         then: Snapshot,
         purges: impl FnOnce(bool) -> Vec<Purge>,
     ) -> io::Result<()> {
-        let is_all = journal.wants_rewrite();
-        let records = purges(is_all).into_iter();
-        let records = records.filter_map(|purge| serde_json::to_vec(&Self { purge, then }).ok());
-        let written = match is_all {
-            true => journal.rewrite(records),
-            false => journal.append(records).and_then(|()| journal.sync()),
-        };
-        written.inspect_err(|_| journal.want_rewrite())
+        let purges = purges(journal.wants_rewrite()).into_iter();
+        journal.store(purges.filter_map(|purge| serde_json::to_vec(&Self { purge, then }).ok()))
     }
 }
 

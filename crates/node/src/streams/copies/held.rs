@@ -62,11 +62,7 @@ impl CopyState {
         self.number += 1;
         let record = serde_json::to_vec(self)?;
         // A damaged record must not make a home take its own files for a copy, so it is there twice.
-        let records = [&record, &record];
-        match journal.wants_rewrite() {
-            true => journal.rewrite(records),
-            false => journal.append(records).and_then(|()| journal.sync()),
-        }
+        journal.store([&record, &record])
     }
 }
 
