@@ -276,6 +276,11 @@ impl Alerts {
         self.state().is_up_to_date()
     }
 
+    /// Whether an alert with this key is known that is not over.
+    pub fn is_raised(&self, key: &str) -> bool {
+        self.state().is_raised(key)
+    }
+
     /// Returns the alert with this id.
     pub fn one(&self, alert_id: &str) -> Option<AlertView> {
         self.state().book.lock().get(alert_id)

@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use crate::disk::{Disk, DiskFile};
+use crate::page_cache::read_for_attempt;
 
 /// The file system of the host.
 #[derive(Debug, Clone, Copy, Default)]
@@ -156,6 +157,9 @@ struct OsFile(File);
 
 impl DiskFile for OsFile {
     fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize> {
+        if let Some(read) = read_for_attempt(&self.0, bytes, at) {
+            return read;
+        }
         let mut read = 0;
         while let Some(rest) = bytes.get_mut(read..).filter(|rest| !rest.is_empty()) {
             match self.0.read_at(rest, at + read as u64) {

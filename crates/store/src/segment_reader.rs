@@ -70,10 +70,10 @@ impl SegmentReader {
         self.at = position;
     }
 
-    /// Reads the body of one message. `None` if something else is there.
-    pub(crate) fn body(&self, row: &Row) -> io::Result<Option<Vec<u8>>> {
+    /// Reads the body of one message from the first `end` bytes of the file. `None` if something else is there.
+    pub(crate) fn body(&self, row: &Row, end: u64) -> io::Result<Option<Vec<u8>>> {
         let at = u64::from(row.at);
-        if at + u64::from(row.bytes) > self.end {
+        if at + u64::from(row.bytes) > end {
             return Ok(None);
         }
         let mut body = vec![0; row.bytes as usize];
@@ -234,7 +234,7 @@ fn follows(file: &dyn DiskFile, record: &Record, begin: u64) -> io::Result<bool>
 }
 
 /// Whether an error is not about the file: the system has no free memory or file descriptor, or the file is on a server
-/// that does not answer at present.
+/// that does not answer at present, or the thread must not wait for it.
 pub(crate) fn is_passing(err: &io::Error) -> bool {
     let is_of_network = matches!(
         err.kind(),
@@ -248,7 +248,7 @@ pub(crate) fn is_passing(err: &io::Error) -> bool {
             | ErrorKind::NetworkDown
     );
     let is_exhausted = err.kind() == ErrorKind::OutOfMemory || is_out_of_descriptors(err);
-    is_exhausted || is_of_network || err.raw_os_error() == Some(HOST_DOWN)
+    is_exhausted || is_of_network || err.kind() == ErrorKind::WouldBlock || err.raw_os_error() == Some(HOST_DOWN)
 }
 
 /// Whether there was no free file descriptor, so that nothing was opened.

@@ -101,7 +101,7 @@ impl StreamCopy {
 
     /// The files, for readers.
     pub fn log(&self) -> StreamLog {
-        StreamLog(self.log.clone())
+        StreamLog::new(self.log.clone())
     }
 
     /// Number of the last message; 0 without files.

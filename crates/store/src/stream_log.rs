@@ -3,6 +3,8 @@
 //! Its files are those of any feed. Each start begins a new epoch, and so a new file, whose name shows the number with
 //! which the stream continues. What an earlier epoch has from that number on was never stored completely.
 
+mod open_files;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,8 +17,10 @@ use bellwether_message::{
 use bellwether_protocol::frame::{Frame, FrameParser};
 use bytes::Bytes;
 
+use self::open_files::OpenFiles;
 use crate::disk::Disk;
 use crate::log::{FeedLog, Segment};
+use crate::page_cache::check_may_wait;
 use crate::retention::{AgeClock, Retention};
 use crate::segment_reader::{SegmentReader, StoredGroup};
 use crate::topics::Row;
@@ -37,7 +41,7 @@ pub struct StreamOrigin {
 
 /// The files of a stream, for its readers. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct StreamLog(pub(crate) FeedLog);
+pub struct StreamLog(FeedLog, Arc<OpenFiles>);
 
 /// Appends to a stream. There is one for each [`StreamLog`].
 #[derive(Debug)]
@@ -119,7 +123,11 @@ impl StreamLog {
             },
             writer,
         };
-        Ok((Self(log), writer, last.map_or(0, |last| last.record.last)))
+        Ok((Self::new(log), writer, last.map_or(0, |last| last.record.last)))
+    }
+
+    pub(crate) fn new(log: FeedLog) -> Self {
+        Self(log, Arc::default())
     }
 
     /// The epochs that have files, each with its first number, the oldest first.
@@ -144,35 +152,48 @@ impl StreamLog {
         self.0.bytes()
     }
 
-    /// Reads messages by their rows. Those that are no longer there are left out. May block.
+    /// Reads messages by their rows. Those that are no longer there are left out. May block, except
+    /// [in an attempt](crate::from_page_cache). The files stay open [until they are unused](Self::close_unused).
     ///
     /// # Errors
     /// The files cannot be read at present.
     pub fn read(&self, rows: &[Row]) -> io::Result<Vec<Envelope>> {
         let mut messages = Vec::with_capacity(rows.len());
-        let mut open: Option<(Segment, SegmentReader, StoredReader)> = None;
+        let mut open: Option<(Segment, Arc<SegmentReader>, StoredReader)> = None;
         for row in rows {
             let Some(segment) = self.0.segment_of(row.number) else {
                 continue;
             };
             if open.as_ref().is_none_or(|(known, ..)| known.place() != segment.place()) {
-                open = self.0.try_open(&segment)?.ok().map(|reader| {
-                    let stored = StoredReader::new(&reader.header.stream);
+                let before = open.take();
+                open = self.1.open(&self.0, &segment)?.map(|reader| {
+                    let stored = match before {
+                        Some((_, before, stored)) if before.header.stream == reader.header.stream => stored,
+                        _ => StoredReader::new(&reader.header.stream),
+                    };
                     (segment, reader, stored)
                 });
             }
             let Some((_, reader, stored)) = &mut open else { continue };
-            let found = match reader.body(row)? {
-                Some(body) => read_one(stored, &body).filter(|message| message.seq() == row.number),
-                None => None,
-            };
-            match found {
+            let body = reader.body(row, segment.bytes);
+            let found = body.inspect_err(|err| self.1.on_error(&segment, err))?;
+            let found = found.and_then(|body| read_one(stored, &body));
+            match found.filter(|message| message.seq() == row.number) {
                 Some(message) => messages.push(message),
                 // The file was written again without some messages, or a part of it is damaged.
-                None => messages.extend(self.find(row.number)?),
+                None => {
+                    check_may_wait()?;
+                    messages.extend(self.find(row.number)?);
+                }
             }
         }
         Ok(messages)
+    }
+
+    /// Closes the files that were deleted, or not [read](Self::read) during the last ten calls. Returns whether any are
+    /// still open. May block: the space of a deleted file is freed now.
+    pub fn close_unused(&self) -> bool {
+        self.1.close_unused(&self.0)
     }
 
     /// Searches for a message without the index. May block.

@@ -36,9 +36,14 @@ impl FromStr for StreamId {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
-        let is_digit = |digit: u8| digit.is_ascii_digit() || (b'a'..=b'f').contains(&digit);
-        let is_id = text.len() == ID_DIGITS && text.bytes().all(is_digit);
-        let number = u64::from_str_radix(text, 16).ok().filter(|_| is_id);
+        // In one pass: this is done several times for each job of a stream.
+        let add = |number: u64, digit: &u8| match digit {
+            b'0'..=b'9' => Some(number << 4 | u64::from(digit - b'0')),
+            b'a'..=b'f' => Some(number << 4 | u64::from(digit - b'a' + 10)),
+            _ => None,
+        };
+        let digits = <&[u8; ID_DIGITS]>::try_from(text.as_bytes()).ok();
+        let number = digits.and_then(|digits| digits.iter().try_fold(0, add));
         number.map(Self).ok_or("the id of a stream has 16 hexadecimal digits")
     }
 }

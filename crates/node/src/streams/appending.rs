@@ -11,11 +11,13 @@ use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_mesh::NoAnswer;
 use bellwether_message::{Envelope, HeaderError, IDEMPOTENCY_KEY, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES, Sealer};
 use bellwether_streams::{Appended, Definition, StreamId, StreamName, StreamSettings};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::home::Home;
 use super::questions::{AWAY_WITHIN, AppendHead, Outcomes, Question, RETRY_AFTER, frame, unframe};
-use super::queue::{Request, Waiting};
+use super::queue::{Answered, Request, Waiting};
 use super::refused::Refused;
 use super::{
     APPENDED_AS, Append, AppendError, MAX_APPENDED, MAX_STREAM_NAME_BYTES, RESERVED_HEADERS, STREAM_VERSION,
@@ -38,32 +40,61 @@ impl Home {
         name: &StreamName,
         mut append: Append,
     ) -> Result<Appended, AppendError> {
-        let stream = self.find(name).await?;
         if append.key.is_none() {
             let first = append.messages.first();
             let key = first.and_then(|(first, _)| first.headers.view().idempotency_key());
             append.key = key.map(str::to_owned);
         }
+        let (id, answered) = match self.serving(name) {
+            Some(stream) => {
+                let bytes = self.check(name, &stream.settings(), &mut append)?;
+                let space = self.space_for(bytes).await;
+                let (waiting, answered) = self.waiting(append, bytes, space);
+                if let Some(Request::Append(waiting)) = stream.try_ask(Request::Append(waiting)) {
+                    let definition = stream.copying.definition.borrow().clone();
+                    self.pass_on(definition, waiting);
+                }
+                (stream.id, answered)
+            }
+            // Boxed, because this large future would otherwise be a part of each append.
+            None => Box::pin(self.find_and_queue(name, append)).await?,
+        };
+        // Without an answer, the stream was deleted or its thread has panicked.
+        answered.await.unwrap_or_else(|_| Err(self.gone(id, name).into()))
+    }
+
+    /// Queues an append for a stream that is not open at this node.
+    async fn find_and_queue(
+        self: &Arc<Self>,
+        name: &StreamName,
+        mut append: Append,
+    ) -> Result<(StreamId, Answered), AppendError> {
+        let stream = self.find(name).await?;
         let unknown = || StreamError::Unknown { name: name.clone() };
         let settings = stream.settings.as_ref().ok_or_else(unknown)?;
         let bytes = self.check(name, settings, &mut append)?;
         let space = self.space_for(bytes).await;
-        let (waiting, answered) = Waiting::new(append, bytes, Some(space));
+        let (waiting, answered) = self.waiting(append, bytes, space);
         let id = stream.id;
         let refused = match self.here(&stream).await? {
             Some(open) => open.try_ask(Request::Append(waiting)),
             None => Some(Request::Append(waiting)),
         };
         // Also while the stream moves away from this node.
-        if let Some(Request::Append(mut waiting)) = refused {
-            // Of a request that was sent before, the home would not know a new key.
-            if waiting.append.first_sent.is_none() {
-                waiting.append.key.get_or_insert_with(|| self.next_key());
-            }
+        if let Some(Request::Append(waiting)) = refused {
             self.pass_on(stream, waiting);
         }
-        // Without an answer, the stream was deleted or its thread has panicked.
-        answered.await.unwrap_or_else(|_| Err(self.gone(id, name).into()))
+        Ok((id, answered))
+    }
+
+    /// The request for an append of this task.
+    fn waiting(&self, append: Append, bytes: usize, space: OwnedSemaphorePermit) -> (Waiting, Answered) {
+        let (mut waiting, answered) = Waiting::new(append, bytes, Some(space));
+        // Without a real disk, no other thread answers.
+        if self.surroundings().disk.may_block() {
+            waiting.runtime = runtime_with_one_thread();
+        }
+        (waiting, answered)
     }
 
     /// Checks messages, and prepares them to be stored. Returns their size in bytes, a little too high.
@@ -105,7 +136,11 @@ impl Home {
     }
 
     /// Queues an append for the home of its stream. The first one starts the task that sends the queue.
-    fn pass_on(self: &Arc<Self>, stream: Definition, waiting: Waiting) {
+    fn pass_on(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
+        // Of a request that was sent before, the home would not know a new key.
+        if waiting.append.first_sent.is_none() {
+            waiting.append.key.get_or_insert_with(|| self.next_key());
+        }
         let is_first = {
             let mut passing = self.passing.lock();
             let is_first = !passing.0.contains_key(&stream.id);
@@ -250,7 +285,7 @@ impl Home {
             }
         };
         let (mut messages, settings, name) = (messages.iter(), stream.settings(), stream.name());
-        let mut waiting = Vec::with_capacity(appends.len());
+        let (mut requests, mut waiting) = (Vec::with_capacity(appends.len()), Vec::with_capacity(appends.len()));
         for head in appends {
             let drafts = messages.by_ref().take(head.expect.len()).map(Envelope::to_draft);
             let mut append = Append {
@@ -266,12 +301,13 @@ impl Home {
                 Ok(bytes) => {
                     // Its sender has space for it. To wait for space here, too, could block two nodes for good.
                     let (waiting, answered) = Waiting::new(append, bytes, None);
-                    stream.ask(Request::Append(waiting));
+                    requests.push(waiting);
                     Ok(answered)
                 }
                 Err(err) => Err(Refused::from(err)),
             });
         }
+        stream.ask_together(requests);
         let mut outcomes = Vec::with_capacity(waiting.len());
         for answered in waiting {
             outcomes.push(match answered {
@@ -284,6 +320,14 @@ impl Home {
         }
         outcomes
     }
+}
+
+/// The runtime of this task, if it has a single thread.
+fn runtime_with_one_thread() -> Option<Handle> {
+    // Outside of a task, nothing shows that the runtime is running.
+    tokio::task::try_id()?;
+    let runtime = Handle::try_current().ok()?;
+    (runtime.runtime_flavor() == RuntimeFlavor::CurrentThread).then_some(runtime)
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -11,7 +11,7 @@
 mod capture;
 mod republishing;
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,9 +66,9 @@ pub(super) struct Exchange {
     progress: Mutex<Progress>,
     /// `None` once the exchange has begun.
     journal: Mutex<Option<Journal>>,
-    /// Numbers of the messages that the exchange has published in the feed of this node, and not received yet. `None`
-    /// while it captures none.
-    published: Mutex<Option<BTreeSet<u64>>>,
+    /// Numbers of the messages that the exchange has published in the feed of this node, and not received yet, in
+    /// order. `None` while it captures none.
+    published: Mutex<Option<VecDeque<u64>>>,
     has_progress: Notify,
     /// Notified when the positions have changed.
     has_captured: watch::Sender<()>,
@@ -112,7 +112,7 @@ impl Exchange {
         Ok(Self {
             progress: Mutex::new(progress),
             journal: Mutex::new(Some(journal)),
-            published: Mutex::new(Some(BTreeSet::new())),
+            published: Mutex::new(Some(VecDeque::new())),
             has_progress: Notify::new(),
             has_captured: watch::Sender::new(()),
             is_needed: Notify::new(),
@@ -194,8 +194,8 @@ impl Exchange {
         }
         let mut published = self.published.lock();
         published.as_mut().is_some_and(|published| {
-            let later = published.split_off(&(message.seq() + 1));
-            std::mem::replace(published, later).contains(&message.seq())
+            let reached = std::iter::from_fn(|| published.pop_front_if(|seq| *seq <= message.seq()));
+            reached.last() == Some(message.seq())
         })
     }
 
@@ -400,7 +400,7 @@ impl Stream {
                 let published = self.node.broker.publish(instance, draft);
                 // Republished messages do not come back, and would stay there.
                 if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {
-                    own.insert(id.seq);
+                    own.push_back(id.seq);
                 }
                 published
             };

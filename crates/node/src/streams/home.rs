@@ -18,12 +18,12 @@ use bellwether_lock::Mutex;
 use bellwether_mesh::{Member, Mesh, Supervisor, on_thread};
 use bellwether_message::{Instance, NodeId, Topic};
 use bellwether_reporting::ReportingNode;
-use bellwether_reporting::alerts::AlertState;
 use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use bellwether_streams::{Definition, Definitions, Purge, StreamId, StreamName};
 use bellwether_work::GroupStates;
 use serde_json::json;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -70,6 +70,8 @@ pub(crate) struct Home {
     pub(super) views: Mutex<Option<Weak<dyn Views>>>,
     reporting: ReportingNode,
     groups: OnceLock<GroupsOfStreams>,
+    /// The runtime that has started the node. A request may come from another one.
+    runtime: Handle,
 }
 
 /// Returns the progress of the work groups of a stream in a term; `None` if they have not begun that term yet.
@@ -159,6 +161,7 @@ impl Home {
             views: Mutex::default(),
             reporting: reporting.clone(),
             groups: OnceLock::new(),
+            runtime: Handle::current(),
         })
     }
 
@@ -198,11 +201,8 @@ impl Home {
 
     /// Ends such an alert, if it is open.
     pub(super) fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
-        let (key, known) = (format!("{alert_type}:{stream}"), self.reporting.alerts().all());
-        if known
-            .iter()
-            .any(|alert| alert.key == key && alert.state != AlertState::Cleared)
-        {
+        let key = format!("{alert_type}:{stream}");
+        if self.reporting.alerts().is_raised(&key) {
             let context = mark_as_end(json!({"stream": stream}), &key);
             let _ = self
                 .reporting
@@ -242,8 +242,23 @@ impl Home {
         self.table.lock().definitions.by_id(id).cloned()
     }
 
+    /// A stream that this node serves and has opened. Quicker than [`open`](Self::open), which needs a definition.
+    pub(super) fn serving(&self, name: &StreamName) -> Option<Arc<Stream>> {
+        let stream = {
+            let table = self.table.lock();
+            let known = table.definitions.get(name);
+            let known = known.filter(|known| known.home == *self.own() && !table.is_stopping)?;
+            table.open.get(&known.id)?.get()?.clone()
+        };
+        Some(stream).filter(|stream| !stream.is_ending())
+    }
+
     /// Finds where a stream is read.
     pub(super) async fn place(self: &Arc<Self>, name: &StreamName) -> Result<(Place, Instance), StreamError> {
+        if let Some(stream) = self.serving(name) {
+            let instance = stream.settings().instance;
+            return Ok((Place::Here(stream), instance));
+        }
         let stream = self.find(name).await?;
         let instance = stream
             .settings
@@ -350,6 +365,8 @@ impl Home {
         if self.is_outdated_here(stream) {
             self.changed.send_replace(());
         }
+        // Otherwise the thread of the listeners would publish all that its clients append.
+        let _runtime = self.runtime.enter();
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", stream.clone().run_exchange());
         supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
@@ -529,12 +546,17 @@ impl Surroundings {
         self.stored.send_replace(());
     }
 
+    /// Called when messages were read by the index. Their files stay open until the keeper closes them.
+    pub(super) fn on_read(&self) {
+        self.has_work.notify_one();
+    }
+
     /// This node and all others.
     pub(super) fn members(&self) -> Vec<Member> {
         self.mesh.as_ref().map(Mesh::members).unwrap_or_default()
     }
 
-    /// Waits until something was appended or purged since the last call.
+    /// Waits until something was appended, purged or read since the last call.
     pub(super) async fn has_work(&self) {
         self.has_work.notified().await;
     }

@@ -1,4 +1,5 @@
-//! The task that removes what streams no longer keep. It sleeps while nothing is appended and nothing gets too old.
+//! The task that removes what streams no longer keep. It sleeps while nothing is appended or read, and
+//! nothing gets too old.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -27,9 +28,9 @@ pub(super) async fn run(home: Weak<Home>, node: Arc<Surroundings>) {
         let next_age = ages.map(|age| (age / 8).clamp(PAUSE, MAX_PAUSE)).min();
         let is_busy = has_changed(&streams, &mut seen);
         let surroundings = node.clone();
-        on_disk(&*node.disk, move || tidy(&surroundings, &streams)).await;
+        let has_open_files = on_disk(&*node.disk, move || tidy(&surroundings, &streams)).await;
         sleep(PAUSE).await;
-        if !is_busy {
+        if !is_busy && !has_open_files {
             tokio::select! {
                 () = node.has_work() => {}
                 () = sleep(next_age.unwrap_or_default()), if next_age.is_some() => {}
@@ -53,7 +54,9 @@ fn has_changed(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> b
     has_changed
 }
 
-fn tidy(node: &Surroundings, streams: &[Arc<Stream>]) {
+/// Returns whether readers have left files open.
+fn tidy(node: &Surroundings, streams: &[Arc<Stream>]) -> bool {
+    let mut has_open_files = false;
     for stream in streams {
         if stream.settings().max_age.is_some() {
             stream.ask(Request::Expire);
@@ -61,7 +64,9 @@ fn tidy(node: &Surroundings, streams: &[Arc<Stream>]) {
         if let Err(err) = stream.delete_old_files() {
             tracing::warn!(stream = %stream.name(), %err, "the oldest files of a stream cannot be deleted");
         }
+        has_open_files |= stream.log.close_unused();
     }
     let bytes: u64 = streams.iter().map(|stream| stream.log.bytes()).sum();
     node.set_full(bytes >= HOME_BYTES);
+    has_open_files
 }

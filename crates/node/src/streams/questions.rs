@@ -95,8 +95,11 @@ pub(super) struct AppendHead {
     pub(super) expect: Vec<Expect>,
     pub(super) key: Option<String>,
     /// How long ago the request was first sent, if it may have arrived before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) first_sent_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expect_last: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expect_last_key: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expect_newest: Option<(Vec<Pattern>, u64)>,

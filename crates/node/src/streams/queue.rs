@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bellwether_streams::{Appended, Purge, StreamSettings, Written};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -73,14 +74,16 @@ pub(super) struct Waiting {
     pub(super) _space: Option<OwnedSemaphorePermit>,
     /// Set once one of several captured messages is refused. `None` for appends.
     pub(super) is_refused: Option<Arc<AtomicBool>>,
+    /// The runtime of its sender, if that has a single thread. Another thread needs a system call to wake each task there,
+    /// so the answers are passed on together.
+    pub(super) runtime: Option<Handle>,
 }
 
+/// Receives the answer to an append.
+pub(super) type Answered = oneshot::Receiver<Result<Appended, AppendError>>;
+
 impl Waiting {
-    pub(super) fn new(
-        append: Append,
-        bytes: usize,
-        space: Option<OwnedSemaphorePermit>,
-    ) -> (Self, oneshot::Receiver<Result<Appended, AppendError>>) {
+    pub(super) fn new(append: Append, bytes: usize, space: Option<OwnedSemaphorePermit>) -> (Self, Answered) {
         let (answer, answered) = oneshot::channel();
         let waiting = Self {
             append,
@@ -88,6 +91,7 @@ impl Waiting {
             answer,
             _space: space,
             is_refused: None,
+            runtime: None,
         };
         (waiting, answered)
     }
@@ -122,6 +126,16 @@ impl Stream {
     /// Adds a request to the queue. It is dropped if the stream is ending.
     pub(super) fn ask(self: &Arc<Self>, request: Request) {
         drop(self.try_ask(request));
+    }
+
+    /// Adds appends to the queue at once: the first one alone would take a sync of its own. They are dropped if the
+    /// stream is ending.
+    pub(super) fn ask_together(self: &Arc<Self>, mut appends: Vec<Waiting>) {
+        self.change_queue(|queue| {
+            if !queue.is_ending {
+                queue.waiting.extend(appends.drain(..).map(Request::Append));
+            }
+        });
     }
 
     /// Adds a request to the queue. Returns it if the stream is ending.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
-use bellwether_store::{Bookmark, Row, StreamScan};
+use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
 
 use super::home::on_disk;
 use super::stream::Stream;
@@ -16,6 +16,8 @@ use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes that are searched for one page. If they have too few of the messages wanted, the page is shorter.
 const SEARCHED_BYTES: usize = 16 * 1024 * 1024;
+/// Topics that a read may name, so that it is first tried without another thread.
+const FEW_TOPICS: usize = 4;
 /// Number of places at which readers have stopped and may go on.
 const MAX_BOOKMARKS: usize = 64;
 
@@ -52,10 +54,10 @@ pub(super) struct Found {
 impl Stream {
     /// Reads the next messages.
     pub(super) async fn page(self: &Arc<Self>, read: &ReadStream) -> Result<Page, StreamError> {
-        let known = self.page_in_memory(read);
-        if let Some(page) = known.as_ref().filter(|page| page.is_end || !read.counts) {
-            return Ok(page.clone());
-        }
+        let known = match self.page_in_memory(read).or_else(|| self.page_in_cache(read)) {
+            Some(page) if page.is_end || !read.counts => return Ok(page),
+            known => known,
+        };
         let (this, read) = (self.clone(), read.clone());
         let reading = move || {
             let mut page = known.map_or_else(|| this.page_on_disk(&read), Ok)?;
@@ -112,6 +114,12 @@ impl Stream {
         })
     }
 
+    /// Reads a few topics by the index, if the page cache has all that is needed.
+    fn page_in_cache(&self, read: &ReadStream) -> Option<Page> {
+        let is_short = read.has_only_topics() && read.patterns.len() <= FEW_TOPICS;
+        is_short.then(|| from_page_cache(|| self.page_on_disk(read))).flatten()
+    }
+
     fn page_on_disk(&self, read: &ReadStream) -> io::Result<Page> {
         let last = self.stored.borrow().last.min(read.until);
         let removed = self.with_state(|state| state.removed.through());
@@ -148,8 +156,10 @@ impl Stream {
             (false, Some(row)) => row.number,
             _ => found.through,
         };
+        let messages = self.log.read(&rows);
+        self.node.on_read();
         Ok(Page {
-            messages: self.log.read(&rows)?.into_iter().map(StreamMessage::new).collect(),
+            messages: messages?.into_iter().map(StreamMessage::new).collect(),
             through,
             is_end: through >= last,
             pending: 0,

@@ -15,6 +15,7 @@ use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
 use bellwether_streams::{
     Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Newest, Numbering, StreamSettings, Usage,
 };
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::home::HOME_BYTES;
@@ -77,7 +78,31 @@ struct Answering {
     outcome: Result<Appended, AppendError>,
     /// As in [`Waiting`].
     is_refused: Option<Arc<AtomicBool>>,
+    /// As in [`Waiting`].
+    runtime: Option<Handle>,
     _space: Option<OwnedSemaphorePermit>,
+}
+
+/// Answers that are sent when this is dropped, so also by a runtime that has ended.
+struct Answers(Vec<Answering>);
+
+impl Answers {
+    /// Sends the answers, each from the [runtime](Waiting::runtime) of its receiver.
+    fn send(mut self) {
+        while let Some(runtime) = self.0.iter().find_map(|answer| answer.runtime.clone()) {
+            let is_there = |answer: &mut Answering| answer.runtime.as_ref().is_some_and(|own| own.id() == runtime.id());
+            let there = Self(self.0.extract_if(.., is_there).collect());
+            runtime.spawn(async move { drop(there) });
+        }
+    }
+}
+
+impl Drop for Answers {
+    fn drop(&mut self) {
+        for answer in self.0.drain(..) {
+            drop(answer.to.send(answer.outcome));
+        }
+    }
 }
 
 impl Answering {
@@ -212,12 +237,12 @@ impl Writer {
             time: stream.node.broker.timestamp(),
             open: BatchBuilder::new(self.sealer.source().clone()),
             batches: Vec::new(),
-            placed: Vec::new(),
+            placed: Vec::with_capacity(appends.len()),
             expiring: Vec::new(),
             usage,
             last_key: None,
             keys: HashMap::new(),
-            answers: Vec::new(),
+            answers: Vec::with_capacity(appends.len()),
         };
         for Waiting {
             append,
@@ -225,6 +250,7 @@ impl Writer {
             answer,
             _space,
             is_refused,
+            runtime,
         } in appends
         {
             let accepted = match &is_refused {
@@ -241,6 +267,7 @@ impl Writer {
                 to: answer,
                 outcome: accepted,
                 is_refused,
+                runtime,
                 _space,
             });
         }
@@ -287,9 +314,7 @@ impl Writer {
         }
         // First, so that who has the answer finds no more than the stream may have.
         self.apply_limits(stream);
-        for answer in group.answers {
-            drop(answer.to.send(answer.outcome));
-        }
+        Answers(group.answers).send();
     }
 
     /// Numbers the messages of an append and adds them to the group, or finds out why not.

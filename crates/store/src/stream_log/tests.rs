@@ -120,6 +120,24 @@ fn numbers_go_on_over_restarts_and_each_message_is_found_by_its_place() {
 }
 
 #[test]
+fn files_stay_open_until_they_are_unused_or_deleted() {
+    let disk = RecordedDisk::default();
+    let mut stream = Open::new(&disk);
+    stream.append(1, 1);
+    let attempt = |stream: &Open| crate::from_page_cache(|| stream.log.read(&stream.rows)).map(|found| found.len());
+    assert_eq!(attempt(&stream), None, "to open a file may block");
+    stream.log.read(&stream.rows).unwrap();
+    stream.append(2, 1);
+    assert_eq!(attempt(&stream), Some(3), "the file has grown");
+    assert_eq!((0..100).take_while(|_| stream.log.close_unused()).count(), 10);
+    assert_eq!(attempt(&stream), None);
+    stream.log.read(&stream.rows).unwrap();
+    stream.writer.delete_files().unwrap();
+    assert!(!stream.log.close_unused());
+    assert_eq!(attempt(&stream), Some(0));
+}
+
+#[test]
 fn a_reader_continues_at_its_bookmark_and_follows() {
     let disk = RecordedDisk::default();
     let mut stream = Open::new(&disk);

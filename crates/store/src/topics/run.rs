@@ -202,6 +202,7 @@ impl Cursor {
             block: Block::default(),
         };
         this.advance()?;
+        this.block.pass_topics_before(topic.as_bytes());
         while this
             .row()
             .is_some_and(|(known, row)| (known, row.number) < (topic.as_bytes(), number))
@@ -261,6 +262,30 @@ impl Block {
 
     fn advance(&mut self) {
         self.row = self.next_row();
+    }
+
+    /// Moves to the last row whose topic is before this one, if that is ahead. Rows on the way are not decoded.
+    fn pass_topics_before(&mut self, topic: &[u8]) {
+        if self.topic() >= topic {
+            return;
+        }
+        let (mut at, mut last) = (self.at, None);
+        while let Some(size) = self.bytes.get(at).map(|size| usize::from(*size)) {
+            if size > 0 {
+                let range = at + 1..at + 1 + size;
+                // Topics are so short that `memcmp` takes longer.
+                if self.bytes.get(range.clone()).is_none_or(|next| next.iter().ge(topic)) {
+                    break;
+                }
+                self.topic = range;
+            }
+            last = Some(at);
+            at += 1 + size + ROW_BYTES;
+        }
+        if let Some(last) = last {
+            self.at = last;
+            self.advance();
+        }
     }
 
     fn next_row(&mut self) -> Option<Row> {

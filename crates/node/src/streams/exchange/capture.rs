@@ -9,14 +9,13 @@ use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
 use bellwether_streams::KEY_WINDOW;
-use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
 use crate::streams::home::on_disk;
-use crate::streams::queue::{Request, Waiting};
+use crate::streams::queue::{Answered, Waiting};
 use crate::streams::stream::Stream;
-use crate::streams::{APPENDED_AS, Append, AppendError, Appended, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};
+use crate::streams::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};
 
 /// Messages that are captured together, at most: their number and their size in bytes.
 const TOGETHER: (usize, usize) = (1_000, 4 * 1024 * 1024);
@@ -215,7 +214,8 @@ impl Stream {
         let mut is_first = true;
         while !left.is_empty() {
             let is_refused = Arc::new(AtomicBool::new(false));
-            let answers: Vec<_> = left.iter().map(|append| self.ask_to_add(append, &is_refused)).collect();
+            let (waiting, answers): (Vec<_>, Vec<_>) = left.iter().map(|append| waiting(append, &is_refused)).unzip();
+            self.ask_together(waiting);
             let (mut refused, mut problem) = (Vec::new(), None);
             for (append, answered) in left.into_iter().zip(answers) {
                 match answered.await {
@@ -239,22 +239,6 @@ impl Stream {
         true
     }
 
-    /// Adds a captured message. It needs no space in the queues: the exchange waits for the answer.
-    fn ask_to_add(
-        self: &Arc<Self>,
-        append: &Append,
-        is_refused: &Arc<AtomicBool>,
-    ) -> oneshot::Receiver<Result<Appended, AppendError>> {
-        let drafts = append.messages.iter().map(|(draft, _)| draft);
-        let bytes = drafts.map(|draft| draft.payload.len() + draft.headers.view().as_str().len() + 256);
-        let (waiting, answered) = Waiting::new(append.clone(), bytes.sum(), None);
-        self.ask(Request::Append(Waiting {
-            is_refused: Some(is_refused.clone()),
-            ..waiting
-        }));
-        answered
-    }
-
     /// Notes the position of the subscription, once all its messages are in the log.
     fn note_position(&self, position: &mut StreamPosition) {
         let Some(token) = position.token() else { return };
@@ -273,6 +257,15 @@ impl Stream {
             self.exchange.has_captured.send_replace(());
         }
     }
+}
+
+/// The request to add a captured message. It needs no space in the queues: the exchange waits for the answer.
+fn waiting(append: &Append, is_refused: &Arc<AtomicBool>) -> (Waiting, Answered) {
+    let drafts = append.messages.iter().map(|(draft, _)| draft);
+    let bytes = drafts.map(|draft| draft.payload.len() + draft.headers.view().as_str().len() + 256);
+    let (mut waiting, answered) = Waiting::new(append.clone(), bytes.sum(), None);
+    waiting.is_refused = Some(is_refused.clone());
+    (waiting, answered)
 }
 
 /// A published message, as it is added to a stream.

@@ -1,0 +1,74 @@
+//! The files of a stream that stay open between reads: to open one takes longer than to read a message.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use bellwether_lock::Mutex;
+use bellwether_message::Epoch;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::log::{FeedLog, Segment};
+use crate::page_cache::check_may_wait;
+use crate::segment_reader::SegmentReader;
+
+/// Files that stay open, of all streams of this process. Further files are opened for each read.
+static DESCRIPTORS: Semaphore = Semaphore::const_new(128);
+/// Rounds without a read after which a file is closed.
+const UNUSED_ROUNDS: u8 = 10;
+
+/// The open files, by their epoch and first number.
+#[derive(Debug, Default)]
+pub(super) struct OpenFiles(Mutex<BTreeMap<(Epoch, u64), Kept>>);
+
+#[derive(Debug)]
+struct Kept {
+    reader: Arc<SegmentReader>,
+    unused_rounds: u8,
+    _descriptor: SemaphorePermit<'static>,
+}
+
+impl OpenFiles {
+    /// Returns a file, and opens it if necessary. `None` if it is gone or cannot be understood.
+    pub(super) fn open(&self, log: &FeedLog, segment: &Segment) -> io::Result<Option<Arc<SegmentReader>>> {
+        if let Some(kept) = self.0.lock().get_mut(&segment.place()) {
+            kept.unused_rounds = 0;
+            return Ok(Some(kept.reader.clone()));
+        }
+        check_may_wait()?;
+        let Ok(reader) = log.try_open(segment)?.map(Arc::new) else {
+            return Ok(None);
+        };
+        if let Ok(_descriptor) = DESCRIPTORS.try_acquire() {
+            let kept = Kept {
+                reader: reader.clone(),
+                unused_rounds: 0,
+                _descriptor,
+            };
+            self.0.lock().insert(segment.place(), kept);
+        }
+        Ok(Some(reader))
+    }
+
+    /// Closes a file that cannot be read: a file on a server may have to be opened again.
+    pub(super) fn on_error(&self, segment: &Segment, err: &io::Error) {
+        if err.kind() != ErrorKind::WouldBlock {
+            let closed = self.0.lock().remove(&segment.place());
+            drop(closed);
+        }
+    }
+
+    /// Ends a round. Returns whether any files are still open.
+    pub(super) fn close_unused(&self, log: &FeedLog) -> bool {
+        let mut files = self.0.lock();
+        let closed = files.extract_if(.., |place, kept| {
+            kept.unused_rounds += 1;
+            kept.unused_rounds > UNUSED_ROUNDS || log.refreshed(&Segment::new(*place, 0)).is_none()
+        });
+        // Closed after the lock: to free the space of a deleted file takes time.
+        let _closed: Vec<_> = closed.collect();
+        let has_open = !files.is_empty();
+        drop(files);
+        has_open
+    }
+}
