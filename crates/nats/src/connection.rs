@@ -3,7 +3,9 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -174,6 +176,21 @@ struct Events {
     stop: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
     disconnect_after: Duration,
     disconnect: Option<Pin<Box<Sleep>>>,
+    /// `None` before the first poll.
+    waker: Option<Arc<EventWaker>>,
+}
+
+/// Wakes the task of a connection, and notes that an event was the reason. Otherwise each request would poll all events.
+struct EventWaker {
+    is_woken: AtomicBool,
+    task: Waker,
+}
+
+impl Wake for EventWaker {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::Release);
+        self.task.wake_by_ref();
+    }
 }
 
 impl Events {
@@ -186,10 +203,25 @@ impl Events {
             stop: Some(Box::pin(stop.cancelled_owned())),
             disconnect_after,
             disconnect: None,
+            waker: None,
         }
     }
 
-    fn poll(&mut self, client: &mut Client, context: &mut Context<'_>) {
+    fn poll(&mut self, client: &mut Client, context: &Context<'_>) {
+        let waker = match &self.waker {
+            Some(known) if known.task.will_wake(context.waker()) => known,
+            _ => self.waker.insert(Arc::new(EventWaker {
+                is_woken: AtomicBool::new(true),
+                task: context.waker().clone(),
+            })),
+        };
+        if waker.is_woken.swap(false, Ordering::AcqRel) {
+            let waker = Waker::from(waker.clone());
+            self.poll_all(client, &mut Context::from_waker(&waker));
+        }
+    }
+
+    fn poll_all(&mut self, client: &mut Client, context: &mut Context<'_>) {
         while self.ticks.poll_tick(context).is_ready() {
             client.on_tick(context);
         }

@@ -13,6 +13,7 @@ use bellwether_lock::Mutex;
 use tokio::sync::watch;
 
 use crate::jetstream::definitions::Definitions;
+use crate::jetstream::home::Described;
 use crate::jetstream::reader::Positions;
 use crate::jetstream::stream::Stream;
 use crate::listener::NatsSettings;
@@ -37,6 +38,7 @@ pub(crate) struct ServerContext {
     definitions_changed: watch::Sender<()>,
     /// The positions at which consumers that only read have ended.
     pub(crate) positions: Positions,
+    pub(crate) described: Described,
 }
 
 impl ServerContext {
@@ -53,6 +55,7 @@ impl ServerContext {
             definitions: Mutex::new(Definitions::new(node.id().clone())),
             definitions_changed: watch::Sender::new(()),
             positions: Positions::default(),
+            described: Described::default(),
             node,
             access,
             settings,

@@ -57,6 +57,7 @@ impl Client {
     pub(crate) fn poll_input(&mut self, context: &mut Context<'_>, input: &mut BytesMut) -> Poll<()> {
         let mut used = 0;
         let needed = self.poll_operations(context, input, &mut used);
+        self.pass_on_done();
         input.advance(used);
         needed.map(|needed| input.reserve(needed.saturating_sub(input.len())))
     }
@@ -132,6 +133,11 @@ impl Client {
     }
 
     fn on_operation(&mut self, operation: Operation<'_>) -> Result<Outcome, Fault> {
+        let is_answer =
+            || matches!(&operation, Operation::Publish(message) if message.subject.starts_with(b"$JS.ACK."));
+        if self.jetstream.is_some() && !is_answer() {
+            self.pass_on_done();
+        }
         if let Operation::Connect(json) = operation {
             return self.on_connect(json);
         }

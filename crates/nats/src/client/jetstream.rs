@@ -9,7 +9,7 @@ mod publishing;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bellwether::Instance;
 use bellwether::streams::StreamName;
@@ -58,8 +58,19 @@ pub(super) struct ClientJetStream {
 }
 
 struct Task {
-    future: Pin<Box<dyn Future<Output = Option<Response>> + Send>>,
+    /// Returns headers and payload of the response, if there is one.
+    future: Pin<Box<dyn Future<Output = Option<(String, Vec<u8>)>> + Send>>,
+    /// Subject for the response.
+    to: String,
     is_consumer: bool,
+}
+
+impl Task {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Response>> {
+        let answer = ready!(self.future.as_mut().poll(context));
+        let to = std::mem::take(&mut self.to);
+        Poll::Ready(answer.map(|(headers, payload)| Response { to, headers, payload }))
+    }
 }
 
 impl Default for ClientJetStream {
@@ -86,12 +97,9 @@ impl ClientJetStream {
     /// output is pending, so responses take no memory until the client reads them.
     fn call(&mut self, to: &str, answer: impl Future<Output = Option<(String, Vec<u8>)>> + Send + 'static) {
         self.calls += 1;
-        let to = to.to_owned();
         self.tasks.insert(Task {
-            future: Box::pin(async move {
-                let (headers, payload) = answer.await?;
-                Some(Response { to, headers, payload })
-            }),
+            future: Box::pin(answer),
+            to: to.to_owned(),
             is_consumer: false,
         });
     }
@@ -309,7 +317,7 @@ impl Client {
         while !self.turn.is_over()
             && !self.has_enough()
             && let Some(jetstream) = &mut self.jetstream
-            && let Some((key, response)) = jetstream.tasks.next(|task, context| task.future.as_mut().poll(context))
+            && let Some((key, response)) = jetstream.tasks.next(Task::poll)
         {
             has_progress = true;
             if jetstream.on_task_ended(key) {

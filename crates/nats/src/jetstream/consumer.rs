@@ -84,7 +84,6 @@ impl ConsumerTask {
             }
             let awaits_end = matches!(&self.demand, Demand::Pull(requests) if requests.await_end());
             let due = self.demand.next_due().unwrap_or_else(|| idle_since + max_idle);
-            let node = self.server.node.clone();
             let group = self.source.group().cloned();
             let is_at_end = self.source.is_at_end();
             // A group gives nothing that is not wanted, but may end.
@@ -112,7 +111,7 @@ impl ConsumerTask {
                         return self.end(if is_adopted { "409 Leadership Change" } else { DELETED }).await;
                     }
                 },
-                has_more = has_more(&node, group.as_ref(), is_at_end), if awaits_end => {
+                has_more = has_more(&self.server.node, group.as_ref(), is_at_end), if awaits_end => {
                     asked += 1;
                     if (!has_more || asked >= ASKED_AT_MOST)
                         && let Demand::Pull(requests) = &mut self.demand
@@ -244,7 +243,7 @@ impl ConsumerTask {
             target,
             subject,
             names_instance: instance != Instance::Events || !is_under(topic, Topic::NATS),
-            reply: reply.to_string(),
+            reply: reply.text(),
             envelope,
             job,
             is_acknowledged,
@@ -325,7 +324,7 @@ impl Progress {
         {
             return known.subject.clone();
         }
-        let mut written = Vec::new();
+        let mut written = Vec::with_capacity(instance.name().len() + 1 + topic.len());
         let has_subject = write_subject(instance, topic, &mut written);
         let is_inside = has_subject && (stream.is_none_or(|stream| stream.matches(&written)) || !is_outside());
         let subject: Option<Arc<[u8]>> = is_inside.then(|| written.into());

@@ -15,18 +15,25 @@ pub(crate) mod reading;
 mod republish;
 pub(crate) mod requests;
 
+use std::collections::HashMap;
 use std::error::Error;
 
 use bellwether::streams::{
-    AppendError, DefinitionError, Limit, PurgeError, SetStreamError, StreamError, StreamInfo, StreamName,
+    AppendError, DefinitionError, Limit, MAX_STREAMS, PurgeError, SetStreamError, StreamError, StreamInfo, StreamName,
 };
 use bellwether_delivery::Refusal;
+use bellwether_lock::Mutex;
 use bellwether_text::with_causes;
 
 use self::config::HomeConfig;
 use super::error::ApiError;
 use super::stream::Stream;
 use crate::server_context::ServerContext;
+
+/// The streams that requests have named, each with what it was made from. To read the configuration of a stream costs more
+/// than to get a value. When full, all are made again.
+#[derive(Debug, Default)]
+pub(crate) struct Described(Mutex<HashMap<StreamName, (StreamInfo, Stream)>>);
 
 impl ServerContext {
     /// The stream with a name: one that clients of an earlier version have created, an instance, or one with a home.
@@ -37,7 +44,16 @@ impl ServerContext {
 
     fn stream_with_home(&self, name: &str) -> Option<Stream> {
         let info = self.node.streams().get(&StreamName::new(name).ok()?)?;
-        Some(Stream::with_home(&info))
+        let mut known = self.described.0.lock();
+        if let Some((_, stream)) = known.get(&info.name).filter(|(before, _)| *before == info) {
+            return Some(stream.clone());
+        }
+        if known.len() >= MAX_STREAMS {
+            known.clear();
+        }
+        let stream = Stream::with_home(&info);
+        known.insert(info.name.clone(), (info, stream.clone()));
+        Some(stream)
     }
 
     /// The configuration of a stream with a home.

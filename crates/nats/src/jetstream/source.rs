@@ -34,6 +34,7 @@ pub(crate) enum Source {
 /// A message and its details.
 pub(super) struct Found {
     pub(super) envelope: Envelope,
+    /// The original topic, if the envelope has another one.
     pub(super) topic: Option<String>,
     pub(super) delivery: u32,
     pub(super) pending: u64,
@@ -82,7 +83,9 @@ impl Source {
                     next => {
                         break next.map(|job| Found {
                             envelope: job.envelope().clone(),
-                            topic: Some(job.topic().to_owned()),
+                            topic: Some(job.topic())
+                                .filter(|topic| *topic != job.envelope().topic())
+                                .map(str::to_owned),
                             delivery: job.delivery(),
                             pending: job.pending(),
                             job: Some(UnsentJob(Some(job))),

@@ -1,7 +1,7 @@
 //! The subjects of JetStream: requests (`$JS.API.…`), and those to which clients answer (`$JS.ACK.…`, `$JS.FC.…`).
 
 use std::borrow::Cow;
-use std::fmt;
+use std::fmt::{self, Write};
 
 use bellwether::{Epoch, Instance, MessageId, NodeId};
 
@@ -148,13 +148,14 @@ const SEPARATOR: char = ':';
 const DOT: &str = "_";
 /// Tokens after `$JS.ACK.` without domain and origin.
 const SHORT_ACK_TOKENS: usize = 7;
+/// Usual size in bytes of the subject of an answer, without the names of stream and consumer.
+const ACK_NUMBERS_BYTES: usize = 96;
 
 impl<'a> AckSubject<'a> {
     /// Reads the tokens after `$JS.ACK.`. A server may have added a token, which has no meaning.
     fn parse(answer: &'a str) -> Option<Self> {
-        let mut tokens = answer.split('.');
-        let mut origin = None;
-        if answer.split('.').count() != SHORT_ACK_TOKENS {
+        let (mut tokens, mut origin) = (short_tokens(answer), None);
+        if answer.bytes().filter(|byte| *byte == b'.').count() + 1 != SHORT_ACK_TOKENS {
             let _domain = tokens.next()?;
             let mut parts = tokens.next()?.split(SEPARATOR);
             let node = parts.next()?.replace(DOT, ".");
@@ -176,6 +177,14 @@ impl<'a> AckSubject<'a> {
         })
     }
 
+    /// Like `to_string`, with one allocation.
+    pub(crate) fn text(&self) -> String {
+        let mut text = String::with_capacity(self.stream.len() + self.consumer.len() + ACK_NUMBERS_BYTES);
+        // Writing to memory cannot fail.
+        let _ = write!(text, "{self}");
+        text
+    }
+
     /// The published message that is answered, in this instance.
     pub(crate) fn message(&self, instance: Instance) -> Option<MessageId> {
         let (node, epoch, seq) = self.origin.clone()?;
@@ -186,6 +195,17 @@ impl<'a> AckSubject<'a> {
             seq,
         })
     }
+}
+
+/// The tokens of a subject. They are so short that `str::split` takes several times as long.
+fn short_tokens(subject: &str) -> impl Iterator<Item = &str> {
+    let mut left = Some(subject);
+    std::iter::from_fn(move || {
+        let rest = left.take()?;
+        let end = rest.bytes().position(|byte| byte == b'.').unwrap_or(rest.len());
+        left = rest.get(end + 1..);
+        rest.get(..end)
+    })
 }
 
 impl fmt::Display for AckSubject<'_> {

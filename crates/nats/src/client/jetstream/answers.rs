@@ -3,10 +3,10 @@
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bellwether::Instance;
-use bellwether::streams::StreamName;
 use bellwether::work::{Answer, GroupName, JobId};
+use bellwether::{Instance, MessageId};
 use serde::Deserialize;
+use tokio::sync::watch;
 
 use super::super::Client;
 use crate::jetstream::api::GroupConsumer;
@@ -14,22 +14,26 @@ use crate::jetstream::config::AckPolicy;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::AckSubject;
 
+/// Maximum number of acknowledgements that are passed on together.
+const TOGETHER: usize = 128;
+
 /// A consumer whose message was answered, and that the client may work on.
 pub(super) struct Answered {
     stream: String,
     consumer: String,
     /// Version of the policy that permits it.
     policy: u64,
-    found: Found,
-}
-
-#[derive(Clone)]
-struct Found {
+    /// Notified when the stream may have been deleted or moved.
+    streams_changed: watch::Receiver<()>,
     instance: Instance,
-    /// The stream, if it has a home.
-    home: Option<StreamName>,
+    /// Any message of the stream, if it has a home. The ids of the others differ only in their number.
+    of_stream: Option<MessageId>,
+    /// Whether this node is the home, so that it has each answer at once.
+    is_home: bool,
     group: GroupName,
     ack_policy: AckPolicy,
+    /// Jobs that were acknowledged one after the other, and are not passed on yet.
+    done: Vec<JobId>,
 }
 
 impl Client {
@@ -47,8 +51,10 @@ impl Client {
         let Some(found) = self.group_of(ack)? else {
             return Ok(ack.origin.is_some());
         };
-        let (group, answers_all) = (found.group, found.ack_policy == AckPolicy::All);
-        let of_stream = || self.server.node.streams().message_id(&found.home?, ack.sequence);
+        let of_stream = || {
+            let (any, seq) = (found.of_stream.clone()?, ack.sequence);
+            Some(MessageId { seq, ..any })
+        };
         let Some(message) = ack.message(found.instance).or_else(of_stream) else {
             return Ok(false);
         };
@@ -59,6 +65,17 @@ impl Client {
             message,
             delivery: ack.delivery,
         };
+        let answers_all = found.ack_policy == AckPolicy::All;
+        let is_plain = answer == Answer::Done && reply.is_none() && !answers_all;
+        if is_plain && found.is_home && ack.origin.is_none() {
+            found.done.push(job);
+            if found.done.len() == TOGETHER {
+                self.pass_on_done();
+            }
+            return Ok(true);
+        }
+        let group = found.group.clone();
+        self.pass_on_done();
         if let Some(next) = next
             && let Some(reply) = reply
         {
@@ -99,37 +116,74 @@ impl Client {
         Ok(true)
     }
 
+    /// Passes on the acknowledgements that were collected. Called before any other operation, and when the input pauses.
+    pub(in crate::client) fn pass_on_done(&mut self) {
+        let Some(jetstream) = &mut self.jetstream else { return };
+        let Some(known) = jetstream.answered.as_mut().filter(|known| !known.done.is_empty()) else {
+            return;
+        };
+        let (node, group) = (self.server.node.clone(), known.group.clone());
+        let answers: Vec<_> = known.done.drain(..).map(|job| (job, Answer::Done)).collect();
+        let mut answering = Box::pin(async move {
+            let outcomes = node.answer_jobs(&group, answers).await;
+            for err in outcomes.into_iter().filter_map(Result::err) {
+                tracing::debug!(%err, "a NATS client has answered a message in vain");
+            }
+            None
+        });
+        // It only has to wait if the stream has moved just now.
+        if answering
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_pending()
+        {
+            jetstream.call("", answering);
+        }
+    }
+
     /// The work group of the consumer whose message is answered, if it still exists. Fails if the client may not work
     /// on it.
-    fn group_of(&mut self, ack: &AckSubject<'_>) -> Result<Option<Found>, ApiError> {
+    fn group_of(&mut self, ack: &AckSubject<'_>) -> Result<Option<&mut Answered>, ApiError> {
         let Some(session) = self.session.as_ref() else {
             return Ok(None);
         };
         self.rights.refresh(session);
         let policy = self.rights.version;
-        let jetstream = self.jetstream.get_or_insert_default();
-        let is_it =
-            |known: &&Answered| known.stream == ack.stream && known.consumer == ack.consumer && known.policy == policy;
-        if let Some(known) = jetstream.answered.as_ref().filter(is_it) {
-            return Ok(Some(known.found.clone()));
+        let is_it = |known: &Answered| {
+            // A node that has stopped notifies no more.
+            let is_current = known.policy == policy && !known.streams_changed.has_changed().unwrap_or(false);
+            is_current && known.stream == ack.stream && known.consumer == ack.consumer
+        };
+        if !self.jetstream().answered.as_ref().is_some_and(is_it) {
+            self.pass_on_done();
+            self.jetstream().answered = self.find_answered(ack)?;
         }
-        let Ok(found) = GroupConsumer::find(&self.server, ack.stream, ack.consumer) else {
+        Ok(self.jetstream().answered.as_mut())
+    }
+
+    fn find_answered(&self, ack: &AckSubject<'_>) -> Result<Option<Answered>, ApiError> {
+        let streams = self.server.node.streams();
+        // First, so that no change is missed.
+        let streams_changed = streams.changes();
+        let found = GroupConsumer::find(&self.server, ack.stream, ack.consumer);
+        let Some((found, session)) = found.ok().zip(self.session.as_ref()) else {
             return Ok(None);
         };
         found.consumer.check_access(session)?;
-        let found = Found {
-            instance: found.consumer.stream.instance,
-            home: found.consumer.stream.home.clone(),
-            group: found.group,
-            ack_policy: found.consumer.config.ack_policy,
-        };
-        jetstream.answered = Some(Answered {
+        let name = found.consumer.stream.home.as_ref();
+        let info = name.and_then(|name| streams.get(name));
+        Ok(Some(Answered {
             stream: ack.stream.to_owned(),
             consumer: ack.consumer.to_owned(),
-            policy,
-            found: found.clone(),
-        });
-        Ok(Some(found))
+            policy: self.rights.version,
+            streams_changed,
+            instance: found.consumer.stream.instance,
+            of_stream: name.and_then(|name| streams.message_id(name, 0)),
+            is_home: info.is_some_and(|info| info.home == *self.server.node.id()),
+            ack_policy: found.consumer.config.ack_policy,
+            group: found.group,
+            done: Vec::new(),
+        }))
     }
 }
 

@@ -240,6 +240,7 @@ impl Client {
                 task.run().await;
                 None
             }),
+            to: String::new(),
             is_consumer: true,
         });
         jetstream.consumers.push(Running {

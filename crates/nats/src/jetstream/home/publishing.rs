@@ -1,11 +1,12 @@
 //! Publishing to a stream with a home: the conditions of the publisher, and the answer to it (`PubAck`).
 
 use std::collections::HashMap;
+use std::io::Write;
 use std::sync::Arc;
 
 use bellwether::streams::{Append, Appended, Expect, StreamName, Streams};
 use bellwether::{Draft, Instance, Pattern, Topic};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::sync::watch;
 
 use super::config::HomeConfig;
@@ -19,6 +20,8 @@ use crate::subject_pattern::SubjectPattern;
 
 /// Topics whose stream a client remembers. When full, they are looked up again.
 const MAX_KNOWN: usize = 1024;
+/// Size in bytes of a usual answer to a publisher.
+const ANSWER_BYTES: usize = 64;
 /// Header with the subjects to which `Nats-Expected-Last-Subject-Sequence` refers, in place of that of the message.
 const SUBJECTS: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
 
@@ -198,10 +201,9 @@ impl Target {
         let appended = streams.append(&self.name, append).await;
         let appended = appended.map_err(|err| ApiError::not_appended(err, expects_key))?;
         if let Some(pattern) = replaced.filter(|_| appended.first > 1 && !appended.is_repeated) {
-            streams
-                .purge(&self.name, pattern, Some(appended.first - 1))
-                .await
-                .map_err(ApiError::not_purged)?;
+            // Boxed, because this large future would otherwise be a part of each append.
+            let purging = Box::pin(streams.purge(&self.name, pattern, Some(appended.first - 1)));
+            purging.await.map_err(ApiError::not_purged)?;
         }
         Ok(appended)
     }
@@ -212,17 +214,17 @@ impl Target {
             Ok(appended) => appended,
             Err(err) => return publish_error(self.name.as_str(), &err),
         };
-        let mut answer = Map::from_iter([
-            ("stream".to_owned(), self.name.as_str().into()),
-            ("seq".to_owned(), appended.last.into()),
-        ]);
+        let mut answer = Vec::with_capacity(ANSWER_BYTES);
+        // Writing to memory cannot fail, and the name of a stream needs no escapes.
+        let _ = write!(answer, r#"{{"stream":"{}","seq":{}"#, self.name.as_str(), appended.last);
         if appended.is_repeated {
-            answer.insert("duplicate".to_owned(), true.into());
+            answer.extend_from_slice(br#","duplicate":true"#);
         }
         if let Some((id, count)) = batch {
-            answer.extend([("batch".to_owned(), id.into()), ("count".to_owned(), count.into())]);
+            let _ = write!(answer, r#","batch":{},"count":{count}"#, Value::from(id));
         }
-        Value::Object(answer).to_string().into_bytes()
+        answer.push(b'}');
+        answer
     }
 
     fn wishes(&self, message: &Publish<'_>) -> Result<Wishes, ApiError> {

@@ -46,7 +46,7 @@ async fn an_atomic_batch_is_stored_as_a_whole_or_not_at_all() {
     assert_eq!(wire.messages().await, 0);
     assert_eq!(
         wire.add_to_batch(3, COMMIT).await,
-        r#"{"batch":"b","count":3,"seq":3,"stream":"ORDERS"}"#
+        r#"{"stream":"ORDERS","seq":3,"batch":"b","count":3}"#
     );
     assert_eq!(wire.messages().await, 3);
 }

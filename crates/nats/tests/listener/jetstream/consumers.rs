@@ -55,6 +55,29 @@ async fn a_consumer_hands_each_message_out_until_it_is_acknowledged() {
     wire.expect_status("503").await;
 }
 
+/// They are passed on in batches. The last ones count although nothing follows them.
+#[tokio::test]
+async fn acknowledgements_that_come_together_all_count_also_in_a_stream_that_was_created_again() {
+    const MESSAGES: usize = 150;
+    let server = TestServer::single().await;
+    let mut working = asking(&server).await;
+    for _ in 0..2 {
+        let mut wire = with_orders(&server, MESSAGES).await;
+        let config = json!({"durable_name": "billing", "ack_policy": "explicit", "ack_wait": 600_000_000_000_u64});
+        wire.create_consumer("billing", config).await;
+        let request = json!({"batch": MESSAGES, "expires": 60_000_000_000_u64});
+        working.pull("ORDERS.billing", &request.to_string()).await;
+        let mut answers = String::new();
+        for _ in 0..MESSAGES {
+            answers += &format!("PUB {} 4\r\n+ACK\r\n", working.message().await.answer_subject());
+        }
+        working.send(&answers).await;
+        let is_done = |info: &Value| info["num_ack_pending"] == 0 && info["ack_floor"]["stream_seq"] == MESSAGES;
+        wire.ask_until("CONSUMER.INFO.ORDERS.billing", is_done).await;
+        wire.delete("STREAM.DELETE.ORDERS").await;
+    }
+}
+
 /// Client libraries repeat the filter in the subject of the request.
 #[tokio::test]
 async fn a_durable_consumer_can_have_a_filter_with_wildcards() {

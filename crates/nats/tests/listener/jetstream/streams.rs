@@ -277,7 +277,7 @@ async fn a_bucket_of_other_clients_is_one_for_nats_clients() {
         "allow_direct": true
     }));
     wire.request("$KV.settings.ui.theme", "dark").await;
-    assert_eq!(wire.message().await.payload, r#"{"seq":1,"stream":"KV_settings"}"#);
+    assert_eq!(wire.message().await.payload, r#"{"stream":"KV_settings","seq":1}"#);
     let topic = bucket.topic("ui.theme").unwrap();
     let read = ReadStream::new([Pattern::from(topic)]).last_per_topic();
     let page = streams.read(bucket.stream(), &read).await.unwrap();
