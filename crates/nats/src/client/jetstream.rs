@@ -57,9 +57,11 @@ pub(super) struct ClientJetStream {
     last_target: Option<(Arc<str>, u64)>,
 }
 
+/// Headers and payload of a response.
+type Answer = (String, Vec<u8>);
+
 struct Task {
-    /// Returns headers and payload of the response, if there is one.
-    future: Pin<Box<dyn Future<Output = Option<(String, Vec<u8>)>> + Send>>,
+    future: Pin<Box<dyn Future<Output = Option<Answer>> + Send>>,
     /// Subject for the response.
     to: String,
     is_consumer: bool,
@@ -95,7 +97,7 @@ impl Default for ClientJetStream {
 impl ClientJetStream {
     /// Sends the client the headers and payload that `answer` returns, once it is ready. Nothing is written while much
     /// output is pending, so responses take no memory until the client reads them.
-    fn call(&mut self, to: &str, answer: impl Future<Output = Option<(String, Vec<u8>)>> + Send + 'static) {
+    fn call(&mut self, to: &str, answer: impl Future<Output = Option<Answer>> + Send + 'static) {
         self.calls += 1;
         self.tasks.insert(Task {
             future: Box::pin(answer),
