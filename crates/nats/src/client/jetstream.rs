@@ -9,7 +9,7 @@ mod publishing;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bellwether::Instance;
 use bellwether::streams::StreamName;
@@ -57,9 +57,22 @@ pub(super) struct ClientJetStream {
     last_target: Option<(Arc<str>, u64)>,
 }
 
+/// Headers and payload of a response.
+type Answer = (String, Vec<u8>);
+
 struct Task {
-    future: Pin<Box<dyn Future<Output = Option<Response>> + Send>>,
+    future: Pin<Box<dyn Future<Output = Option<Answer>> + Send>>,
+    /// Subject for the response.
+    to: String,
     is_consumer: bool,
+}
+
+impl Task {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Response>> {
+        let answer = ready!(self.future.as_mut().poll(context));
+        let to = std::mem::take(&mut self.to);
+        Poll::Ready(answer.map(|(headers, payload)| Response { to, headers, payload }))
+    }
 }
 
 impl Default for ClientJetStream {
@@ -84,14 +97,11 @@ impl Default for ClientJetStream {
 impl ClientJetStream {
     /// Sends the client the headers and payload that `answer` returns, once it is ready. Nothing is written while much
     /// output is pending, so responses take no memory until the client reads them.
-    fn call(&mut self, to: &str, answer: impl Future<Output = Option<(String, Vec<u8>)>> + Send + 'static) {
+    fn call(&mut self, to: &str, answer: impl Future<Output = Option<Answer>> + Send + 'static) {
         self.calls += 1;
-        let to = to.to_owned();
         self.tasks.insert(Task {
-            future: Box::pin(async move {
-                let (headers, payload) = answer.await?;
-                Some(Response { to, headers, payload })
-            }),
+            future: Box::pin(answer),
+            to: to.to_owned(),
             is_consumer: false,
         });
     }
@@ -309,7 +319,7 @@ impl Client {
         while !self.turn.is_over()
             && !self.has_enough()
             && let Some(jetstream) = &mut self.jetstream
-            && let Some((key, response)) = jetstream.tasks.next(|task, context| task.future.as_mut().poll(context))
+            && let Some((key, response)) = jetstream.tasks.next(Task::poll)
         {
             has_progress = true;
             if jetstream.on_task_ended(key) {
