@@ -33,9 +33,6 @@ pub struct InstanceOverview {
     pub raw_types: Vec<&'static MessageType>,
     /// The spellings of its topics.
     pub spellings: Vec<&'static Spelling>,
-    /// The [descriptions](event_type::EventType::describe) of its event types. Left out of the JSON if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub event_types: Vec<Value>,
 }
 
 impl Overview {
@@ -47,12 +44,19 @@ impl Overview {
         }
     }
 
-    /// Adds the descriptions of event types.
-    #[must_use]
-    pub fn with_event_types(mut self, described: &[Value]) -> Self {
+    /// For JSON: the catalogue with the [descriptions](event_type::EventType::describe) of event types.
+    pub fn with_event_types(self, described: &[Value]) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Whole<T> {
+            schema_version: u16,
+            instances: Vec<T>,
+        }
+
         let instances = self.instances.into_iter();
-        self.instances = instances.map(|instance| instance.with_event_types(described)).collect();
-        self
+        Whole {
+            schema_version: self.schema_version,
+            instances: instances.map(|instance| instance.with_event_types(described)).collect(),
+        }
     }
 }
 
@@ -67,17 +71,24 @@ impl InstanceOverview {
             types,
             raw_types,
             spellings: spellings(instance).collect(),
-            event_types: Vec::new(),
         }
     }
 
-    /// Adds the descriptions of event types, if this is their instance.
-    #[must_use]
-    pub fn with_event_types(mut self, described: &[Value]) -> Self {
-        if self.instance == event_type::INSTANCE {
-            self.event_types = described.to_vec();
+    /// For JSON: the part with the descriptions of event types in `event_types`, if this is their instance and there are
+    /// any.
+    pub fn with_event_types(self, described: &[Value]) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Part<'a> {
+            #[serde(flatten)]
+            built_in: InstanceOverview,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            event_types: Option<&'a [Value]>,
         }
-        self
+
+        Part {
+            event_types: Some(described).filter(|all| self.instance == event_type::INSTANCE && !all.is_empty()),
+            built_in: self,
+        }
     }
 }
 

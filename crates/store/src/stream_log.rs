@@ -190,6 +190,11 @@ impl StreamLog {
         Ok(messages)
     }
 
+    /// Closes the files that stay open between reads, for good. A reader that is left must not keep deleted files on disk.
+    pub fn close_files(&self) {
+        self.1.end();
+    }
+
     /// Closes the files that were deleted, or not [read](Self::read) during the last ten calls. Returns whether any are
     /// still open. May block: the space of a deleted file is freed now.
     pub fn close_unused(&self) -> bool {

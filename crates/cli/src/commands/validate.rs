@@ -62,11 +62,14 @@ impl Validate {
     /// Fetches the schema of an event type, and checks the message here: a client's error has no list of the paths.
     fn validate_event(&self, input: &[u8], (payload, numbers): (Value, LongNumbers)) -> Result<(), Failure> {
         let version = self.schema_version.map_or(NEWEST, NonZeroU16::get);
-        let found = block_on(async { Ok(self.node.connect().await?.event_type(&self.tag, version).await) })?;
-        let found = match found {
-            Ok(found) => found,
-            Err(CallError::Refused { reason, words, .. }) => return self.report(&reason, &words, json!([]), &numbers),
-            Err(err) => return Err(err.into()),
+        let found = block_on(async { Ok(self.node.connect().await?.event_type(&self.tag, version).await) });
+        let found = match found.map_err(Failure::into_error) {
+            Ok(Ok(found)) => found,
+            Ok(Err(CallError::Refused { reason, words, .. })) => {
+                return self.report(&reason, &words, json!([]), &numbers);
+            }
+            Ok(Err(err)) => return self.report_no_node(&err.into(), &numbers),
+            Err(err) => return self.report_no_node(&err, &numbers),
         };
         let only = Version {
             number: found.version,
@@ -79,6 +82,12 @@ impl Validate {
             }
             _ => self.print_valid(&payload, &numbers),
         }
+    }
+
+    /// Programs that validate without a node get a report for `events`, too.
+    fn report_no_node(&self, err: &anyhow::Error, numbers: &LongNumbers) -> Result<(), Failure> {
+        let words = format!("`events` has no built-in types, and its event types need a node: {err:#}");
+        self.report("unknown_instance", &words, json!([]), numbers)
     }
 
     fn print_valid(&self, payload: &Value, numbers: &LongNumbers) -> Result<(), Failure> {

@@ -217,11 +217,9 @@ impl Shared {
         let Some((_, records)) = self.records.write().register.take_unstored(is_whole) else {
             return Ok(());
         };
-        let written = match is_whole {
-            true => journal.rewrite(records),
-            false => journal.append(records).and_then(|()| journal.sync()),
-        };
-        written.inspect_err(|_| self.records.write().register.set_unstored())
+        journal
+            .store(records)
+            .inspect_err(|_| self.records.write().register.set_unstored())
     }
 
     fn close(&self) {

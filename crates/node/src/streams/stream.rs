@@ -133,6 +133,7 @@ impl Stream {
     /// them.
     pub(super) fn end_files(&self) {
         self.topics.end();
+        self.log.close_files();
         *self.journal.lock() = None;
     }
 

@@ -89,6 +89,8 @@ struct Answers(Vec<Answering>);
 impl Answers {
     /// Sends the answers, each from the [runtime](Waiting::runtime) of its receiver.
     fn send(mut self) {
+        // A runtime may not run for a long time, and all streams share the space.
+        self.0.iter_mut().for_each(|answer| answer._space = None);
         while let Some(runtime) = self.0.iter().find_map(|answer| answer.runtime.clone()) {
             let is_there = |answer: &mut Answering| answer.runtime.as_ref().is_some_and(|own| own.id() == runtime.id());
             let there = Self(self.0.extract_if(.., is_there).collect());
