@@ -23,4 +23,5 @@ mod processes {
     mod storage;
     mod streams;
     mod unauthenticated_peers;
+    mod zones;
 }

@@ -16,6 +16,7 @@ mod state;
 mod stop;
 mod storage;
 mod subscribe;
+mod tap;
 mod topic_watch;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +37,7 @@ pub use self::report::{Queues, SubscriptionInfo};
 pub(crate) use self::sources::LastSeq;
 pub use self::storage::{NotStored, StorageProblem};
 pub use self::subscribe::SubscribeError;
+pub use self::tap::{Tap, TapOverflow};
 pub use self::topic_watch::TopicWatch;
 use crate::counters::Counters;
 use crate::interest::SharedInterest;

@@ -13,6 +13,17 @@ pub(crate) const CLOSED: u64 = u64::MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SourceSlot(pub(crate) usize);
 
+/// The kinds of sources that are asked for different patterns. Each kind has an interest of its own.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// Sources whose messages are for this node alone.
+    #[default]
+    Mesh,
+    /// Sources in this node's zone. They are also asked for the messages that this node passes on to other zones, and
+    /// those patterns must never be announced back to the other zones.
+    Zone,
+}
+
 /// The gates of one pattern, one per source.
 #[derive(Debug)]
 pub(crate) struct Gates {
@@ -20,6 +31,8 @@ pub(crate) struct Gates {
     pub(crate) added: u64,
     /// Groups that subscribe to the pattern.
     pub(crate) groups: Vec<Arc<PatternGroup>>,
+    /// Number of taps that have the pattern.
+    pub(crate) taps: usize,
     by_slot: Vec<Gate>,
 }
 
@@ -45,6 +58,7 @@ impl Gates {
         Self {
             added,
             groups: Vec::new(),
+            taps: 0,
             by_slot: Vec::new(),
         }
     }

@@ -8,6 +8,8 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern};
 use tokio::sync::watch;
 
+use crate::gates::Scope;
+
 /// Maximum number of distinct patterns of one node over all instances. Further patterns are refused. Peers keep up to
 /// the same number for this node, and disconnect it if it wants more.
 pub const MAX_PATTERNS: usize = 131_072;
@@ -19,26 +21,30 @@ const MAX_LOGGED_CHANGES: usize = 1024;
 pub struct Interest {
     version: u64,
     entries: BTreeMap<(Instance, Pattern), Held>,
+    /// Number of entries of each instance.
+    counts: [usize; Instance::COUNT],
     log: VecDeque<Change>,
 }
 
 #[derive(Debug)]
 struct Held {
     added: u64,
-    /// Number of groups that need the pattern.
+    /// Number of groups and taps that need the pattern.
     holders: usize,
 }
 
 /// The interest, shared by the ten instances, with a version that can be waited for.
 #[derive(Debug, Default)]
 pub(crate) struct SharedInterest {
-    interest: Mutex<Interest>,
+    /// For each scope.
+    interests: [Mutex<Interest>; 2],
+    /// The sum of their versions.
     version: watch::Sender<u64>,
 }
 
 impl SharedInterest {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Interest> {
-        self.interest.lock()
+    pub(crate) fn lock(&self, scope: Scope) -> MutexGuard<'_, Interest> {
+        self.interests[scope as usize].lock()
     }
 
     /// Returns a receiver that is notified of each newer version.
@@ -48,7 +54,7 @@ impl SharedInterest {
 
     /// Notifies those waiting for a newer version, if there is one.
     pub(crate) fn announce(&self) {
-        let version = self.lock().version();
+        let version: u64 = self.interests.iter().map(|interest| interest.lock().version()).sum();
         self.version.send_if_modified(|known| {
             let newer = version > *known;
             *known = version.max(*known);
@@ -118,6 +124,16 @@ impl Interest {
         )
     }
 
+    /// Whether any pattern is of this instance.
+    pub fn has_instance(&self, instance: Instance) -> bool {
+        self.counts[instance.index()] > 0
+    }
+
+    /// Number of patterns.
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Version that added a pattern, if it is in the set.
     pub(crate) fn added(&self, instance: Instance, pattern: &Pattern) -> Option<u64> {
         // Looking up a tuple key takes a clone of the pattern; this is not a hot path.
@@ -160,6 +176,10 @@ impl Interest {
 
     fn log_change(&mut self, instance: Instance, pattern: &Pattern, entry_added: u64, added: bool) {
         self.version += 1;
+        match added {
+            true => self.counts[instance.index()] += 1,
+            false => self.counts[instance.index()] -= 1,
+        }
         if self.log.len() == MAX_LOGGED_CHANGES {
             self.log.pop_front();
         }

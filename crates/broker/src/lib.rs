@@ -14,6 +14,7 @@ mod pattern_group;
 mod queue_group;
 mod ring;
 mod subscription;
+mod tap_buffer;
 
 mod counters;
 mod delivery;
@@ -31,12 +32,12 @@ mod signal;
 pub use self::backlog::BatchTail;
 pub use self::broker::{
     Attempt, BacklogExtent, Broker, FeedWatch, FreeCapacity, NotPublished, NotStored, PublishError, QueueSeat, Queues,
-    StorageProblem, SubscribeError, SubscriptionInfo, TopicWatch,
+    StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch,
 };
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
 pub use self::feed_store::{FeedStore, StoreFigures, Stored, StoredFeed};
-pub use self::gates::SourceSlot;
+pub use self::gates::{Scope, SourceSlot};
 pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS};
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};
 pub use self::published_keys::KEY_WINDOW;
@@ -44,3 +45,4 @@ pub use self::routes::TopicCount;
 pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule};
 pub use self::settings::{InstanceSettings, Overflow, Storage};
 pub use self::subscription::{Position, Subscription};
+pub use self::tap_buffer::Tapped;

@@ -30,6 +30,8 @@ pub(crate) struct QueueGroup {
     workers: Vec<Arc<PatternGroup>>,
     /// Peers whose links have joined the group, by seat number.
     seats: Vec<(u64, Arc<Source>)>,
+    /// Number of taps that are in the group for readers elsewhere. They are chosen if there is no other member.
+    pub(crate) taps: usize,
     /// Counter for choosing in turn.
     turn: usize,
 }
@@ -74,10 +76,10 @@ impl QueueGroup {
 
     /// Whether the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
-        self.workers.is_empty() && self.seats.is_empty()
+        self.workers.is_empty() && self.seats.is_empty() && self.taps == 0
     }
 
-    /// Chooses the receiver of the next message of this node's own feed. `None` if the group has no members.
+    /// Chooses the receiver of the next message of this node's own feed. `None` if the group has only taps.
     pub(crate) fn choose(&mut self) -> Option<Chosen<'_>> {
         if !self.workers.is_empty() {
             return self.choose_worker().map(Chosen::Local);

@@ -19,6 +19,8 @@ const MAX_TOPICS: usize = 131_072;
 pub(crate) struct Routes {
     groups: Matcher<Arc<PatternGroup>>,
     queue_groups: Matcher<Pattern>,
+    /// Ids of the taps, each with the version that has added the pattern.
+    taps: Matcher<(usize, u64)>,
     /// Ids of the [watches of topics](crate::TopicWatch).
     watches: Matcher<u64>,
     /// The sets of watches in the known routes. Topics share them: there may be a thousand watches that match all topics.
@@ -45,6 +47,8 @@ pub(crate) struct Route {
     pub(crate) groups: Vec<Arc<PatternGroup>>,
     /// One member of each of these queue groups gets each message.
     pub(crate) queue_groups: Vec<Pattern>,
+    /// Ids of the taps that get every message.
+    pub(crate) taps: Vec<usize>,
     /// The watches to notify, if there are any.
     pub(crate) watches: Option<Arc<[u64]>>,
 }
@@ -90,6 +94,16 @@ impl Routes {
         self.invalidate();
     }
 
+    pub(crate) fn add_tap(&mut self, pattern: &Pattern, tap: (usize, u64)) {
+        self.taps.insert(pattern, tap);
+        self.invalidate();
+    }
+
+    pub(crate) fn remove_tap(&mut self, pattern: &Pattern, tap: (usize, u64)) {
+        self.taps.retain(pattern, |known| *known != tap);
+        self.invalidate();
+    }
+
     /// Adds a watch of the topics that match these patterns.
     pub(crate) fn add_watch(&mut self, patterns: &[Pattern], id: u64) {
         patterns.iter().for_each(|pattern| self.watches.insert(pattern, id));
@@ -125,7 +139,7 @@ impl Routes {
             self.cached.push(index);
             Route {
                 watches: watches_of(topic, &self.watches, &mut self.watch_sets),
-                ..Route::of(topic, &self.groups, &self.queue_groups)
+                ..Route::of(topic, &self.groups, &self.queue_groups, &self.taps)
             }
         })
     }
@@ -164,11 +178,22 @@ impl Routes {
 static NO_RECEIVERS: Route = Route {
     groups: Vec::new(),
     queue_groups: Vec::new(),
+    taps: Vec::new(),
     watches: None,
 };
 
 impl Route {
-    fn of(topic: &[u8], groups: &Matcher<Arc<PatternGroup>>, queue_groups: &Matcher<Pattern>) -> Self {
+    /// Whether messages on the topic have no receiver.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.groups.is_empty() && self.queue_groups.is_empty() && self.taps.is_empty()
+    }
+
+    fn of(
+        topic: &[u8],
+        groups: &Matcher<Arc<PatternGroup>>,
+        queue_groups: &Matcher<Pattern>,
+        taps: &Matcher<(usize, u64)>,
+    ) -> Self {
         let mut route = Self::default();
         let topic = std::str::from_utf8(topic).unwrap_or_default();
         groups.for_each_match(topic, |group| route.groups.push(group.clone()));
@@ -176,6 +201,9 @@ impl Route {
         route.groups.sort_by(|a, b| a.patterns.cmp(&b.patterns));
         route.groups.dedup_by(|a, b| Arc::ptr_eq(a, b));
         queue_groups.for_each_match(topic, |pattern| route.queue_groups.push(pattern.clone()));
+        taps.for_each_match(topic, |(tap, _)| route.taps.push(*tap));
+        route.taps.sort_unstable();
+        route.taps.dedup();
         route
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_client::{CallError, Client, Member, MeshWatch, Snapshot};
+use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -15,6 +16,22 @@ const PER_NODE: usize = 2;
 const QUEUE_SIZE: usize = 64;
 /// Time between two connection attempts.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The members that send snapshots to a node: all but those of other zones.
+pub(crate) async fn members(client: &Client) -> Result<Vec<Member>, CallError> {
+    #[derive(Deserialize)]
+    struct Listed {
+        #[serde(flatten)]
+        member: Member,
+        zone: Option<String>,
+    }
+
+    let mut all: Vec<Listed> = client.get("/v1/members").await?;
+    let own = all.iter().find(|listed| listed.member.state == "self");
+    let own = own.and_then(|own| own.zone.clone());
+    all.retain(|listed| listed.zone.is_none() || listed.zone == own);
+    Ok(all.into_iter().map(|listed| listed.member).collect())
+}
 
 /// Passes on snapshots until each of these members that is up has sent enough, or the time is over. Returns the reason
 /// if the connection is lost then.

@@ -103,7 +103,7 @@ pub use self::subscription::{Item, StreamError, Subscribe, SubscribeError, Subsc
 pub use self::work::{Job, Work, WorkItem, Worker};
 pub use bellwether_message::views::{
     ClientInfo, EpochEnded, ForeignNode, Gap, GroupFigures, InstanceInfo, InstanceSnapshot, LaneSnapshot, LaterMessage,
-    Link, Live, Member, PeerOutcome, ProcessSnapshot, Snapshot, Subscriber, WorstSubscriber,
+    Link, Live, Member, OtherZone, PeerOutcome, ProcessSnapshot, Snapshot, Subscriber, WorstSubscriber,
 };
 pub use bellwether_message::{
     Confirm, ConfirmTextError, ContentType, Draft, DraftError, Due, Epoch, HeaderError, Headers, IDEMPOTENCY_KEY,

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use bellwether_broker::Storage;
 use bellwether_message::{Instance, Pattern};
 
+use bellwether_message::ZoneName;
+
 use super::definition::Definition;
 use super::endpoints::endpoint_key;
 use super::error::ConfigError;
@@ -33,6 +35,7 @@ impl Config {
         self.check_thresholds()?;
         self.networks_of_endpoints()?;
         self.check_cluster()?;
+        self.check_zone()?;
         self.check_version()?;
         self.check_seeds()?;
         self.check_secret()?;
@@ -147,6 +150,16 @@ impl Config {
             setting: self.origins.setting("cluster"),
             cluster: self.cluster.clone(),
         })
+    }
+
+    fn check_zone(&self) -> Result<(), ConfigError> {
+        let Some(zone) = &self.zone else { return Ok(()) };
+        let checked = ZoneName::new(zone).map_err(|problem| ConfigError::Zone {
+            setting: self.origins.setting("zone"),
+            zone: bellwether_text::excerpt(zone).to_string(),
+            problem,
+        });
+        checked.map(drop)
     }
 
     fn check_version(&self) -> Result<(), ConfigError> {

@@ -166,6 +166,13 @@ pub enum ConfigError {
     /// A cluster name that is empty, too long, or contains an invalid character.
     #[error("{setting}: `{cluster}` cannot be the name of a cluster; use 1 to 64 characters out of a-z, 0-9 and -")]
     Cluster { setting: Setting, cluster: String },
+    /// A name of a zone that is empty, too long, or contains an invalid character.
+    #[error("{setting}: `{zone}` cannot be the name of a zone; {problem}")]
+    Zone {
+        setting: Setting,
+        zone: String,
+        problem: bellwether_message::ZoneNameError,
+    },
     /// A version that is empty, too long, or contains an invalid character.
     #[error(
         "`{version}` cannot be the version of the program; use 1 to 64 characters out of a-z, A-Z, 0-9, ., + and -"

@@ -60,6 +60,14 @@ layer! {
         flag: flag("cluster", "NAME", "Name of the cluster; nodes link only within their own [default: bellwether]"),
     };
 
+    /// Zone of this node, for a mesh over several sites: the same on all nodes of a site, 1 to 63 characters out of a-z,
+    /// 0-9 and -. Each message crosses once to each zone that wants it. Needs a seed in another zone, on some node.
+    zone: String = "fra1" => zone {
+        at_restart: true,
+        unset: "none",
+        flag: flag("zone", "NAME", "Zone of this node, for a mesh over several sites [default: none]"),
+    };
+
     /// UDP address for other nodes, IP:PORT or HOST:PORT. The default accepts this host only; any other address needs a
     /// secret. `localhost`, here and below, means both 127.0.0.1 and ::1; [::] means every address, IPv4 and IPv6.
     listen: String = "127.0.0.1:7400" => listen {

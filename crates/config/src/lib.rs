@@ -98,6 +98,9 @@ pub struct Config {
     /// Name of the cluster: 1 to 64 characters out of `a-z`, `0-9` and `-`. Nodes of different clusters never link.
     /// Default `bellwether`.
     pub cluster: String,
+    /// Zone of this node: 1 to 63 characters out of `a-z`, `0-9` and `-`. Nodes are linked within their zone, and read
+    /// other zones through relays. Default `None`: the node is linked with all nodes.
+    pub zone: Option<String>,
     /// UDP address for other nodes. Default [`DEFAULT_LISTEN`]. Any address but loopback needs
     /// [`secrets`](Self::secrets), and an unspecified one also [`advertise`](Self::advertise). Port 0 takes a free
     /// port. See also [`second_address`](Self::second_address).
@@ -167,6 +170,7 @@ impl Config {
         Self {
             name,
             cluster: DEFAULT_CLUSTER.to_owned(),
+            zone: None,
             listen: DEFAULT_LISTEN,
             advertise: None,
             http: None,

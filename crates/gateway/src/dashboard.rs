@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 31] = files![
+const FILES: [File; 32] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -73,6 +73,7 @@ const FILES: [File; 31] = files![
     "tail.js": SCRIPT,
     "theme.js": SCRIPT,
     "topology.js": SCRIPT,
+    "zones.js": SCRIPT,
 ];
 
 struct File {

@@ -47,6 +47,7 @@ list_routes! {
     /// Snapshot = {node version at: text, epoch uptime_ms open_alerts: count, ready signed: boolean,
     ///   address: text|null, former_names problems missing_nodes: text[],
     ///   foreign_nodes: {node founder: text, since: time}[], members: Member[], links: Link[],
+    ///   zone?: text, other_zones?: OtherZone[], without_zone?: text[],
     ///   instances: InstanceSnapshot[],
     ///   process: {cpu_ms: count, resident_bytes open_files: count|null}, groups: {*: GroupFigures}}
     /// Link = {peer: text, round_trip_us: count, lanes: {lane: 'urgent'|'events'|'bulk',
@@ -199,7 +200,7 @@ impl Snapshots {
     }
 
     fn missing_members(&self, node: &Node) -> Vec<NodeId> {
-        let members = node.members().into_iter();
+        let members = node.zone_members().into_iter();
         members
             .filter(|member| member.state != MemberState::Down && !self.latest.contains_key(&member.node))
             .map(|member| member.node)

@@ -76,7 +76,7 @@ pub(crate) async fn readyz(
 }
 
 fn checks(node: &Node, readiness: &Readiness) -> [Check; 6] {
-    let members = node.members();
+    let members = node.zone_members();
     let names = |which: &dyn Fn(&Member) -> bool| -> Vec<String> {
         let members = members.iter().filter(|member| which(member));
         members.map(|member| member.node.to_string()).collect()

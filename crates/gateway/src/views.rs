@@ -1,4 +1,4 @@
-//! Read-only views of the node: members, seeds, keys, instances, subscribers.
+//! Read-only views of the node: members, zones, seeds, keys, instances, subscribers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use axum::extract::State;
 use axum::response::Response;
 use bellwether::Member;
+use bellwether::status::ZoneName;
 use bellwether_delivery::Refusal;
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +20,15 @@ list_routes! {
     /// The members that this node knows, including itself
     /// 200 Member[] - all of them
     /// Member = {node address version: text, epoch: count, state: 'self'|'alive'|'suspect'|'down', in out: boolean,
-    ///   duplicate?: text (192.0.2.7:7400), problems?: text (92 % of disk is used)[]}
+    ///   zone?: text (fra1), duplicate?: text (192.0.2.7:7400), problems?: text (92 % of disk is used)[]}
     GET "/v1/members" members = members;
+
+    /// The other zones, and the lines to them
+    /// 200 OtherZone[] - all of them; none if the node has no zone
+    /// OtherZone = {zone: text (fra1), state: 'up'|'connecting'|'unreachable'|'stopped',
+    ///   away_ms nodes nodes_up round_trip_us: count, relay remote_relay: text|null, received_bytes: {*: count},
+    ///   slow: Instance[], duplicates: text[], reason: text (no_answer)|null, problem: text}
+    GET "/v1/zones" zones = zones;
 
     /// The configured seeds, and why there is no link to one
     /// 200 Seed[] - all of them
@@ -61,6 +69,8 @@ list_routes! {
 struct MemberRow {
     #[serde(flatten)]
     member: Member,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zone: Option<ZoneName>,
     /// Address of a second node with this name, which was refused lately.
     #[serde(skip_serializing_if = "Option::is_none")]
     duplicate: Option<SocketAddr>,
@@ -73,11 +83,17 @@ pub(crate) async fn members(State(api): State<Api>, client: Client) -> Result<Re
     let duplicates: BTreeMap<_, _> = api.node.duplicates().into_iter().collect();
     let mut problems = api.node.problems();
     let members = api.node.members().into_iter().map(|member| MemberRow {
+        zone: api.node.zone_of(&member.node),
         duplicate: duplicates.get(&member.node).copied(),
         problems: problems.remove(&member.node).unwrap_or_default(),
         member,
     });
     Ok(json(&members.collect::<Vec<_>>()))
+}
+
+pub(crate) async fn zones(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
+    client.may_look()?;
+    Ok(json(&api.node.other_zones()))
 }
 
 pub(crate) async fn seeds(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {

@@ -108,7 +108,7 @@ async fn connect(shared: &Shared, link: &Link, node: Option<&NodeId>, lane: Lane
 
 /// Why the peer has refused this node, if it did. The code with which it closes the connection is more specific than the
 /// error of the stream.
-fn refusal(shared: &Shared, connection: &Connection) -> Option<LinkError> {
+pub(crate) fn refusal(shared: &Shared, connection: &Connection) -> Option<LinkError> {
     let reason = connection.close_reason()?;
     if let Some(newer) = newer_epoch(&reason) {
         shared.newer_epoch.fetch_max(newer.0, Ordering::AcqRel);
@@ -143,7 +143,8 @@ fn is_busy(reason: &ConnectionError) -> bool {
     matches!(reason, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::CONNECTION_REFUSED)
 }
 
-async fn exchange_hello(
+/// Sends the hello, and reads the welcome.
+pub(crate) async fn exchange_hello(
     shared: &Shared,
     connection: &Connection,
     lane: Lane,
@@ -189,6 +190,8 @@ pub(crate) enum LinkError {
     Interest(#[from] InterestError),
     #[error("the peer has a newer epoch")]
     Redial,
+    #[error("the node there is in another zone")]
+    OtherZone,
     #[error("the peer's key was removed")]
     KeyRemoved,
     #[error(transparent)]
@@ -215,6 +218,7 @@ impl LinkError {
     pub(crate) fn failure(&self, cluster: &str) -> DialFailure {
         match self {
             Self::NoAnswer | Self::Connection(ConnectionError::TimedOut) => DialFailure::NoAnswer,
+            Self::OtherZone => DialFailure::OtherZone,
             Self::Connect(err) => DialFailure::NoSocket(err.cause()),
             Self::Connection(reason) if is_busy(reason) => DialFailure::Busy,
             Self::Connection(reason) if is_distrust(reason) => DialFailure::OtherSecret,

@@ -11,7 +11,10 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::lane::Lane;
-use quinn::{AsyncUdpSocket, ClientConfig, Connection, Endpoint, EndpointConfig, ServerConfig, VarInt};
+use quinn::{
+    AsyncUdpSocket, ClientConfig, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, Incoming,
+    ServerConfig, VarInt,
+};
 use quinn_proto::HashedConnectionIdGenerator;
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -29,6 +32,10 @@ const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
 const RESET_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum number of handshakes in progress, from members and others alike, before quinn refuses more.
 const MAX_INCOMING: usize = 256;
+
+/// Beginning of the first connection id of a line to another zone. The number of the lane follows, and then random bytes.
+/// The acceptor has to choose its congestion control before the handshake; nothing else depends on this.
+const LINE_ID: &[u8; 5] = b"bwzon";
 
 /// Creates UDP sockets. This is all that a simulated network has to replace.
 pub trait SocketFactory: Send + Sync + fmt::Debug {
@@ -133,6 +140,44 @@ impl QuicEndpoints {
         to: SocketAddr,
         name: &str,
     ) -> Result<(quinn::Connecting, Arc<OnceLock<UnrelatedNode>>), ConnectError> {
+        self.connect_with(lane, to, name, |_| {})
+    }
+
+    /// Like [`connect`](Self::connect), for a line to any node of another zone.
+    pub(crate) fn connect_line(
+        &self,
+        lane: Lane,
+        to: SocketAddr,
+    ) -> Result<(quinn::Connecting, Arc<OnceLock<UnrelatedNode>>), ConnectError> {
+        let id = move || ConnectionId::new(&[&LINE_ID[..], &[lane as u8], &rand::random::<[u8; 14]>()].concat());
+        self.connect_with(lane, to, &Identity::server_name(None), |config| {
+            config.initial_dst_cid_provider(Arc::new(id));
+        })
+    }
+
+    /// Begins the handshake of a connection that another node dials.
+    pub(crate) fn accept(&self, incoming: Incoming) -> Result<quinn::Connecting, ConnectionError> {
+        let id = incoming.orig_dst_cid();
+        match id
+            .strip_prefix(LINE_ID)
+            .and_then(|rest| Lane::from_wire(*rest.first()?))
+        {
+            Some(lane) => {
+                let mut config = server_config(&self.identity());
+                config.transport_config(Arc::new(transport::of_line_acceptor(lane)));
+                incoming.accept_with(Arc::new(config))
+            }
+            None => incoming.accept(),
+        }
+    }
+
+    fn connect_with(
+        &self,
+        lane: Lane,
+        to: SocketAddr,
+        name: &str,
+        configure: impl FnOnce(&mut ClientConfig),
+    ) -> Result<(quinn::Connecting, Arc<OnceLock<UnrelatedNode>>), ConnectError> {
         let to = in_zone(&self.listen, canonical(to));
         let client = match self.client_slot(lane, to).and_then(OnceLock::get) {
             Some(client) => client.clone(),
@@ -141,6 +186,7 @@ impl QuicEndpoints {
         let (crypto, unrelated) = self.identity().client();
         let mut config = ClientConfig::new(crypto);
         config.transport_config(Arc::new(transport::of_dialer(lane)));
+        configure(&mut config);
         Ok((client.connect_with(config, to, name)?, unrelated))
     }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_message::{KeyRing, NodeId};
+use bellwether_message::{KeyRing, NodeId, ZoneName};
 use quinn::Connection;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rcgen::KeyPair;
@@ -28,7 +28,7 @@ use rustls::time_provider::TimeProvider;
 use rustls::{RootCertStore, version::TLS13};
 
 use self::certificate::{Authority, certificate_chain, name_of};
-pub(crate) use self::certificate::{COMMON_NAME, certified_features, certified_node};
+pub(crate) use self::certificate::{COMMON_NAME, certified_features, certified_node, certified_zone};
 use self::peer_verifier::PeerVerifier;
 pub(crate) use self::peer_verifier::UnrelatedNode;
 
@@ -67,7 +67,12 @@ impl Identity {
     ///
     /// # Errors
     /// [`IdentityError`] if the libraries refuse a derived key or certificate, which no valid secret causes.
-    pub(crate) fn new(keyring: &KeyRing, node: &NodeId, cluster: &str) -> Result<Self, IdentityError> {
+    pub(crate) fn new(
+        keyring: &KeyRing,
+        node: &NodeId,
+        cluster: &str,
+        zone: Option<&ZoneName>,
+    ) -> Result<Self, IdentityError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         let mut issuer = None;
@@ -77,7 +82,7 @@ impl Identity {
             issuer.get_or_insert(authority);
         }
         let issuer = issuer.ok_or(IdentityError::NoKey)?;
-        let (leaf, key) = issuer.issue(node, cluster)?;
+        let (leaf, key) = issuer.issue(node, cluster, zone)?;
         let reset = keyring
             .derive(&format!("bellwether reset key v1 {node}"))
             .next()

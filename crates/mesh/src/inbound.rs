@@ -7,7 +7,8 @@ mod streams;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::{KeyId, Source};
+use bellwether_broker::Scope;
+use bellwether_message::{KeyId, Source, ZoneName};
 use bellwether_protocol::acks::Acks;
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
@@ -17,6 +18,7 @@ use bellwether_protocol::interest::InterestAnnouncer;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::roster::Direction;
 use bellwether_protocol::upstream::LinkRefused;
+use bellwether_protocol::zones::ZONE_REQUEST;
 use quinn::{Connection, Endpoint, Incoming, RecvStream, SendStream, VarInt};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -34,6 +36,7 @@ use crate::replay::{self, AnswerError, MAX_REPLAYS};
 use crate::shared::Shared;
 use crate::sources::Upstream;
 use crate::work_stream::{WORK_REQUEST, WorkStream};
+use crate::zones;
 
 /// Time limit of a handshake: one round trip, and the work of a busy peer. A peer that exceeds it counts as
 /// unauthenticated.
@@ -45,6 +48,8 @@ const HELLO_WITHIN: Duration = Duration::from_secs(2);
 const MAX_UNI_STREAMS: u32 = 16;
 /// Time limit for the request to arrive.
 const REQUEST_WITHIN: Duration = Duration::from_secs(2);
+/// The same limit for a request from another zone, which may wait behind messages on a narrow line.
+const PASSED_ON_WITHIN: Duration = Duration::from_secs(30);
 
 /// Accepts connections of one endpoint until the node stops.
 pub(crate) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, pending: Arc<PendingHellos>) {
@@ -78,7 +83,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, pending: Arc
 
 async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
     let address = canonical(incoming.remote_address());
-    let connection = match timeout(HANDSHAKE_WITHIN, async { incoming.accept()?.await }).await {
+    let connection = match timeout(HANDSHAKE_WITHIN, async { shared.endpoints.accept(incoming)?.await }).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(err)) => {
             tracing::debug!(%address, err = &err as &dyn std::error::Error, "handshake failed");
@@ -99,6 +104,20 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         }
     };
     drop(permit);
+    let asker = Asker {
+        source: hello.source.clone(),
+        other_zone: shared.other_zone_of(&connection),
+        lane: hello.lane,
+        connection: connection.clone(),
+    };
+    if let Some(own) = shared.zones.as_ref().filter(|_| asker.other_zone.is_some()) {
+        let close = zones::serve_line((&shared, own), asker, hello.advertise, send).await;
+        return close.close(&connection);
+    }
+    let scope = match shared.shares_zone(&connection) {
+        true => Scope::Zone,
+        false => Scope::Mesh,
+    };
     if let Err(close) = shared.admit(&hello.source, hello.advertise, hello.joined).await {
         if close != Close::OwnDial {
             tracing::debug!(peer = %hello.source, %address, reason = close.name(), "refused a link");
@@ -108,7 +127,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
             _ => close.close(&connection),
         };
     }
-    let (upstream, session) = match shared.accept_lane(&hello.source, hello.link, hello.lane) {
+    let (upstream, session) = match shared.accept_lane(&hello.source, hello.link, hello.lane, scope) {
         Ok(accepted) => accepted,
         Err(LinkRefused::Stale) => return refuse_epoch(&shared, &connection, &hello.source),
         Err(LinkRefused::Replaced) => return Close::Replaced.close(&connection),
@@ -119,6 +138,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         upstream: &upstream,
         hello: &hello,
         session: &session,
+        asker: &asker,
     };
     inbound.run(send, recv).await.close(&connection);
 }
@@ -138,6 +158,30 @@ struct Inbound<'a> {
     upstream: &'a Arc<Upstream>,
     hello: &'a ValidHello,
     session: &'a CancellationToken,
+    asker: &'a Asker,
+}
+
+/// The node whose requests arrive on a connection.
+#[derive(Clone)]
+pub(crate) struct Asker {
+    pub(crate) source: Source,
+    /// The zone of the node that has dialed, if it is another one than this node's.
+    pub(crate) other_zone: Option<ZoneName>,
+    pub(crate) lane: Lane,
+    pub(crate) connection: Connection,
+}
+
+/// Sends the welcome, with the next seq of each feed. Returns false if the connection is lost.
+pub(crate) async fn welcome(shared: &Shared, send: &mut SendStream, next: Vec<u64>) -> bool {
+    let welcome = FromAcceptor::Welcome(Welcome {
+        wire_version: WIRE_VERSION,
+        node: shared.own.node.to_string(),
+        epoch: shared.own.epoch.0,
+        program_version: shared.program_version.clone(),
+        joined: shared.is_established(),
+        next,
+    });
+    control_stream::write(send, &welcome).await.is_ok()
 }
 
 impl Inbound<'_> {
@@ -147,15 +191,7 @@ impl Inbound<'_> {
         } else {
             Vec::new()
         };
-        let welcome = FromAcceptor::Welcome(Welcome {
-            wire_version: WIRE_VERSION,
-            node: self.shared.own.node.to_string(),
-            epoch: self.shared.own.epoch.0,
-            program_version: self.shared.program_version.clone(),
-            joined: self.shared.is_established(),
-            next,
-        });
-        if control_stream::write(&mut send, &welcome).await.is_err() {
+        if !welcome(self.shared, &mut send, next).await {
             return Close::Gone;
         }
         self.connection
@@ -220,11 +256,9 @@ impl Inbound<'_> {
                 },
                 opened = self.connection.accept_bi() => match opened {
                     Ok((send, recv)) => {
-                        let (shared, peer) = (self.shared.clone(), self.hello.source.clone());
+                        let answering = answer(self.shared.clone(), self.asker.clone(), send, recv);
                         streams.spawn(async move {
-                            if let Err(err) = answer(&shared, &peer, send, recv).await {
-                                tracing::debug!(%peer, err = &err as &dyn std::error::Error, "an answer ended early");
-                            }
+                            answering.await;
                             Ok(())
                         });
                     }
@@ -265,7 +299,7 @@ impl Inbound<'_> {
     /// Sends interest and acknowledgements, and handles the dialer's control frames.
     async fn run_control(&self, mut send: SendStream, recv: RecvStream) -> Result<(), ControlError> {
         let mut versions = self.shared.broker.interest_version();
-        let mut announcer = InterestAnnouncer::new(self.upstream.slot);
+        let mut announcer = InterestAnnouncer::in_scope(self.upstream.scope, self.upstream.slot);
         self.send_interest(&mut send, &mut announcer).await?;
         let (sender, mut inbox) = control_stream::inbox();
         let mut pump = std::pin::pin!(control_stream::pump::<FromDialer>(recv, sender));
@@ -338,17 +372,41 @@ impl Drop for DownGuard<'_> {
     }
 }
 
-/// Reads the request on a stream, and answers it. Its first byte shows its kind.
-async fn answer(
+/// Reads the request on a stream, and answers it.
+pub(crate) async fn answer(shared: Arc<Shared>, mut asker: Asker, send: SendStream, recv: RecvStream) {
+    if let Err(err) = try_answer(&shared, &mut asker, send, recv).await {
+        tracing::debug!(peer = %asker.source, err = &err as &dyn std::error::Error, "an answer ended early");
+    }
+}
+
+async fn read_request(recv: &mut RecvStream, within: Duration) -> Result<Vec<u8>, AnswerError> {
+    let request = timeout(within, control_stream::read_bytes(recv, MAX_FRAME));
+    Ok(request.await.map_err(|_| AnswerError::NoRequest)??)
+}
+
+/// The first byte of the request shows its kind.
+async fn try_answer(
     shared: &Arc<Shared>,
-    peer: &Source,
-    send: SendStream,
+    asker: &mut Asker,
+    mut send: SendStream,
     mut recv: RecvStream,
 ) -> Result<(), AnswerError> {
-    let request = timeout(REQUEST_WITHIN, control_stream::read_bytes(&mut recv, MAX_FRAME));
-    let request = request.await.map_err(|_| AnswerError::NoRequest)??;
+    let within = match asker.other_zone {
+        Some(_) => PASSED_ON_WITHIN,
+        None => REQUEST_WITHIN,
+    };
+    let mut request = read_request(&mut recv, within).await?;
+    if let Some(sender) = zones::sender_if_addressed_here(shared, &request) {
+        asker.source = sender;
+        asker.allow_passing_on();
+        let passed_on = read_request(&mut recv, PASSED_ON_WITHIN).await;
+        // A stream that is only dropped would look like an empty answer.
+        request = passed_on.inspect_err(|_| drop(send.reset(zones::NOT_PASSED_ON)))?;
+    }
+    let peer = &asker.source;
     match request[..] {
         [COPY_REQUEST, ..] => copies::answer(shared, &peer.node, &request, send, recv).await,
+        [ZONE_REQUEST, ..] => zones::answer(shared, asker, &request, send, recv).await,
         [QUESTION, ..] => questions::answer(shared, &request, send, recv).await,
         [WORK_REQUEST] => {
             if let Some(work_streams) = &shared.work_streams {

@@ -37,7 +37,7 @@ impl Mesh {
     pub fn replace_keyring(&self, keyring: Arc<KeyRing>) -> Result<Arc<KeyRing>, IdentityError> {
         let shared = &self.shared;
         let _one_at_a_time = shared.replacing_keyring.lock();
-        let identity = Identity::new(&keyring, &shared.own.node, &shared.cluster)?;
+        let identity = Identity::new(&keyring, &shared.own.node, &shared.cluster, self.zone())?;
         shared.endpoints.replace_identity(identity);
         let before = shared.keyring.send_replace(keyring.clone());
         shared.broker.replace_keyring(&keyring);
@@ -51,10 +51,9 @@ impl Mesh {
 
     /// The keys of the other members, sorted by node id.
     pub fn member_keys(&self) -> Vec<MemberKeys> {
-        let upstreams = self.shared.sources.all();
-        let keys = |node: &NodeId| {
-            let upstream = upstreams.iter().find(|upstream| upstream.source.node == *node)?;
-            upstream.carrier.keys.lock().clone()
+        let keys = |node: &NodeId| match self.shared.in_other_zone(node) {
+            Some(other) => Some(other.keys?.into_iter().map(KeyId).collect()),
+            None => self.shared.sources.of(node)?.carrier.keys.lock().clone(),
         };
         let members = self.members().into_iter();
         let others = members.filter(|member| member.state != MemberState::Own);

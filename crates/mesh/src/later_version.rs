@@ -142,7 +142,7 @@ async fn what_a_later_version_has_added_is_skipped() {
         let settings = MeshSettings::new("c", keyring.clone(), any);
         let mesh = Mesh::start(settings, today.clone(), supervisor.clone(), Arc::new(UdpSockets));
         let mesh = mesh.await.unwrap();
-        let identity = Identity::new(&keyring, &later.source().node, "c").unwrap();
+        let identity = Identity::new(&keyring, &later.source().node, "c", None).unwrap();
         let (unauthenticated, wakeups) = (Arc::default(), Wakeups::default());
         let endpoints =
             QuicEndpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! The crate `bellwether_protocol` has the rules, without sockets, tasks or clocks; this crate adds them. `outbound`,
 //! `session` and `writer` publish on the links that this node dials, `inbound` and `reader` receive on the links that
-//! its peers dial. Only `dial` opens connections, for `links`; only `bellwether_protocol::roster` decides which nodes
+//! its peers dial. Only `dial` opens connections for `links`, and `zones` to other zones; only `bellwether_protocol::roster` decides which nodes
 //! are members.
 
 // Input from other processes must never make this one panic.
@@ -43,6 +43,7 @@ mod tokio_socket;
 mod wakeups;
 mod work_stream;
 mod writer;
+mod zones;
 
 #[cfg(test)]
 mod later_version;

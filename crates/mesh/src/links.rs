@@ -27,7 +27,7 @@ const ALIASES: usize = 1024;
 /// Time for which a link to an address that is not a member's is kept after gossip was last sent there.
 const KEEP_AFTER_GOSSIP: Duration = Duration::from_secs(10);
 
-/// All links that this node dials, by address. Nothing else opens connections.
+/// All links that this node dials, by address. Only lines to other zones are opened elsewhere.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     table: Mutex<Table>,
@@ -120,6 +120,14 @@ impl Links {
         table.own.retain(|_, since| since.elapsed() < OWN_FOR);
         table.own.insert(address, Instant::now());
         table.by_address.remove(&address);
+    }
+
+    /// Forgets a link whose task ends.
+    pub(crate) fn forget(&self, link: &Arc<Link>) {
+        self.table
+            .lock()
+            .by_address
+            .retain(|_, known| !Arc::ptr_eq(known, link));
     }
 
     /// Whether an address has turned out to be this node's own.
@@ -221,6 +229,9 @@ pub(crate) fn send_gossip(shared: &Arc<Shared>, to: SocketAddr, message: Vec<u8>
     let link = shared.links.table.lock().by_address.get(&to).cloned();
     if let Some(link) = link.filter(|link| link.is_up()) {
         return link.queue_gossip(message);
+    }
+    if shared.is_in_other_zone(to) {
+        return;
     }
     // Gossip keeps epochs for minutes after their end. Their addresses are not dialed any more, unless another node is
     // expected there.

@@ -47,9 +47,9 @@ impl std::fmt::Debug for Mesh {
 }
 
 impl Mesh {
-    /// The membership view, this node included, sorted by node id.
+    /// The membership view, this node and all zones included, sorted by node id.
     pub fn members(&self) -> Vec<Member> {
-        self.shared.members.borrow().clone()
+        self.shared.all_members().borrow().clone()
     }
 
     /// The living members, this node included, in an order that depends on `name` and is the same at all nodes.
@@ -59,9 +59,16 @@ impl Mesh {
         holders(&NodeId::from_host_name(name), members, usize::MAX)
     }
 
+    /// Like [`ranked_for`](Self::ranked_for), without the members of other zones.
+    pub fn ranked_in_zone(&self, name: &str) -> Vec<NodeId> {
+        let mut ranked = self.ranked_for(name);
+        ranked.retain(|node| self.shared.in_other_zone(node).is_none());
+        ranked
+    }
+
     /// The membership view, as a receiver that is notified of changes.
     pub fn watch_members(&self) -> watch::Receiver<Vec<Member>> {
-        self.shared.members.subscribe()
+        self.shared.all_members().subscribe()
     }
 
     /// Current epochs of other nodes whose feeds arrive here, sorted by node id. Some of them may be down.
@@ -193,10 +200,13 @@ impl Mesh {
         self.shared.advertise
     }
 
-    /// The other members, except those that are down.
+    /// The other members of all zones, except those that are down.
     fn other_live_members(&self) -> Vec<NodeId> {
-        self.shared
-            .members_where(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
+        let members = self.shared.all_members().borrow();
+        let living = members
+            .iter()
+            .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down));
+        living.map(|member| member.node.clone()).collect()
     }
 
     /// A newer epoch of this node, which a peer has reported when it refused the present epoch. The next epoch must be
@@ -224,7 +234,10 @@ impl Mesh {
 
     /// The optional features of a node; `None` while the link to it is down.
     pub fn features(&self, node: &NodeId) -> Option<Features> {
-        self.shared.links.to_node(node).map(|session| session.features)
+        match self.shared.in_other_zone(node) {
+            Some(other) => other.features,
+            None => self.shared.links.to_node(node).map(|session| session.features),
+        }
     }
 
     /// Whether a link is up to a node that does not have a feature.

@@ -15,6 +15,7 @@ use crate::dial::{LinkError, dial};
 use crate::links::{Command, Link};
 use crate::session::{ControlLoop, Session};
 use crate::shared::Shared;
+use crate::zones;
 
 /// A link that was up for this long is dialed again with the shortest delay when it is lost.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
@@ -41,6 +42,7 @@ pub(crate) async fn run(shared: Arc<Shared>, link: Arc<Link>, mut commands: mpsc
                 shared.links.mark_own(link.address);
                 return;
             }
+            Ended::OtherZone => return shared.links.forget(&link),
             Ended::Refused => was_up = false,
         }
         // A node without any other has to reach its seeds soon, which are busy while a large mesh starts all at once.
@@ -63,6 +65,8 @@ enum Ended {
     NotUp,
     /// The address is this node's own.
     Own,
+    /// The node at the address is in another zone.
+    OtherZone,
     /// The peer has stopped cleanly, or has refused the link.
     Refused,
 }
@@ -78,13 +82,17 @@ async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Rece
         tracing::warn!(address = %link.address, "the node at this address has another name than expected");
         return Ended::NotUp;
     };
+    if let Some(zone) = shared.other_zone_of(&dialed.connection) {
+        zones::on_dialed(shared, (&zone, &peer), link.address, &dialed.connection).await;
+        return Ended::OtherZone;
+    }
     if let Err(close) = shared.admit(&peer, link.address, dialed.welcome.joined).await {
         Close::Gone.close(&dialed.connection);
         tracing::debug!(%peer, address = %link.address, reason = close.name(), "dropped a link");
         return Ended::NotUp;
     }
     let up_at = Instant::now();
-    let session = Arc::new(Session::new(link.clone(), peer, number, &dialed));
+    let session = Arc::new(Session::new(shared, link.clone(), peer, number, &dialed));
     let peer = &session.peer;
     shared.links.on_link_up(&session);
     shared.update(|roster, now| {

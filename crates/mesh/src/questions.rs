@@ -13,12 +13,13 @@ use bellwether_message::NodeId;
 use bellwether_protocol::control;
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
-use quinn::{RecvStream, SendStream};
+use quinn::{ReadError, ReadToEndError, RecvStream, SendStream};
 
 use crate::control_stream;
 use crate::mesh::Mesh;
 use crate::replay::{AnswerError, finish, refuse};
 use crate::shared::Shared;
+use crate::zones::{LOST, NOT_PASSED_ON};
 
 /// First byte of the request. Requests of replays begin with the number of an instance.
 pub(crate) const QUESTION: u8 = 0x51;
@@ -80,6 +81,10 @@ impl Mesh {
     /// # Errors
     /// [`NoAnswer`].
     pub async fn ask(&self, node: &NodeId, lane: Lane, subject: &str, question: &[u8]) -> Result<Vec<u8>, NoAnswer> {
+        if let Some(other) = self.shared.in_other_zone(node) {
+            let (_, send, recv) = other.open(&self.shared, node, lane).await.ok_or(NoAnswer::NotLinked)?;
+            return ask_on(send, recv, subject, question).await;
+        }
         let session = self.shared.links.to_node(node).ok_or(NoAnswer::NotLinked)?;
         if !session.features.has(Feature::Questions) {
             return Err(NoAnswer::Refused);
@@ -89,20 +94,30 @@ impl Mesh {
             .lane(&self.shared, lane)
             .await
             .map_err(|_| NoAnswer::NotLinked)?;
-        let (mut send, mut recv) = connection.open_bi().await.map_err(|_| NoAnswer::NotLinked)?;
-        send.set_priority(PRIORITY).ok();
-        let request = (QUESTION, subject.to_owned());
-        control_stream::write(&mut send, &request)
-            .await
-            .map_err(|_| NoAnswer::Lost)?;
-        // If the node refuses the question, it stops reading.
-        let _ = send.write_all(question).await;
-        let _ = send.finish();
-        recv.read_to_end(MAX_BYTES).await.map_err(|err| match err {
-            quinn::ReadToEndError::Read(quinn::ReadError::Reset(_)) => NoAnswer::Refused,
-            _ => NoAnswer::Lost,
-        })
+        let (send, recv) = connection.open_bi().await.map_err(|_| NoAnswer::NotLinked)?;
+        ask_on(send, recv, subject, question).await
     }
+}
+
+async fn ask_on(
+    mut send: SendStream,
+    mut recv: RecvStream,
+    subject: &str,
+    question: &[u8],
+) -> Result<Vec<u8>, NoAnswer> {
+    send.set_priority(PRIORITY).ok();
+    let request = (QUESTION, subject.to_owned());
+    control_stream::write(&mut send, &request)
+        .await
+        .map_err(|_| NoAnswer::Lost)?;
+    // If the node refuses the question, it stops reading.
+    let _ = send.write_all(question).await;
+    let _ = send.finish();
+    recv.read_to_end(MAX_BYTES).await.map_err(|err| match err {
+        ReadToEndError::Read(ReadError::Reset(NOT_PASSED_ON)) => NoAnswer::NotLinked,
+        ReadToEndError::Read(ReadError::Reset(code)) if code != LOST => NoAnswer::Refused,
+        _ => NoAnswer::Lost,
+    })
 }
 
 /// Answers a question. `request` begins with its kind.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bellwether_broker::Broker;
 use bellwether_message::{Instance, StreamHeader};
 use bellwether_protocol::feed_reader::{FeedReader, ReceiveError};
 use bellwether_protocol::frame::{FrameError, MAX_STREAM_HEADER};
@@ -11,6 +12,7 @@ use quinn::RecvStream;
 
 use crate::shared::Shared;
 use crate::sources::Upstream;
+use crate::zones::{LOST, NOT_PASSED_ON};
 
 /// Number of bytes that are taken at once while a stream brings more. It is small so that the capacity of the
 /// subscriptions' buffers is checked in between.
@@ -18,7 +20,7 @@ const TAKEN_BYTES: usize = 72 * 1024;
 /// Least and greatest number of chunks, of one packet each, that may be taken at once.
 const CHUNKS: (usize, usize) = (8, 32);
 /// Maximum time for which one stream is held back, in total.
-const MAX_HOLD: Duration = Duration::from_secs(5);
+pub(crate) const MAX_HOLD: Duration = Duration::from_secs(5);
 /// Interval at which the buffers are checked for capacity.
 const CAPACITY_POLL: Duration = Duration::from_millis(2);
 /// A subscription that reads fewer messages than this in this time is slow: below 8,000 a second.
@@ -52,7 +54,7 @@ pub(crate) async fn receive(
     let mut chunks = vec![Bytes::new(); CHUNKS.0];
     while let Some(read) = stream.read_chunks(&mut chunks).await? {
         let next = chunks_at_once(&chunks, read);
-        wait_for_capacity(shared, header.instance, &mut hold_budget).await;
+        wait_for_capacity(&shared.broker, header.instance, &mut hold_budget).await;
         if keyring.has_changed().unwrap_or(false) {
             reader.replace_keyring(keyring.borrow_and_update().clone())?;
         }
@@ -98,12 +100,12 @@ fn chunks_at_once(chunks: &[Bytes], read: usize) -> usize {
 /// After a cut, a whole backlog arrives at the speed of the link. The backlog would overflow the buffers of
 /// subscriptions that keep up with new messages. The total time is limited, and counts only while they read fast: once
 /// one turns out to be slow, the stream is never held back again, and only that subscription loses messages.
-async fn wait_for_capacity(shared: &Shared, instance: Instance, hold_budget: &mut Duration) {
+pub(crate) async fn wait_for_capacity(broker: &Broker, instance: Instance, hold_budget: &mut Duration) {
     let (messages, within) = SLOW_BELOW;
     let (mut begin, mut waited) = (None, Duration::ZERO);
     // Check first whether any time is left: looking at the buffers takes the instance's lock, for every chunk.
     while !hold_budget.is_zero()
-        && let Some(at) = shared.broker.crowded_at(instance)
+        && let Some(at) = broker.crowded_at(instance)
     {
         let from = *begin.get_or_insert(at);
         if waited >= within {
@@ -149,13 +151,17 @@ pub(crate) enum StreamError {
 }
 
 impl StreamError {
-    /// Whether the stream has ended because its connection was lost.
+    /// Whether the stream has ended because its connection was lost, here or at a relay.
     pub(crate) fn is_lost_connection(&self) -> bool {
         use quinn::{ReadError, ReadExactError};
-        matches!(
-            self,
-            Self::Read(ReadError::ConnectionLost(_))
-                | Self::ReadExact(ReadExactError::ReadError(ReadError::ConnectionLost(_)))
-        )
+        match self {
+            Self::Read(err) | Self::ReadExact(ReadExactError::ReadError(err)) => {
+                matches!(
+                    err,
+                    ReadError::ConnectionLost(_) | ReadError::Reset(LOST | NOT_PASSED_ON)
+                )
+            }
+            _ => false,
+        }
     }
 }

@@ -54,6 +54,8 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     let contact = |address| {
         if is_own(address) {
             Contact::Own
+        } else if shared.is_in_other_zone(address) {
+            Contact::Linked
         } else if shared.is_linked_to(address) {
             match shared.is_linked_from(address) {
                 true => Contact::Linked,

@@ -40,6 +40,8 @@ pub(crate) struct Session {
     pub(crate) number: u64,
     /// The peer's optional features.
     pub(crate) features: Features,
+    /// Whether this node has a zone, and the peer has the same.
+    pub(crate) shares_zone: bool,
     /// The connection of the urgent lane. The session ends with it.
     connection: Connection,
     /// The connections of the lanes, in the order of [`Lane::ALL`]. The urgent lane is open from the beginning.
@@ -58,13 +60,14 @@ pub(crate) struct Session {
 
 impl Session {
     /// Creates the session that begins with the welcome of `dialed`.
-    pub(crate) fn new(link: Arc<Link>, peer: Source, number: u64, dialed: &Dialed) -> Self {
+    pub(crate) fn new(shared: &Shared, link: Arc<Link>, peer: Source, number: u64, dialed: &Dialed) -> Self {
         Self {
             link,
             peer,
             redial: CancellationToken::new(),
             number,
             features: certified_features(&dialed.connection),
+            shares_zone: shared.shares_zone(&dialed.connection),
             lanes: Lane::ALL.map(|lane| {
                 let open = (lane == Lane::Urgent).then(|| dialed.connection.clone());
                 LaneConnection(Mutex::new(Arc::new(OnceCell::new_with(open))))
@@ -117,6 +120,11 @@ impl Session {
     #[expect(clippy::indexing_slicing, reason = "one for each lane, indexed by the lane")]
     pub(crate) fn question_turns(&self, lane: Lane) -> &Semaphore {
         &self.question_turns[lane as usize]
+    }
+
+    /// The connection of the urgent lane.
+    pub(crate) fn urgent(&self) -> &Connection {
+        &self.connection
     }
 
     pub(crate) async fn closed(&self) {
@@ -216,17 +224,17 @@ impl Session {
 }
 
 /// The connection of one lane, once it was dialed.
-#[derive(Debug)]
-struct LaneConnection(Mutex<Arc<OnceCell<Connection>>>);
+#[derive(Debug, Default)]
+pub(crate) struct LaneConnection(Mutex<Arc<OnceCell<Connection>>>);
 
 impl LaneConnection {
-    fn cell(&self) -> Arc<OnceCell<Connection>> {
+    pub(crate) fn cell(&self) -> Arc<OnceCell<Connection>> {
         self.0.lock().clone()
     }
 
     /// Makes the next user dial again if the connection was lost. A lost lane on which a feed is written ends the whole
     /// link; requests alone leave the other lanes as they are.
-    fn forget_if_lost(&self) {
+    pub(crate) fn forget_if_lost(&self) {
         let mut cell = self.0.lock();
         let is_lost = cell.get().is_some_and(|connection| connection.close_reason().is_some());
         if is_lost && !is_planted(Planted::LostLaneKept) {

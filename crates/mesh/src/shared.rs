@@ -35,6 +35,7 @@ use crate::supervisor::Supervisor;
 use crate::unauthenticated::UnauthenticatedPeers;
 use crate::wakeups::Wakeups;
 use crate::work_stream::WorkStream;
+use crate::zones::{self, Zones};
 
 /// Interval at which the roster's rules are applied.
 const TICK: Duration = Duration::from_millis(200);
@@ -64,6 +65,8 @@ pub(crate) struct Shared {
     pub(crate) dial_limits: DialLimits,
     /// `None` if no instance has copies.
     pub(crate) copies: Option<Copies>,
+    /// `None` if this node has no zone.
+    pub(crate) zones: Option<Arc<Zones>>,
     pub(crate) supervisor: Supervisor,
     pub(crate) unauthenticated: Arc<UnauthenticatedPeers>,
     pub(crate) gossip_inbox: mpsc::Sender<Received>,
@@ -74,7 +77,7 @@ pub(crate) struct Shared {
     pub(crate) answerers: Answerers,
     /// Hold the lock briefly, and never while accessing a link.
     pub(crate) roster: Mutex<Roster>,
-    /// The roster's members, as last published.
+    /// The roster's members, as last published. Members of other zones are not among them.
     pub(crate) members: watch::Sender<Vec<Member>>,
     /// The state of the seeds when they were last checked, in the order of the configuration.
     pub(crate) seeds: Mutex<Vec<SeedStatus>>,
@@ -112,6 +115,7 @@ impl Shared {
             }
         });
         copies::start(self);
+        zones::start(self, gossip.clone());
         if !seeds.is_empty() {
             self.supervisor
                 .spawn_forever("seeds", seeds::run(self.clone(), gossip, seeds));
@@ -162,7 +166,8 @@ impl Shared {
         let (dial_targets, pings, is_joined) = {
             let (mut roster, now) = (self.roster.lock(), self.started.elapsed());
             event(&mut roster, now);
-            let is_joined = !self.has_joined() && roster.is_joined(now);
+            // A node in a zone also waits for the other zones.
+            let is_joined = !self.has_joined() && self.zones.is_none() && roster.is_joined(now);
             let has_changed = roster.take_changed() || is_joined;
             let dial_targets = has_changed.then(|| roster.dial_targets());
             (dial_targets, roster.take_pings(), is_joined)
@@ -226,7 +231,10 @@ impl Shared {
     /// Completes the first join, because there is no other node to wait for.
     pub(crate) fn mark_joined(&self) {
         if !self.has_joined.swap(true, Ordering::AcqRel) {
-            self.members.send_modify(|_| {});
+            self.all_members().send_modify(|_| {});
+            if self.zones.is_some() {
+                self.members.send_modify(|_| {});
+            }
         }
     }
 
@@ -242,7 +250,9 @@ impl Shared {
     /// Whether this node has not been linked with all nodes of a mesh yet. Unlike [`has_joined`](Self::has_joined),
     /// this does not depend on seeds.
     pub(crate) fn is_newcomer(&self) -> bool {
-        !self.roster.lock().is_joined(self.started.elapsed())
+        // A node may be the only one of its zone.
+        let knows_other_zones = self.zones.is_some() && self.all_members().borrow().len() > 1 && self.is_alone();
+        !self.roster.lock().is_joined(self.started.elapsed()) && !knows_other_zones
     }
 
     /// Whether other nodes keep copies of the feeds of an instance.
@@ -291,6 +301,12 @@ impl Shared {
     pub(crate) fn is_linked_from(&self, address: SocketAddr) -> bool {
         let node = self.node_at(address).or_else(|| self.links.node_at(address));
         self.has_member(|member| member.inbound && Some(&member.node) == node.as_ref())
+    }
+
+    /// Whether an address was dialed for a link lately, and is in another zone.
+    pub(crate) fn is_in_other_zone(&self, address: SocketAddr) -> bool {
+        let zones = self.zones.as_ref();
+        zones.is_some_and(|zones| zones.is_elsewhere(address, self.started.elapsed()))
     }
 
     pub(crate) fn is_own_address(&self, address: SocketAddr) -> bool {

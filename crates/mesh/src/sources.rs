@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bellwether_broker::Scope;
 use bellwether_lock::Mutex;
 use bellwether_message::{KeyId, Source};
 use bellwether_protocol::lane::Lane;
@@ -57,11 +58,12 @@ impl Shared {
         source: &Source,
         link: u64,
         lane: Lane,
+        scope: Scope,
     ) -> Result<(Arc<Upstream>, CancellationToken), LinkRefused> {
         let upstream = match lane {
             Lane::Urgent => {
                 let before = self.sources.known_epoch(&source.node);
-                let upstream = self.sources.accept_link(source, link, self.has_joined())?;
+                let upstream = self.sources.accept_link_in(scope, source, link, self.has_joined())?;
                 if before.is_some_and(|before| before < source.epoch) {
                     self.confirmations.send_replace(());
                 }

@@ -88,6 +88,14 @@ impl Mesh {
     /// # Errors
     /// [`NoWorkStream`].
     pub async fn open_work_stream(&self, node: &NodeId, lane: Lane) -> Result<WorkStream, NoWorkStream> {
+        if let Some(other) = self.shared.in_other_zone(node) {
+            let opened = other.open(&self.shared, node, lane).await;
+            let (_, mut send, recv) = opened.ok_or(NoWorkStream::NotLinked)?;
+            let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
+            requested.map_err(|_| NoWorkStream::NotLinked)?;
+            let (node, epoch) = (node.clone(), other.epoch);
+            return Ok(WorkStream::new(Source { node, epoch }, send, recv));
+        }
         let session = self.shared.links.to_node(node).ok_or(NoWorkStream::NotLinked)?;
         if !session.features.has(Feature::Work) {
             return Err(NoWorkStream::Unsupported);

@@ -24,7 +24,7 @@ pub struct Batch(Arc<Inner>);
 
 struct Inner {
     source: Arc<Source>,
-    /// Key that signed them, if this is their origin.
+    /// Key that signed them, if it is known.
     key: Option<KeyId>,
     memory: Bytes,
     records: Vec<Record>,
@@ -101,7 +101,7 @@ impl Batch {
         self.0.records.get(index).map_or(0, |record| record.seq)
     }
 
-    /// Key that signed all messages, if this is their origin. `None` elsewhere, and if they are unsigned.
+    /// Key that signed all messages. `None` if they are unsigned, or [copied](Self::copied).
     pub fn key(&self) -> Option<KeyId> {
         self.0.key
     }

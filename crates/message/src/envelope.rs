@@ -167,7 +167,7 @@ impl Envelope {
         self.record().signed
     }
 
-    /// Key that signed it, if it was read from the backlog of its origin; otherwise `None`.
+    /// Key that signed it, if it is part of a batch that [knows the key](Batch::key); otherwise `None`.
     pub fn key(&self) -> Option<KeyId> {
         match &self.0 {
             Storage::Standalone(_) => None,

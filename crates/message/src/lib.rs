@@ -19,6 +19,7 @@ mod severity;
 mod timestamp;
 mod topic;
 mod wildcard_warning;
+mod zone_name;
 
 mod text;
 
@@ -84,3 +85,4 @@ pub use self::stream_header::StreamHeader;
 pub use self::timestamp::{Timestamp, TimestampError, WallClock};
 pub use self::topic::{MAX_TOPIC_BYTES, MAX_TOPIC_LEVELS, Topic, TopicError};
 pub use self::trace_context::{TRACEPARENT, TRACESTATE, TraceParent};
+pub use self::zone_name::{ZoneName, ZoneNameError};

@@ -122,6 +122,12 @@ planted! {
     RetryAppendedTwice,
     /// A stream whose index is made again forgets its purges.
     PurgeUndoneByIndex,
+    /// A relay reports a pattern as live before the origin has confirmed it.
+    TapLiveTooEarly,
+    /// After a change of the relay, the messages in between are not requested.
+    HoleForgotten,
+    /// A relay does not pass a gap on.
+    GapNotPassedOn,
 }
 
 impl Planted {
@@ -147,6 +153,9 @@ impl Planted {
 
     /// The bugs of recovering after an outage that the simulation of whole nodes must find.
     pub const OUTAGES: [Self; 2] = [Self::LostLaneKept, Self::SilentNodeForgotten];
+
+    /// The bugs of relays between zones that the simulation of whole nodes must find.
+    pub const ZONES: [Self; 3] = [Self::TapLiveTooEarly, Self::HoleForgotten, Self::GapNotPassedOn];
 
     /// The bugs of work groups.
     pub const WORK: [Self; 5] = [

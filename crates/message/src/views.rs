@@ -13,6 +13,7 @@ mod instance;
 mod member;
 mod publish;
 mod snapshot;
+mod zone;
 
 pub use self::delivery::{EpochEnded, Gap, Live, LiveReport};
 pub use self::feed_heads::{FEED_HEADS, FeedHead, FeedHeads};
@@ -23,3 +24,4 @@ pub use self::publish::{LaterMessage, PeerOutcome};
 pub use self::snapshot::{
     ForeignNode, InstanceSnapshot, LaneSnapshot, Link, ProcessSnapshot, Snapshot, WorstSubscriber,
 };
+pub use self::zone::OtherZone;

@@ -47,6 +47,12 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets the zone of the node, for a mesh over several sites. Default: none.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.config.zone = Some(zone.into());
+        self
+    }
+
     /// Sets the cluster secrets, each at least 32 bytes. The first signs messages, all verify them; more than one is
     /// needed only while a secret is being replaced.
     ///

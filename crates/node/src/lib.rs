@@ -141,6 +141,8 @@ pub mod status {
     #[doc(inline)]
     pub use bellwether_mesh::{GossipFigures, Lane, LaneFigures, LinkFigures, MemberState, SeedStatus};
     #[doc(inline)]
+    pub use bellwether_message::{ZoneName, views::OtherZone};
+    #[doc(inline)]
     pub use bellwether_reporting::InstanceInfo;
 
     pub use crate::node::Stopped;

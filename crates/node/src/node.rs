@@ -14,7 +14,8 @@ use bellwether_broker::{Broker, Counters, NotStored, StorageProblem, StoreFigure
 use bellwether_config::Config;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, Supervisor};
-use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp};
+use bellwether_message::views::OtherZone;
+use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
 use bellwether_work::Groups;
 
@@ -160,9 +161,24 @@ impl Node {
         self.reporting().uptime()
     }
 
-    /// The membership view: this node and every known member, by node id.
+    /// The membership view: this node and every known member of all zones, by node id.
     pub fn members(&self) -> Vec<Member> {
         self.reporting().members()
+    }
+
+    /// The [members](Self::members) without those of other zones.
+    pub fn zone_members(&self) -> Vec<Member> {
+        self.reporting().zone_members()
+    }
+
+    /// The zone of a member, which may be this node. `None` if it has none, or this node has none.
+    pub fn zone_of(&self, member: &NodeId) -> Option<ZoneName> {
+        self.mesh()?.zone_of(member)
+    }
+
+    /// The other zones and the lines to them, by name. Empty for a node without a zone.
+    pub fn other_zones(&self) -> Vec<OtherZone> {
+        self.mesh().map(Mesh::other_zones).unwrap_or_default()
     }
 
     /// All ten instances with their totals, sizes and limits.

@@ -63,7 +63,7 @@ impl Node {
     pub fn snapshot(&self) -> Snapshot {
         let process = ProcessFigures::now();
         let groups = self.group_figures();
-        let (members, alerts) = (self.members(), self.alerts().open());
+        let (members, alerts) = (self.zone_members(), self.alerts().open());
         let own_problems = self.problems_of(&members, &alerts).remove(self.id());
         Snapshot {
             node: self.id().clone(),
@@ -78,6 +78,9 @@ impl Node {
             foreign_nodes: self.foreign_nodes(),
             missing_nodes: self.missing_nodes(),
             members,
+            zone: self.zone_of(self.id()),
+            other_zones: self.other_zones(),
+            without_zone: self.mesh().map(Mesh::members_without_zone).unwrap_or_default(),
             links: self.links().into_iter().map(link_row).collect(),
             instances: self
                 .instances()

@@ -111,8 +111,13 @@ struct Heads {
 impl Heads {
     fn on_delivery(&mut self, node: &Node, delivery: &Delivery) {
         let Delivery::Message(envelope) = delivery else { return };
-        let members = node.members().into_iter().map(|member| member.node).collect();
-        if repeats(node.id(), &envelope.source().node, &members) {
+        let members = node.zone_members().into_iter().map(|member| member.node).collect();
+        let writer = &envelope.source().node;
+        // Each zone has its own witnesses.
+        let is_near = node
+            .zone_of(writer)
+            .is_none_or(|zone| Some(zone) == node.zone_of(node.id()));
+        if is_near && repeats(node.id(), writer, &members) {
             self.on_message(envelope);
         }
     }

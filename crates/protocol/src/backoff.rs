@@ -21,6 +21,11 @@ impl Backoff {
         self.failures = 0;
     }
 
+    /// Whether nothing has failed since the last success.
+    pub fn is_first(&self) -> bool {
+        self.failures == 0
+    }
+
     /// Returns the next delay. `known` is true if a node is expected at the address; `random` is any number in 0..1.
     pub fn next(&mut self, known: bool, random: f64) -> Duration {
         let cap = if known { CAP_KNOWN } else { CAP_UNKNOWN };

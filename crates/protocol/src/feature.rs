@@ -4,11 +4,13 @@
 //! depends on a feature is sent only to nodes that have it. Nodes of the first release name none, and close a link on
 //! which anything arrives that they do not know.
 
+use bellwether_message::codec::{Decode, Encode};
 use bellwether_message::named;
 
 named! {
     /// An optional feature. To add a frame, a mark, a stream or a request to the protocol, add a feature for it. Names
-    /// are sent in certificates: lower-case letters, digits and `-`.
+    /// are sent in certificates: lower-case letters, digits and `-`. Other zones know features by their position: a new
+    /// one comes last.
     pub enum Feature {
         /// Skips fields after the known ones, and frames, marks and streams of unknown kinds; refuses unknown requests.
         /// So it may be sent anything that it can safely ignore.
@@ -27,7 +29,8 @@ named! {
 }
 
 /// The features of a node, as far as this program knows them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+#[bincode(crate = "bellwether_message::codec::bincode")]
 pub struct Features(u32);
 
 impl Features {
@@ -36,6 +39,11 @@ impl Features {
         let known = names.into_iter().filter_map(Feature::from_name);
         let bits = known.map(|feature| 1 << feature as u8);
         Self(bits.fold(0, |all, bit| all | bit))
+    }
+
+    /// The features of this program.
+    pub fn all() -> Self {
+        Self::from_names(Feature::ALL.map(Feature::name))
     }
 
     /// Whether the node has a feature.

@@ -82,7 +82,7 @@ impl FeedReader {
                 keyring: keyring.clone(),
                 header: header.clone(),
                 opener,
-                batch: BatchBuilder::new(source.clone()),
+                batch: BatchBuilder::signed_by(source.clone(), Some(header.key)),
                 unverified: Vec::new(),
                 opened: Vec::new(),
                 chosen: Vec::new(),
@@ -191,6 +191,7 @@ impl FrameReader {
             }
             Mark::Key { key } => {
                 self.header.key = KeyId(key);
+                self.batch = BatchBuilder::signed_by(self.source.clone(), Some(self.header.key));
                 self.opener = opener(&self.keyring, &self.header.cluster, &self.header)?;
             }
             Mark::Live { pattern, added, from } => {
@@ -210,7 +211,10 @@ impl FrameReader {
                 feed.on_gap(first, last)?;
                 self.deliver_gap(first, last, GapCause::Storage, broker);
             }
-            Mark::Skipped { through } => feed.on_skipped(through)?,
+            Mark::Skipped { through } => {
+                feed.on_skipped(through)?;
+                broker.skip(self.slot, self.instance, through);
+            }
             Mark::EpochEnded { last } => {
                 if !feed.on_ended(last)? {
                     return Ok(false);
@@ -290,7 +294,7 @@ fn deliver(
     }
 }
 
-fn opener(keyring: &KeyRing, cluster: &str, header: &StreamHeader) -> Result<Opener, ReceiveError> {
+pub(crate) fn opener(keyring: &KeyRing, cluster: &str, header: &StreamHeader) -> Result<Opener, ReceiveError> {
     if !keyring.contains(header.key) {
         return Err(ReceiveError::UnknownKey(header.key));
     }

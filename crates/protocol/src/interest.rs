@@ -1,6 +1,6 @@
 //! The exchange of interest on a link: the acceptor announces the patterns that it wants, the dialer collects them.
 
-use bellwether_broker::{Broker, Change, InterestEntry, InterestUpdate, MAX_PATTERNS, SourceSlot};
+use bellwether_broker::{Broker, Change, InterestEntry, InterestUpdate, MAX_PATTERNS, Scope, SourceSlot};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern};
 
@@ -10,6 +10,7 @@ use crate::control::{InterestChange, InterestFrame, WANTS_PER_FRAME, Want};
 #[derive(Debug)]
 pub struct InterestAnnouncer {
     slot: SourceSlot,
+    scope: Scope,
     /// Version that was announced last; `None` before the first frame.
     announced_version: Option<u64>,
 }
@@ -17,8 +18,14 @@ pub struct InterestAnnouncer {
 impl InterestAnnouncer {
     /// Starts without anything announced. `slot` is the source's slot in the broker.
     pub fn new(slot: SourceSlot) -> Self {
+        Self::in_scope(Scope::Mesh, slot)
+    }
+
+    /// Like [`new`](Self::new), for a source of any scope.
+    pub fn in_scope(scope: Scope, slot: SourceSlot) -> Self {
         Self {
             slot,
+            scope,
             announced_version: None,
         }
     }
@@ -26,7 +33,7 @@ impl InterestAnnouncer {
     /// Returns the frames that announce all changes since the last call; at first, the whole interest.
     pub fn frames(&mut self, broker: &Broker) -> Vec<InterestFrame> {
         let (version, update) = {
-            let interest = broker.interest();
+            let interest = broker.interest_in(self.scope);
             let update = match self.announced_version {
                 Some(version) => interest.since(version),
                 None => InterestUpdate::Whole(interest.entries().collect()),

@@ -40,6 +40,8 @@ pub mod roster;
 pub mod seed;
 pub mod upstream;
 pub mod window;
+pub mod zone_stream;
+pub mod zones;
 
 #[cfg(test)]
 mod race;

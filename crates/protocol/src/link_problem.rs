@@ -24,6 +24,8 @@ pub enum DialFailure {
     Refused(&'static str),
     /// This node's link is up, but the node there has not dialed back.
     NotDialedBack,
+    /// The node is not in the zone for which it was dialed.
+    OtherZone,
 }
 
 /// Why a link is missing, as far as this node knows.
@@ -79,13 +81,19 @@ impl LinkProblem {
                     "the node at {address} has another cluster secret, or belongs to another cluster than `{cluster}`"
                 ),
             ),
+            DialFailure::OtherZone => (
+                "other_zone",
+                format!("the node at {address} is no longer in that zone: is `zone` set there?"),
+            ),
             DialFailure::Busy => (
                 "busy",
                 format!("the node at {address} is busy with the links of other nodes"),
             ),
             DialFailure::Refused("full") => (
                 "full",
-                format!("the mesh of the node at {address} has its maximum of {MAX_MEMBERS} members"),
+                format!(
+                    "the mesh of the node at {address} has its maximum of {MAX_MEMBERS} members: for more, set `zone`"
+                ),
             ),
             DialFailure::Refused("unsupported_version") => (
                 "unsupported_version",

@@ -59,6 +59,9 @@ pub struct Roster {
     /// Epochs that have left cleanly, and when. Their gossip lingers and is ignored. Limited to [`MAX_MEMBERS`], of
     /// which the oldest goes first.
     left: BTreeMap<NodeId, (Epoch, Duration)>,
+    /// Epochs that gossip may name although they are in another zone: nodes without a zone gossip with all. When
+    /// [`MAX_MEMBERS`] are exceeded, all are dropped and found again.
+    of_other_zones: BTreeMap<NodeId, Epoch>,
     /// Suspects that have to be pinged.
     pings: Vec<NodeId>,
     /// Epochs that have left the view and have yet to be reported.
@@ -86,6 +89,7 @@ impl Roster {
             rows: BTreeMap::new(),
             gossip: BTreeMap::new(),
             left: BTreeMap::new(),
+            of_other_zones: BTreeMap::new(),
             pings: Vec::new(),
             removed: Vec::new(),
             has_changed: true,
@@ -110,6 +114,7 @@ impl Roster {
             let is_current = self
                 .known_epoch(node)
                 .is_none_or(|known| known <= gossiped.source.epoch);
+            let is_current = is_current && self.of_other_zones.get(node) != Some(&gossiped.source.epoch);
             let has_capacity = self.gossip.len() < MAX_MEMBERS;
             if *node != self.own.node && is_newest && is_current && has_capacity && !self.has_left(&gossiped.source) {
                 if !before.contains_key(node) {
@@ -119,6 +124,23 @@ impl Roster {
             }
         }
         self.apply_rules(now);
+    }
+
+    /// Records that an epoch is in another zone, so that it is not dialed or waited for. An earlier epoch of the node is
+    /// no longer a member.
+    pub fn on_other_zone(&mut self, source: &Source) {
+        if self.of_other_zones.len() >= MAX_MEMBERS {
+            self.of_other_zones.clear();
+        }
+        self.of_other_zones.insert(source.node.clone(), source.epoch);
+        self.gossip.retain(|_, gossiped| gossiped.source != *source);
+        let has_moved = |row: &Row| row.epoch < source.epoch && row.state == MemberState::Down;
+        if self.rows.get(&source.node).is_some_and(has_moved)
+            && let Some((node, row)) = self.rows.remove_entry(&source.node)
+        {
+            self.removed.push(Source { node, epoch: row.epoch });
+        }
+        self.has_changed = true;
     }
 
     /// Records that a link is up.
@@ -279,6 +301,11 @@ impl Roster {
         one_way.collect()
     }
 
+    /// Whether another node is a member, in whatever state.
+    pub fn is_member(&self, node: &NodeId) -> bool {
+        self.rows.contains_key(node)
+    }
+
     /// Highest known epoch of a node.
     pub fn known_epoch(&self, node: &NodeId) -> Option<Epoch> {
         self.rows
@@ -290,6 +317,14 @@ impl Roster {
     /// Whether an epoch is known to have ended: the node has left, or has started again.
     pub fn has_ended(&self, source: &Source) -> bool {
         self.has_left(source) || self.known_epoch(&source.node).is_some_and(|known| known > source.epoch)
+    }
+
+    /// The epochs that have left cleanly in the last minutes.
+    pub fn left(&self) -> impl Iterator<Item = Source> {
+        self.left.iter().map(|(node, (epoch, _))| Source {
+            node: node.clone(),
+            epoch: *epoch,
+        })
     }
 
     /// Whether a node has left cleanly since this time, and has not come back.

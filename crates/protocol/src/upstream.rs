@@ -1,10 +1,10 @@
 //! The sources whose feeds arrive here, and how far each feed has come, whichever link carries it.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use bellwether_broker::{Broker, EpochEnded, SourceSlot};
+use bellwether_broker::{Broker, EpochEnded, Scope, SourceSlot};
 use bellwether_lock::Mutex;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId, Source};
@@ -15,6 +15,10 @@ use crate::incoming_feed::IncomingFeed;
 /// Maximum number of nodes whose feeds are remembered, and of nodes whose last ended epoch is. When full, a node that
 /// is long gone is forgotten, or the oldest epoch, which is then no longer reported to replays.
 const MAX_SOURCES: usize = 1024;
+/// The same limit for a node in a zone, which also has the sources of all other zones.
+const MAX_SOURCES_OF_ZONES: usize = 16_384;
+/// Link number of sources in other zones, which have no link.
+const RELAYED: u64 = 0;
 /// Link number that no link has: the epoch is over.
 const EPOCH_OVER: u64 = u64::MAX;
 
@@ -36,6 +40,10 @@ pub struct Upstream<C> {
     pub source: Arc<Source>,
     /// Slot of the source in the broker.
     pub slot: SourceSlot,
+    /// The interest that applies to it.
+    pub scope: Scope,
+    /// Whether it is in another zone, so that its feeds arrive through relays.
+    pub is_relayed: bool,
     /// The sockets and tasks that carry its feeds.
     pub carrier: C,
     feeds: [Mutex<IncomingFeed>; Instance::COUNT],
@@ -55,6 +63,9 @@ pub struct Upstreams<C> {
     /// ask for are reported as a gap. Bounded like the table.
     past: Mutex<HashMap<NodeId, PastEpoch>>,
     flood_counts: Arc<FloodCounts>,
+    max_sources: usize,
+    /// Number of sources in the table that are relayed.
+    relayed: AtomicUsize,
 }
 
 /// An epoch that is over.
@@ -87,6 +98,16 @@ impl<C: Carrier> Upstreams<C> {
             table: Mutex::default(),
             past: Mutex::default(),
             flood_counts: Arc::default(),
+            max_sources: MAX_SOURCES,
+            relayed: AtomicUsize::new(0),
+        }
+    }
+
+    /// Like [`new`](Self::new), with room for the sources of other zones.
+    pub fn of_zones(broker: Broker) -> Self {
+        Self {
+            max_sources: MAX_SOURCES_OF_ZONES,
+            ..Self::new(broker)
         }
     }
 
@@ -99,25 +120,22 @@ impl<C: Carrier> Upstreams<C> {
     /// # Errors
     /// [`LinkRefused`].
     pub fn accept_link(&self, source: &Source, link: u64, from_start: bool) -> Result<Arc<Upstream<C>>, LinkRefused> {
+        self.accept_link_in(Scope::Mesh, source, link, from_start)
+    }
+
+    /// Like [`accept_link`](Self::accept_link), for a source of any scope.
+    ///
+    /// # Errors
+    /// [`LinkRefused`].
+    pub fn accept_link_in(
+        &self,
+        scope: Scope,
+        source: &Source,
+        link: u64,
+        from_start: bool,
+    ) -> Result<Arc<Upstream<C>>, LinkRefused> {
         let mut table = self.table.lock();
-        let known = table.get(&source.node).cloned();
-        let upstream = match known {
-            Some(known) if known.source.epoch > source.epoch => return Err(LinkRefused::Stale),
-            Some(known) if known.source.epoch == source.epoch => known,
-            other => {
-                if let Some(older) = other {
-                    self.finish(&older);
-                }
-                let past = self.past.lock().get(&source.node).map(|past| past.source.epoch);
-                let is_restart = past.is_some_and(|past| past < source.epoch);
-                let upstream = Arc::new(self.add(source, from_start || is_restart));
-                if table.len() >= MAX_SOURCES {
-                    self.evict_one(&mut table);
-                }
-                table.insert(source.node.clone(), upstream.clone());
-                upstream
-            }
-        };
+        let upstream = self.find_or_add(&mut table, source, (scope, false), from_start)?;
         if upstream.link.fetch_max(link, Ordering::AcqRel) >= link {
             return Err(LinkRefused::Replaced);
         }
@@ -125,9 +143,57 @@ impl<C: Carrier> Upstreams<C> {
         Ok(upstream)
     }
 
-    fn add(&self, source: &Source, from_start: bool) -> Upstream<C> {
+    /// Accepts a running source of another zone, like [`accept_link`](Self::accept_link). May be repeated.
+    ///
+    /// # Errors
+    /// [`LinkRefused::Stale`], or [`LinkRefused::Replaced`] if this epoch has ended.
+    pub fn accept_relayed(&self, source: &Source, from_start: bool) -> Result<Arc<Upstream<C>>, LinkRefused> {
+        let mut table = self.table.lock();
+        // Unlike a link, the report of a relay may arrive after the end of the epoch.
+        match self.past.lock().get(&source.node).map(|past| past.source.epoch) {
+            Some(past) if past > source.epoch => return Err(LinkRefused::Stale),
+            Some(past) if past == source.epoch => return Err(LinkRefused::Replaced),
+            _ => {}
+        }
+        let upstream = self.find_or_add(&mut table, source, (Scope::Mesh, true), from_start)?;
+        upstream.gone_reported.store(false, Ordering::Release);
+        Ok(upstream)
+    }
+
+    /// `kind` is the scope of the source, and whether it is relayed. Neither changes within an epoch.
+    fn find_or_add(
+        &self,
+        table: &mut HashMap<NodeId, Arc<Upstream<C>>>,
+        source: &Source,
+        kind: (Scope, bool),
+        from_start: bool,
+    ) -> Result<Arc<Upstream<C>>, LinkRefused> {
+        match table.get(&source.node).cloned() {
+            Some(known) if known.source.epoch > source.epoch => Err(LinkRefused::Stale),
+            Some(known) if known.source.epoch == source.epoch => match known.is_relayed == kind.1 {
+                true => Ok(known),
+                false => Err(LinkRefused::Replaced),
+            },
+            other => {
+                if let Some(older) = other {
+                    self.finish(&older);
+                }
+                let past = self.past.lock().get(&source.node).map(|past| past.source.epoch);
+                let is_restart = past.is_some_and(|past| past < source.epoch);
+                let upstream = Arc::new(self.add(source, kind, from_start || is_restart));
+                if table.len() >= self.max_sources {
+                    self.evict_one(table);
+                }
+                table.insert(source.node.clone(), upstream.clone());
+                Ok(upstream)
+            }
+        }
+    }
+
+    fn add(&self, source: &Source, (scope, is_relayed): (Scope, bool), from_start: bool) -> Upstream<C> {
         let source = Arc::new(source.clone());
-        let slot = self.broker.attach(source.clone(), from_start);
+        let slot = self.broker.attach_in(scope, source.clone(), from_start);
+        self.relayed.fetch_add(usize::from(is_relayed), Ordering::Relaxed);
         let feed = if from_start {
             IncomingFeed::from_start()
         } else {
@@ -136,9 +202,11 @@ impl<C: Carrier> Upstreams<C> {
         Upstream {
             source,
             slot,
+            scope,
+            is_relayed,
             carrier: C::default(),
             feeds: std::array::from_fn(|_| Mutex::new(feed.clone())),
-            link: AtomicU64::new(0),
+            link: AtomicU64::new(RELAYED),
             gone_reported: AtomicBool::new(false),
         }
     }
@@ -156,6 +224,12 @@ impl<C: Carrier> Upstreams<C> {
     /// Highest epoch of a node that was ever linked to this node.
     pub fn known_epoch(&self, node: &NodeId) -> Option<Epoch> {
         self.table.lock().get(node).map(|upstream| upstream.source.epoch)
+    }
+
+    /// Like [`known_epoch`](Self::known_epoch), including an epoch that has ended.
+    pub fn newest_epoch(&self, node: &NodeId) -> Option<Epoch> {
+        let past = self.past.lock().get(node).map(|past| past.source.epoch);
+        past.max(self.known_epoch(node))
     }
 
     /// Notifies subscriptions that a source is gone, after a long silence. How far its feeds came is kept.
@@ -177,9 +251,10 @@ impl<C: Carrier> Upstreams<C> {
         self.table.lock().get(node).cloned()
     }
 
-    /// Number of nodes with a current epoch.
+    /// Number of nodes with a current epoch, without those of other zones.
     pub fn count(&self) -> usize {
-        self.table.lock().len()
+        let all = self.table.lock().len();
+        all.saturating_sub(self.relayed.load(Ordering::Relaxed))
     }
 
     /// The count of sources that flood.
@@ -209,7 +284,9 @@ impl<C: Carrier> Upstreams<C> {
         if is_planted(Planted::OldEpochAccepted) {
             return self.report_gone(upstream);
         }
-        upstream.link.store(EPOCH_OVER, Ordering::Release);
+        if upstream.link.swap(EPOCH_OVER, Ordering::AcqRel) != EPOCH_OVER && upstream.is_relayed {
+            self.relayed.fetch_sub(1, Ordering::Relaxed);
+        }
         upstream.carrier.on_epoch_over();
         self.report_gone(upstream);
         self.broker.detach(upstream.slot);
@@ -219,7 +296,7 @@ impl<C: Carrier> Upstreams<C> {
             is_whole: Instance::ALL.map(|instance| upstream.feed(instance).has_ended()),
         };
         let mut past = self.past.lock();
-        if past.len() >= MAX_SOURCES && !past.contains_key(&ended.source.node) {
+        if past.len() >= self.max_sources && !past.contains_key(&ended.source.node) {
             let oldest = past.values().map(|epoch| epoch.source.epoch).min();
             past.retain(|_, epoch| Some(epoch.source.epoch) != oldest);
         }
@@ -261,6 +338,11 @@ impl<C> Upstream<C> {
     /// Whether frames of this link still count. Check it while holding the lock of the feed that they are for.
     pub fn is_current(&self, link: u64) -> bool {
         self.link.load(Ordering::Acquire) == link
+    }
+
+    /// Whether the source is relayed, and its epoch is not over. Check it like [`is_current`](Self::is_current).
+    pub fn takes_relayed(&self) -> bool {
+        self.is_relayed && self.is_current(RELAYED)
     }
 
     /// Returns the progress of a feed. Hold the lock only briefly.

@@ -149,6 +149,12 @@ impl ReportingNode {
         }]
     }
 
+    /// The [members](Self::members) without those of other zones.
+    #[doc(hidden)]
+    pub fn zone_members(&self) -> Vec<Member> {
+        self.mesh().map_or_else(|| self.members(), Mesh::zone_members)
+    }
+
     /// The members that are not down, this node included, with their epochs.
     #[doc(hidden)]
     pub fn living(&self) -> BTreeSet<(NodeId, Epoch)> {

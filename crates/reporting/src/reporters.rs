@@ -10,6 +10,7 @@ mod members;
 mod meshes;
 mod metrics;
 pub(crate) mod system;
+mod zones;
 
 use bellwether_config::IntegrationSettings;
 
@@ -30,6 +31,11 @@ pub(crate) fn spawn(node: &ReportingNode) {
     }
     supervisor.spawn_forever("compare clocks", clock::run(node.clone()));
     supervisor.spawn_forever("compare meshes", meshes::run(node.clone()));
+    if let Some(mesh) = node.mesh()
+        && let Some(zone) = mesh.zone()
+    {
+        supervisor.spawn_forever("watch zones", zones::run(node.clone(), mesh.clone(), zone.clone()));
+    }
     let health = |s: &IntegrationSettings| {
         let settings = (s.health_interval, s.resource_warning, s.resource_critical);
         s.report_health.then_some(settings)

@@ -22,8 +22,17 @@ impl Broker {
     /// `now` is any monotonic clock, the same at each call.
     pub fn has_capacity(&self, instance: Instance, topic: &str, now: Duration) -> bool {
         let mut state = self.exchange(instance).lock();
-        let mut groups = state.routes.lookup(topic.as_bytes(), 0).groups.iter();
-        groups.all(|group| group.lock().ring.free_capacity(now) != Some(0))
+        let state = &mut *state;
+        let route = state.routes.lookup(topic.as_bytes(), 0);
+        let tap_is_full = |id: &usize| {
+            let free = state
+                .taps
+                .get_mut(id)
+                .and_then(|tap| tap.buffer.free_capacity(&state.settings, now));
+            matches!(free, Some((0, _)))
+        };
+        let mut groups = route.groups.iter();
+        groups.all(|group| group.lock().ring.free_capacity(now) != Some(0)) && !route.taps.iter().any(tap_is_full)
     }
 
     /// Returns how many more messages fit into the buffer of every local subscription of the instance that reads.
@@ -35,10 +44,17 @@ impl Broker {
             .filling_groups()
             .filter_map(|group| group.lock().ring.free_capacity(now))
             .min();
-        FreeCapacity {
+        let mut capacity = FreeCapacity {
             messages: filling.map_or(all, |free| free.min(all)),
             is_all: filling.is_none(),
+        };
+        let settings = state.settings;
+        let taps = state.taps.values_mut();
+        for (free, is_filling) in taps.filter_map(|tap| tap.buffer.free_capacity(&settings, now)) {
+            capacity.messages = capacity.messages.min(free);
+            capacity.is_all &= !is_filling;
         }
+        capacity
     }
 
     /// Position of the slowest local subscription that reads, if it has left half of its buffer unread. The number
@@ -46,6 +62,11 @@ impl Broker {
     pub fn crowded_at(&self, instance: Instance) -> Option<u64> {
         let mut state = self.exchange(instance).lock();
         let filling = state.filling_groups();
-        filling.filter_map(|group| group.lock().ring.crowded_at()).min()
+        let of_groups = filling.filter_map(|group| group.lock().ring.crowded_at()).min();
+        let of_taps = state
+            .taps
+            .values()
+            .filter_map(|tap| tap.buffer.crowded_at(&state.settings));
+        of_groups.or_else(|| of_taps.min())
     }
 }

@@ -32,14 +32,23 @@ impl Broker {
                     list_if_filling(&mut state.filling, group, &mut inner);
                 }
             }
+            let mut for_taps = Vec::new();
             for (index, pattern) in chosen {
                 let seq = batch.seq_at(*index);
                 let worker = state.queue_groups.get_mut(pattern).and_then(QueueGroup::choose_worker);
                 // One that has just joined may not receive this source yet.
                 let worker = worker.filter(|worker| worker.lock().live_from(slot) <= seq);
-                let leaving = || state.leaving.iter().rfind(|group| group.patterns.contains(pattern));
+                let worker = worker.cloned();
+                let leaving = state.leaving.iter().rfind(|group| group.patterns.contains(pattern));
+                if worker.is_none() {
+                    let has_left = || state.tap_that_has_left(slot, pattern).filter(|_| leaving.is_none());
+                    if let Some(tap) = state.choose_tap(Some(slot), pattern, seq).or_else(has_left) {
+                        for_taps.push((*index, tap, pattern.clone()));
+                        continue;
+                    }
+                }
                 let mut satisfied = None;
-                if let Some(worker) = worker.or_else(leaving) {
+                if let Some(worker) = worker.as_ref().or(leaving) {
                     let mut inner = worker.lock();
                     lost += inner.push_batch(slot, batch, *index..*index + 1, &mut wake);
                     list_if_filling(&mut state.filling, worker, &mut inner);
@@ -49,6 +58,9 @@ impl Broker {
                     state.remove_worker(&worker);
                     has_left = true;
                 }
+            }
+            if !state.taps.is_empty() {
+                state.tap_batch(slot, batch, &for_taps);
             }
             state.set_last_seq(slot, batch.last_seq());
             state.newest_cost = batch.cost_at(batch.len().saturating_sub(1));
@@ -72,6 +84,7 @@ impl Broker {
             for group in state.all_groups() {
                 missed = missed.saturating_add(group.lock().push_gap(slot, gap, &mut wake));
             }
+            state.tap_gap(slot, gap);
             state.set_last_seq(slot, gap.last);
         }
         let counters = &exchange.counters;
@@ -84,12 +97,34 @@ impl Broker {
         wake.into_iter().for_each(Waker::wake);
     }
 
+    /// Notifies the members of queue groups that the source may have chosen them for messages that will not arrive.
+    /// Other subscriptions still get these messages.
+    pub fn deliver_lost_choices(&self, slot: SourceSlot, gap: &Gap) {
+        let mut wake = Vec::new();
+        {
+            let mut state = self.exchange(gap.instance).lock();
+            for worker in state.queue_groups.values().flat_map(QueueGroup::workers) {
+                worker.lock().push_gap(slot, gap, &mut wake);
+            }
+            state.tap_lost_choices(slot, gap);
+        }
+        wake.into_iter().for_each(Waker::wake);
+    }
+
     /// Notifies subscriptions that another source's feed has ended.
     pub fn deliver_end(&self, slot: SourceSlot, ended: &EpochEnded) {
         let mut wake = Vec::new();
-        for group in self.exchange(ended.instance).lock().all_groups() {
-            let end = Delivery::EpochEnded(ended.clone());
-            group.lock().push_if_open(slot, end, &mut wake);
+        {
+            let mut state = self.exchange(ended.instance).lock();
+            for group in state.all_groups() {
+                let end = Delivery::EpochEnded(ended.clone());
+                group.lock().push_if_open(slot, end, &mut wake);
+            }
+            // Each reader of a tap decides by itself when a silent source counts as gone.
+            if let Some(known) = state.slots.get_mut(slot.0).filter(|_| !ended.tail_unknown) {
+                (known.passed, known.has_ended) = (ended.last_seq, true);
+                state.restate_taps(slot);
+            }
         }
         wake.into_iter().for_each(Waker::wake);
     }

@@ -148,7 +148,7 @@ impl Exchange {
         if let Some(watches) = &route.watches {
             state.watches.on_match(watches, seq);
         }
-        if route.groups.is_empty() && route.queue_groups.is_empty() {
+        if route.is_empty() {
             return false;
         }
         let Some(envelope) = state.backlog.newest(&mut state.segment) else {
@@ -156,6 +156,7 @@ impl Exchange {
         };
         let mut lost = 0;
         let mut satisfied = Vec::new();
+        let (has_taps, mut for_taps) = (!route.taps.is_empty(), Vec::new());
         let mut push = |group: &Arc<PatternGroup>| {
             let mut inner = group.lock();
             lost += inner.ring.push(Delivery::Message(envelope.clone()), wake);
@@ -183,8 +184,11 @@ impl Exchange {
                     };
                     state.choices.add(seq, pattern.clone(), peer.clone(), oldest);
                 }
-                None => {}
+                None => for_taps.push(pattern.clone()),
             }
+        }
+        if has_taps || !for_taps.is_empty() {
+            state.tap_newest(&envelope, for_taps);
         }
         for worker in &satisfied {
             state.remove_worker(worker);

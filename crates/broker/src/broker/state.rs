@@ -1,15 +1,17 @@
 //! The state of an instance that its lock protects: the backlog, and the subscriptions.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bellwether_message::{Envelope, Instance, Pattern, Sealer, Segment};
 
+use super::sources::SlotState;
+use super::tap::TapState;
 use super::topic_watch::TopicWatches;
 use super::{BacklogExtent, LastSeq, PublishError, StorageProblem, SubscribeError};
 use crate::backlog::Backlog;
-use crate::gates::{CLOSED, Gate, Gates, SourceSlot};
-use crate::interest::SharedInterest;
+use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
+use crate::interest::{Interest, SharedInterest};
 use crate::pattern_group::{self, PatternGroup};
 use crate::queue_group::{Choices, QueueGroup};
 use crate::routes::Routes;
@@ -19,7 +21,7 @@ use crate::signal::Signal;
 #[derive(Debug)]
 pub(super) struct State {
     instance: Instance,
-    interest: Arc<SharedInterest>,
+    pub(super) interest: Arc<SharedInterest>,
     pub(super) settings: InstanceSettings,
     /// Signs the messages.
     pub(super) sealer: Arc<Sealer>,
@@ -36,8 +38,14 @@ pub(super) struct State {
     pub(super) choices: Choices,
     /// Which groups get the messages of a topic.
     pub(super) routes: Routes,
-    /// From which seq on each source sends the messages of a pattern.
-    pub(super) gates: HashMap<Pattern, Gates>,
+    /// From which seq on each source sends the messages of a pattern, for each scope.
+    gates: [HashMap<Pattern, Gates>; 2],
+    /// The scopes whose interest has the patterns of subscriptions.
+    scopes: &'static [Scope],
+    /// By their ids.
+    pub(super) taps: BTreeMap<usize, TapState>,
+    /// Whether taps report the end of this node's feed.
+    pub(super) has_own_feed_ended: bool,
     /// One for each [watch](super::Broker::watch_feed) of the feed. They wake the writers of the links to peers.
     pub(super) signals: Vec<Arc<Signal>>,
     /// They wake the readers of some topics only, which are the work groups.
@@ -49,6 +57,8 @@ pub(super) struct State {
     pub(super) newest_cost: usize,
     /// For each slot, its source and the last seq received from it.
     pub(super) last_seqs: Vec<Option<LastSeq>>,
+    /// As many as `last_seqs`.
+    pub(super) slots: Vec<SlotState>,
     /// Why no message can be stored at present.
     pub(super) storage_problem: Option<StorageProblem>,
     /// Whether the node stops, so that nothing can be published any more.
@@ -85,12 +95,16 @@ impl State {
             leaving: Vec::new(),
             choices: Choices::default(),
             routes: Routes::default(),
-            gates: HashMap::new(),
+            gates: Default::default(),
+            scopes: &[Scope::Mesh],
+            taps: BTreeMap::new(),
+            has_own_feed_ended: false,
             signals: Vec::new(),
             watches: TopicWatches::default(),
             filling: Vec::new(),
             newest_cost: 0,
             last_seqs: Vec::new(),
+            slots: Vec::new(),
             storage_problem: None,
             closed: false,
         }
@@ -156,18 +170,18 @@ impl State {
     pub(super) fn add_group(&mut self, patterns: Box<[Pattern]>) -> Result<Arc<PatternGroup>, SubscribeError> {
         let group = Arc::new(PatternGroup::new(patterns.clone(), &self.settings));
         {
-            let mut interest = self.interest.lock();
-            if !interest.has_capacity_for(self.instance, &patterns) {
+            // All stay locked, so that other instances cannot take the capacity meanwhile.
+            let mut interests: Vec<_> = self.scopes.iter().map(|scope| self.interest.lock(*scope)).collect();
+            if !interests
+                .iter()
+                .all(|interest| interest.has_capacity_for(self.instance, &patterns))
+            {
                 return Err(SubscribeError::TooManyPatterns);
             }
-            for pattern in &patterns {
-                interest.hold(self.instance, pattern);
-                let added = interest.added(self.instance, pattern).unwrap_or_default();
-                self.gates
-                    .entry(pattern.clone())
-                    .or_insert_with(|| Gates::new(added))
-                    .groups
-                    .push(group.clone());
+            for (interest, gates) in interests.iter_mut().zip(&mut self.gates) {
+                for pattern in &patterns {
+                    hold(interest, gates, self.instance, pattern).groups.push(group.clone());
+                }
             }
         }
         if let Some(queue_group) = queue_group_of(&patterns) {
@@ -188,16 +202,62 @@ impl State {
             self.groups.remove(&group.patterns);
         }
         self.filling.retain(|known| !Arc::ptr_eq(known, group));
-        let mut interest = self.interest.lock();
-        for pattern in &group.patterns {
-            if let Some(gates) = self.gates.get_mut(pattern) {
-                gates.groups.retain(|known| !Arc::ptr_eq(known, group));
-                if gates.groups.is_empty() {
-                    self.gates.remove(pattern);
-                }
+        for scope in self.scopes {
+            for pattern in &group.patterns {
+                self.release(*scope, pattern, |gates| {
+                    gates.groups.retain(|known| !Arc::ptr_eq(known, group))
+                });
             }
-            interest.release(self.instance, pattern);
         }
+    }
+
+    /// Adds the patterns of all subscriptions to the interest of [`Scope::Zone`], from now on.
+    pub(super) fn enter_zone(&mut self) {
+        if self.scopes.contains(&Scope::Zone) {
+            return;
+        }
+        self.scopes = &[Scope::Mesh, Scope::Zone];
+        let groups = self.all_groups().filter(|group| !self.is_leaving(group));
+        for group in groups.cloned().collect::<Vec<_>>() {
+            for pattern in &group.patterns {
+                self.hold(Scope::Zone, pattern).groups.push(group.clone());
+            }
+        }
+    }
+
+    /// Records that one more group or tap needs a pattern. The caller adds it to the gates that are returned.
+    pub(super) fn hold(&mut self, scope: Scope, pattern: &Pattern) -> &mut Gates {
+        let gates = &mut self.gates[scope as usize];
+        hold(&mut self.interest.lock(scope), gates, self.instance, pattern)
+    }
+
+    /// Records that one group or tap fewer needs a pattern. `remove` takes it out of the gates.
+    pub(super) fn release(&mut self, scope: Scope, pattern: &Pattern, remove: impl FnOnce(&mut Gates)) {
+        let all = self.gates_mut(scope);
+        if let Some(gates) = all.get_mut(pattern) {
+            remove(gates);
+            if gates.groups.is_empty() && gates.taps == 0 {
+                all.remove(pattern);
+            }
+        }
+        self.interest.lock(scope).release(self.instance, pattern);
+    }
+
+    pub(super) fn scope_of(&self, slot: SourceSlot) -> Scope {
+        self.slots.get(slot.0).map_or(Scope::Mesh, |known| known.scope)
+    }
+
+    pub(super) fn gates(&self, scope: Scope) -> &HashMap<Pattern, Gates> {
+        &self.gates[scope as usize]
+    }
+
+    pub(super) fn gates_mut(&mut self, scope: Scope) -> &mut HashMap<Pattern, Gates> {
+        &mut self.gates[scope as usize]
+    }
+
+    /// The gates of the scope of a source.
+    pub(super) fn gates_of(&self, slot: SourceSlot) -> &HashMap<Pattern, Gates> {
+        self.gates(self.scope_of(slot))
     }
 
     /// Takes a subscription out of its queue group, but keeps it for messages that are on their way.
@@ -250,20 +310,32 @@ impl State {
 
     /// Sets the gates of a source for all patterns.
     pub(super) fn set_gates(&mut self, slot: SourceSlot, gate: Gate) {
-        self.gates.values_mut().for_each(|gates| *gates.get_mut(slot) = gate);
+        let all = self.gates_mut(self.scope_of(slot));
+        all.values_mut().for_each(|gates| *gates.get_mut(slot) = gate);
         self.all_groups().for_each(|group| self.refresh_group(group, slot));
     }
 
     /// Updates the seq from which a group receives the source: the highest among the group's patterns.
     pub(super) fn refresh_group(&self, group: &PatternGroup, slot: SourceSlot) {
         let live_from = |pattern| {
-            self.gates
+            self.gates_of(slot)
                 .get(pattern)
                 .map_or(CLOSED, |gates| gates.get(slot).live_from)
         };
         let from = group.patterns.iter().map(live_from).max();
         group.lock().set_live_from(slot, from.unwrap_or(CLOSED));
     }
+}
+
+fn hold<'a>(
+    interest: &mut Interest,
+    gates: &'a mut HashMap<Pattern, Gates>,
+    instance: Instance,
+    pattern: &Pattern,
+) -> &'a mut Gates {
+    interest.hold(instance, pattern);
+    let added = interest.added(instance, pattern).unwrap_or_default();
+    gates.entry(pattern.clone()).or_insert_with(|| Gates::new(added))
 }
 
 /// Returns the queue group that a subscription with these patterns joins. It then has no other pattern.

@@ -6,7 +6,7 @@ use bellwether_message::{Instance, Pattern, Source};
 use tokio::sync::watch;
 
 use super::{Broker, Exchange, LastSeq};
-use crate::gates::{CLOSED, SourceSlot};
+use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::interest::Interest;
 use crate::pattern_group::PatternGroup;
 use crate::ring::CursorId;
@@ -64,7 +64,18 @@ impl Broker {
 
     /// The patterns that this node has subscriptions for. Hold the guard only briefly, because it blocks subscribing.
     pub fn interest(&self) -> MutexGuard<'_, Interest> {
-        self.inner.interest.lock()
+        self.interest_in(Scope::Mesh)
+    }
+
+    /// The patterns for which the sources of a scope are asked. Hold the guard only briefly.
+    pub fn interest_in(&self, scope: Scope) -> MutexGuard<'_, Interest> {
+        self.inner.interest.lock(scope)
+    }
+
+    /// Begins to keep the interest of [`Scope::Zone`]. Call it before a source of that scope is attached.
+    pub fn enter_zone(&self) {
+        let exchanges = &self.inner.exchanges;
+        exchanges.iter().for_each(|exchange| exchange.lock().enter_zone());
     }
 
     /// The version of the interest, as a receiver that is notified of changes.
@@ -72,11 +83,11 @@ impl Broker {
         self.inner.interest.watch()
     }
 
-    /// Whether the topic matches a subscription of this node or a queue group of any node.
+    /// Whether the topic matches a subscription or tap of this node, or a queue group of any node.
     pub fn is_wanted(&self, instance: Instance, topic: &str) -> bool {
         let mut state = self.exchange(instance).lock();
         let route = state.routes.lookup(topic.as_bytes(), 0);
-        !(route.groups.is_empty() && route.queue_groups.is_empty())
+        !route.is_empty()
     }
 }
 

@@ -11,6 +11,7 @@ mod node;
 mod secret;
 mod seeds;
 mod storage;
+mod zones;
 
 use std::path::{Path, PathBuf};
 

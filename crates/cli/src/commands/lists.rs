@@ -15,6 +15,10 @@ use crate::table::Columns;
 const MEMBERS: Columns = Columns("NODE EPOCH ADDRESS STATE IN OUT VERSION");
 /// The columns of `members` on a terminal, whose reader wants to know first which node is unwell, and why.
 const MEMBERS_FOR_PEOPLE: Columns = Columns("NODE STATE PROBLEMS ADDRESS IN OUT VERSION EPOCH");
+/// The columns of `members --all`.
+const ALL_MEMBERS: Columns = Columns("NODE ZONE EPOCH ADDRESS STATE IN OUT VERSION");
+const ZONES: Columns =
+    Columns("ZONE STATE NODES UP=nodes_up RELAY REMOTE=remote_relay RTT_US=round_trip_us AWAY_MS PROBLEM");
 const INSTANCES: Columns = Columns(
     "INSTANCE PUBLISHED DELIVERED FORWARDED RECEIVED DROPPED SUBSCRIPTIONS OVERFLOW BACKLOG=backlog_messages \
      BYTES=backlog_bytes STORAGE PURPOSE",
@@ -28,6 +32,9 @@ const SUBSCRIBERS_FOR_PEOPLE: Columns =
 /// List the members of the mesh, as one node sees them
 #[derive(Debug, Args)]
 pub(crate) struct Members {
+    /// List the members of other zones, too, instead of one row for each zone
+    #[arg(long)]
+    all: bool,
     #[command(flatten)]
     node: NodeOptions,
 }
@@ -37,12 +44,29 @@ impl Members {
         block_on(async {
             let client = self.node.connect().await?;
             let members = self.node.send(&client, Method::Get, "/v1/members", "").await?;
-            members.print_list(match output::columns() {
+            if self.node.format() == Format::Json {
+                return members.print_list(MEMBERS);
+            }
+            let mut rows: Vec<Value> = members.parse()?;
+            let own = rows.iter().find(|row| row["state"] == "self");
+            let zone = own.and_then(|own| own.get("zone")).filter(|_| !self.all).cloned();
+            rows.retain(|row| {
+                zone.as_ref()
+                    .zip(row.get("zone"))
+                    .is_none_or(|(own, theirs)| own == theirs)
+            });
+            let columns = match output::columns() {
+                _ if self.all => ALL_MEMBERS,
                 Some(_) => MEMBERS_FOR_PEOPLE,
                 None => MEMBERS,
-            })?;
-            if self.node.format() == Format::Json {
-                return Ok(());
+            };
+            print_table(columns, &rows)?;
+            if zone.is_some() {
+                output::print("")?;
+                self.node
+                    .send(&client, Method::Get, "/v1/zones", "")
+                    .await?
+                    .print_list(ZONES)?;
             }
             // The list lacks nodes that cannot join, and a node that cannot join lists no other: print the reason.
             for problem in join_problems::seeds(&client).await {

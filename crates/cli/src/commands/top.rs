@@ -91,7 +91,7 @@ impl Top {
 
     /// Prints one table, with rates for the nodes that send two snapshots in time.
     async fn print(client: Client, mut state: State) -> Result<(), Failure> {
-        let members = client.members().await?;
+        let members = snapshots::members(&client).await?;
         let mut mesh = Mesh::default();
         let collecting = snapshots::collect(&client, &members, |snapshot| mesh.update(snapshot, Instant::now()));
         if let Some(reason) = collecting.await? {

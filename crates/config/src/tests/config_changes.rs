@@ -50,7 +50,7 @@ fn changes_are_listed_by_key_and_by_when_they_take_effect() {
 fn everything_else() -> Config {
     let mut text = String::from(
         "name = \"b\"\ncluster = \"other\"\nlisten = \"127.0.0.1:1\"\nadvertise = \"127.0.0.1:2\"\nhttp = \"off\"\n\
-         nats = \"127.0.0.1:3\"\nnats_advertise = \"off\"\nnats_origin_headers = false\n\
+         zone = \"z\"\nnats = \"127.0.0.1:3\"\nnats_advertise = \"off\"\nnats_origin_headers = false\n\
          socket = \"/s\"\ntls_certificate = \"c\"\ntls_key = \"k\"\n\
          insecure_doors = true\nhttp_hosts = [\"h\"]\nseeds = [\"b:1\"]\ndata_dir = '/d \"a\"\\b'\ngossip_interval_ms = 300\n\
          drain_timeout_ms = 1\nlog = \"debug\"\n\

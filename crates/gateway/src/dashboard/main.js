@@ -12,6 +12,7 @@ import { Groups } from './groups.js';
 import { Instances } from './instances.js';
 import { listenToKeys } from './keys.js';
 import { Members } from './members.js';
+import { Zones } from './zones.js';
 import { Mesh, instanceTotals } from './mesh.js';
 import { getJson } from './node.js';
 import { PublishForm } from './publish_form.js';
@@ -56,6 +57,7 @@ const subscriptions = new Subscriptions(invalidate, () => tail.subscriptions);
 const streams = new Streams(invalidate);
 const endpoints = new Endpoints(invalidate);
 const members = new Members(choose);
+const zones = new Zones();
 const topology = new Topology(choose);
 const instances = new Instances(redraw);
 const deadLetters = new DeadLetters({ mesh, invalidate });
@@ -149,6 +151,7 @@ function draw() {
   showMetrics();
   showScope();
   members.show(mesh, scope);
+  zones.show(mesh);
   topology.show(mesh, scope);
   frame = requestAnimationFrame(drawRest);
 }

@@ -118,7 +118,10 @@ export class Mesh {
   #links = new Map();
 
   /** Updates the members from the viewer node's list. Nodes that have left are missing in it. */
-  setMembers(members) {
+  setMembers(all) {
+    // Other zones send no snapshots, and have a table of their own.
+    const zone = all.find((member) => member.state === 'self')?.zone;
+    const members = all.filter((member) => member.zone === undefined || member.zone === zone);
     for (const member of members) {
       if (member.state === 'self') this.viewer = member.node;
       this.#setState(this.#node(member.node), member.state);

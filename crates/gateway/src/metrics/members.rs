@@ -1,6 +1,7 @@
 //! Membership and links: states of members, unconfirmed interest, gossip, rejected connections, and the lanes of each
 //! link, as measured by QUIC.
 
+use bellwether::status::OtherZone;
 use bellwether::{GossipFigures, LaneFigures, MemberState, Node};
 
 use super::exposition::{Exposition, Metric, metrics};
@@ -42,11 +43,40 @@ const LANES: [Metric<LaneFigures>; 6] = metrics! {
     bellwether_lane_mtu_bytes: |lane| lane.mtu_bytes;
 };
 
+const ZONES: [Metric<OtherZone>; 5] = metrics! {
+    /// Whether another zone cannot be reached, although its nodes have not stopped.
+    bellwether_zone_unreachable: |zone| u8::from(zone.is_unreachable());
+    /// Members of another zone.
+    bellwether_zone_nodes: |zone| zone.nodes;
+    /// Members of another zone that are not down.
+    bellwether_zone_nodes_up: |zone| zone.nodes_up;
+    /// Round-trip time between the relays; 0 while the zone is not up.
+    bellwether_zone_round_trip_seconds: |zone| zone.round_trip_us as f64 / 1e6;
+    /// Instances for which the line from another zone was too slow within the last minute.
+    bellwether_zone_slow_instances: |zone| zone.slow.len();
+};
+
+fn write_zones(zones: Vec<OtherZone>, out: &mut Exposition) {
+    let received = zones.iter().flat_map(|other| {
+        let labels = |instance| format!("zone=\"{}\",instance=\"{instance}\"", other.zone);
+        other
+            .received_bytes
+            .iter()
+            .map(move |(instance, bytes)| (labels(instance), *bytes))
+    });
+    let help = "Bytes of messages that this node has read from another zone as a relay.";
+    out.family("bellwether_zone_received_bytes_total", help, received);
+    let zones = zones
+        .into_iter()
+        .map(|other| (format!("zone=\"{}\"", other.zone), other));
+    out.table(&ZONES, &zones.collect::<Vec<_>>());
+}
+
 pub(super) fn write_members(node: &Node, out: &mut Exposition) {
     let build = format!("node=\"{}\",version=\"{}\"", node.id(), node.version());
     let help = "The version of the program; always 1.";
     out.family("bellwether_build_info", help, [(build, 1)]);
-    let members = node.members();
+    let members = node.zone_members();
     let states = [
         (MemberState::Own, "self"),
         (MemberState::Alive, "alive"),
@@ -65,6 +95,9 @@ pub(super) fn write_members(node: &Node, out: &mut Exposition) {
     out.family("bellwether_interest_unconfirmed", help, interest);
     out.singles(&GOSSIP, &node.gossip());
     out.singles(&NODE, node);
+    if node.zone_of(node.id()).is_some() {
+        write_zones(node.other_zones(), out);
+    }
 
     // Both directions, since a link that is up only one way carries only half of the messages.
     let others = members.iter().filter(|member| member.state != MemberState::Own);

@@ -84,6 +84,20 @@ pub(super) fn of_acceptor() -> TransportConfig {
     transport
 }
 
+/// The parameters of a connection that a relay of another zone has dialed. Unlike on a link, the acceptor sends the
+/// messages, so it needs the congestion control of the lane.
+pub(super) fn of_line_acceptor(lane: Lane) -> TransportConfig {
+    let mut transport = of_dialer(lane);
+    transport
+        .keep_alive_interval(None)
+        .max_concurrent_bidi_streams(VarInt::from_u32(1));
+    if lane == Lane::Urgent {
+        // There is no gossip on a line, and its bytes may be paid for.
+        transport.ack_frequency_config(None);
+    }
+    transport
+}
+
 /// The parameters that all connections share. `sends_little`: path MTU discovery has the [`COARSE_PRECISION`].
 fn common(max_packet: u16, sends_little: bool) -> TransportConfig {
     let mut mtu = MtuDiscoveryConfig::default();

@@ -1,6 +1,6 @@
 //! Certificates of nodes: how they are issued, and the meaning of their names.
 
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, ZoneName};
 use bellwether_protocol::feature::{Feature, Features};
 use quinn::Connection;
 use rcgen::{
@@ -21,6 +21,8 @@ const ID_SUFFIX: &str = ".node";
 const CLUSTER_SUFFIX: &str = ".cluster";
 /// Suffix of the names that state the node's features in its certificate.
 const FEATURE_SUFFIX: &str = ".feature";
+/// Suffix of the name that states the node's zone, if it has one.
+const ZONE_SUFFIX: &str = ".zone";
 /// Longest part of the cluster's name in one label of that name. A label has at most 63 bytes.
 const CLUSTER_LABEL_BYTES: usize = 32;
 /// PKCS #8 v1 header that precedes a raw Ed25519 seed (RFC 8410).
@@ -55,11 +57,13 @@ impl Authority {
         &self,
         node: &NodeId,
         cluster: &str,
+        zone: Option<&ZoneName>,
     ) -> Result<(CertificateDer<'static>, KeyPair), IdentityError> {
         // With Ed25519, certificates and signatures have a constant length.
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut names = vec![name_of(node), COMMON_NAME.to_owned(), cluster_name(cluster)];
         names.extend(Feature::ALL.map(|feature| format!("{}{FEATURE_SUFFIX}", feature.name())));
+        names.extend(zone.map(|zone| format!("{zone}{ZONE_SUFFIX}")));
         let mut params = CertificateParams::new(names)?;
         params.distinguished_name = distinguished_name("bellwether node");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -97,6 +101,13 @@ pub(crate) fn certified_node(connection: &Connection) -> Option<NodeId> {
     let leaf = EndEntityCert::try_from(chain.first()?).ok()?;
     let id = leaf.valid_dns_names().find_map(|name| name.strip_suffix(ID_SUFFIX))?;
     NodeId::new(id).ok()
+}
+
+/// The zone in the certificate that the other end has proven to own. A node that names one answers requests about zones.
+pub(crate) fn certified_zone(connection: &Connection) -> Option<ZoneName> {
+    let chain = certificate_chain(connection)?;
+    let leaf = EndEntityCert::try_from(chain.first()?).ok()?;
+    ZoneName::new(leaf.valid_dns_names().find_map(|name| name.strip_suffix(ZONE_SUFFIX))?).ok()
 }
 
 /// The features in the certificate that the other end has proven to own.
@@ -147,7 +158,7 @@ mod tests {
 
     fn leaf(cluster: &str) -> CertificateDer<'static> {
         let authority = Authority::new(&[7; 32]).unwrap();
-        authority.issue(&NodeId::new("a").unwrap(), cluster).unwrap().0
+        authority.issue(&NodeId::new("a").unwrap(), cluster, None).unwrap().0
     }
 
     #[test]

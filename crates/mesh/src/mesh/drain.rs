@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::Mesh;
 use crate::close::Close;
 use crate::links::Command;
+use crate::zones;
 
 /// Interval at which a draining node checks whether its peers have everything.
 const DRAIN_POLL: Duration = Duration::from_millis(10);
@@ -23,6 +24,7 @@ impl Mesh {
         // Every member that is present at any moment of the drain has to confirm everything, even if it goes down
         // meanwhile, unless it leaves.
         let mut awaited = BTreeSet::new();
+        let mut leaving = Box::pin(zones::leave(&self.shared));
         let unconfirmed = loop {
             // Links may come back while this waits. Each is notified, and its feeds are ended, once.
             for session in self.shared.links.sessions() {
@@ -34,12 +36,15 @@ impl Mesh {
             }
             let undrained = self.undrained_peers();
             awaited.extend(undrained.iter().cloned());
-            awaited.retain(|node| !self.is_drained(node) && self.shared.has_member(|member| member.node == *node));
+            let members = self.members();
+            let is_member = |node: &NodeId| members.binary_search_by(|member| member.node.cmp(node)).is_ok();
+            awaited.retain(|node| !self.is_drained(node) && is_member(node));
             if undrained.is_empty() || Instant::now() >= deadline {
                 break awaited.into_iter().collect();
             }
-            tokio::time::sleep(DRAIN_POLL).await;
+            let _ = tokio::time::timeout(DRAIN_POLL, &mut leaving).await;
         };
+        drop(leaving);
         let close = self
             .shared
             .endpoints
@@ -57,8 +62,11 @@ impl Mesh {
         others.filter(|node| !self.is_drained(node)).collect()
     }
 
-    /// Whether a node has acknowledged everything on the link to it.
+    /// Whether a node has acknowledged everything, on the link to it or from another zone.
     fn is_drained(&self, node: &NodeId) -> bool {
+        if self.shared.zones.as_ref().is_some_and(|zones| zones.is_drained(node)) {
+            return true;
+        }
         let link = self.shared.links.to_node(node);
         let has_copies = || self.shared.copies.as_ref().is_none_or(|copies| copies.is_drained(node));
         link.is_some_and(|session| session.is_drained()) && has_copies()

@@ -29,13 +29,14 @@ impl Mesh {
     pub(crate) fn reach(&self, node: &NodeId, instance: Instance, patterns: &[Pattern]) -> Reach {
         let is_it = |member: &&Member| member.node == *node;
         // The members must not stay borrowed while a link is asked.
-        let Some(member) = self.shared.members.borrow().iter().find(is_it).cloned() else {
+        let Some(member) = self.shared.all_members().borrow().iter().find(is_it).cloned() else {
             return Reach::Unknown;
         };
         let upstream = self.shared.sources.of(node);
         let is_linked = |source: &Source| {
             let session = self.shared.links.to_node(node);
-            session.is_some_and(|session| session.peer == *source)
+            let other = self.shared.in_other_zone(node);
+            session.is_some_and(|session| session.peer == *source) || (other.is_some() && member.outbound)
         };
         match upstream.filter(|_| member.inbound && member.state != MemberState::Down) {
             Some(upstream) if self.shared.broker.is_confirmed(upstream.slot, instance, patterns) => Reach::Arriving {
@@ -81,12 +82,14 @@ impl Mesh {
     /// do not count; ask the broker about them.
     pub fn may_want(&self, instance: Instance, topic: &str) -> bool {
         let sessions = self.shared.links.sessions();
+        // What other zones want is part of the interest of the members that pass it on.
+        let is_living = |member: &Member| !matches!(member.state, MemberState::Own | MemberState::Down);
         let is_known = |node: &NodeId| {
             let mut theirs = sessions.iter().filter(|session| session.peer.node == *node);
             theirs.any(|session| session.is_interest_known())
         };
         sessions.iter().any(|session| session.wants_topic(instance, topic))
-            || !self.other_live_members().iter().all(is_known)
+            || !self.shared.members_where(is_living).iter().all(is_known)
     }
 
     /// Known nodes that have not confirmed to send everything that matches the patterns. Nodes that are down are left
@@ -102,14 +105,14 @@ impl Mesh {
             .collect()
     }
 
-    /// Whether every node that is alive has confirmed to send everything that this node's subscriptions of the instance
+    /// Whether every node of this zone that is alive has confirmed to send everything that this node's subscriptions of the instance
     /// match.
     pub fn is_interest_confirmed(&self, instance: Instance) -> bool {
         let alive = self.alive_members();
         alive.iter().all(|node| self.has_confirmed_all(node, instance))
     }
 
-    /// For each member that is alive, the number of instances for which it has not confirmed yet to send everything
+    /// For each member of this zone that is alive, the number of instances for which it has not confirmed yet to send everything
     /// that is wanted here.
     pub fn unconfirmed_instances(&self) -> Vec<(NodeId, usize)> {
         let unconfirmed = |node: NodeId| {

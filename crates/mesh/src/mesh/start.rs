@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
-use bellwether_message::{KeyRing, Source};
+use bellwether_message::{KeyRing, Source, ZoneName};
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::roster::Roster;
@@ -29,6 +29,7 @@ use crate::supervisor::Supervisor;
 use crate::unauthenticated::UnauthenticatedPeers;
 use crate::wakeups::Wakeups;
 use crate::work_stream::WorkStream;
+use crate::zones::Zones;
 
 /// Gossip that has named no new node for this many intervals is taken to have named all of them.
 const SETTLE_INTERVALS: u32 = 3;
@@ -39,6 +40,8 @@ const SETTLE_INTERVALS: u32 = 3;
 pub struct MeshSettings {
     /// Name of the cluster. Nodes of different clusters never link.
     pub cluster: String,
+    /// Zone of the node. It is linked only with nodes that have the same zone or none. Default: none.
+    pub zone: Option<ZoneName>,
     /// Keyring of the cluster.
     pub keyring: Arc<KeyRing>,
     /// UDP address to listen on; port 0 takes a free one.
@@ -64,6 +67,7 @@ impl MeshSettings {
     pub fn new(cluster: &str, keyring: Arc<KeyRing>, listen: SocketAddr) -> Self {
         Self {
             cluster: cluster.to_owned(),
+            zone: None,
             keyring,
             listen,
             listen_also: None,
@@ -89,7 +93,7 @@ impl Mesh {
         sockets: Arc<dyn SocketFactory>,
     ) -> Result<Self, MeshError> {
         let own = Source::clone(broker.source());
-        let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster)?;
+        let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, settings.zone.as_ref())?;
         let (unauthenticated, wakeups) = (Arc::new(UnauthenticatedPeers::default()), Wakeups::default());
         let address = settings.listen;
         let bind_error = |source: io::Error| match source.kind() {
@@ -112,6 +116,13 @@ impl Mesh {
             outbound: true,
             version: settings.program_version.clone(),
         };
+        let sources = match settings.zone {
+            Some(_) => {
+                broker.enter_zone();
+                Upstreams::of_zones(broker.clone())
+            }
+            None => Upstreams::new(broker.clone()),
+        };
         let shared = Arc::new(Shared {
             cluster: settings.cluster.clone(),
             program_version: settings.program_version,
@@ -119,7 +130,8 @@ impl Mesh {
             replacing_keyring: Mutex::default(),
             advertise,
             endpoints,
-            sources: Upstreams::new(broker.clone()),
+            sources,
+            zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
             confirmations: watch::Sender::default(),
             broker,
             links: Links::default(),

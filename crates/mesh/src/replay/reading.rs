@@ -86,7 +86,7 @@ impl Reading<'_> {
     }
 
     async fn read_from_source(&mut self) -> Result<(), ReplayError> {
-        let (source, mut members) = (self.source.clone(), self.shared.members.subscribe());
+        let (source, mut members) = (self.source.clone(), self.shared.all_members().subscribe());
         let gone = async {
             let is_up = |member: &Member| {
                 member.node == source.node && member.epoch == source.epoch && member.state != MemberState::Down

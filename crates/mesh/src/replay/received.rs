@@ -20,6 +20,7 @@ use crate::control_stream;
 use crate::dial::LinkError;
 use crate::reader::{StreamError, read_preface};
 use crate::shared::Shared;
+use crate::zones::{LOST, NOT_PASSED_ON};
 
 /// Time limit for each part of an answer, the search for the beginning included. A peer that exceeds it counts as not
 /// asked. While live messages use up the whole link, no replay advances.
@@ -119,6 +120,34 @@ async fn silence(connection: &Connection, send: &SendStream) {
     }
 }
 
+/// The turns of the replays of a node, one of them, and a stream with its connection.
+type Opened = (
+    Arc<Semaphore>,
+    Option<OwnedSemaphorePermit>,
+    (Connection, SendStream, RecvStream),
+);
+
+/// Waits for a turn, and opens a stream to a source or to the holder of a copy.
+async fn open(shared: &Shared, holder: Option<&NodeId>, source: &Source, lane: Lane) -> Result<Opened, ReplayError> {
+    let other = shared.in_other_zone(&source.node);
+    if let Some(other) = other.filter(|other| holder.is_none() && other.epoch == source.epoch) {
+        let turn = other.replay_turns.clone().acquire_owned().await.ok();
+        let stream = other.open(shared, &source.node, lane).await;
+        return Ok((other.replay_turns, turn, stream.ok_or(ReplayError::NotLinked)?));
+    }
+    let linked = shared.links.to_node(holder.unwrap_or(&source.node));
+    let linked = linked.filter(|session| holder.is_some() || session.peer == *source);
+    let session = linked.ok_or(ReplayError::NotLinked)?;
+    let turns = session.replay_turns(lane);
+    let turn = tokio::select! {
+        turn = turns.clone().acquire_owned() => turn.ok(),
+        () = session.closed() => return Err(ReplayError::NotLinked),
+    };
+    let connection = session.lane(shared, lane).await?;
+    let (send, recv) = connection.open_bi().await.map_err(LinkError::Connection)?;
+    Ok((turns, turn, (connection, send, recv)))
+}
+
 /// An answer of another node while it is received, in its turn.
 pub(super) struct PeerAnswer {
     recv: RecvStream,
@@ -135,17 +164,8 @@ impl PeerAnswer {
         source: &Arc<Source>,
         request: &ReplayRequest,
     ) -> Result<Self, ReplayError> {
-        let linked = shared.links.to_node(holder.unwrap_or(&source.node));
-        let linked = linked.filter(|session| holder.is_some() || session.peer == **source);
-        let session = linked.ok_or(ReplayError::NotLinked)?;
         let instance = Instance::from_index(request.instance).ok_or(ReceiveError::Header)?;
-        let turns = session.replay_turns(Lane::of(instance));
-        let turn = tokio::select! {
-            turn = turns.clone().acquire_owned() => turn.ok(),
-            () = session.closed() => return Err(ReplayError::NotLinked),
-        };
-        let connection = session.lane(shared, Lane::of(instance)).await?;
-        let (mut send, mut recv) = connection.open_bi().await.map_err(LinkError::Connection)?;
+        let (turns, turn, (connection, mut send, mut recv)) = open(shared, holder, source, Lane::of(instance)).await?;
         let requesting = async {
             match holder {
                 Some(_) => {
@@ -174,7 +194,9 @@ impl PeerAnswer {
                 () = silence(&connection, &send) => return Err(ReplayError::Silent),
             };
             answered.map_err(|err| match err {
-                ReadExactError::ReadError(ReadError::Reset(_)) => ReplayError::Refused,
+                ReadExactError::ReadError(ReadError::Reset(code)) if ![LOST, NOT_PASSED_ON].contains(&code) => {
+                    ReplayError::Refused
+                }
                 err => StreamError::ReadExact(err).into(),
             })?;
             if kind != [STREAM_DATA] {

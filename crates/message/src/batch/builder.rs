@@ -44,8 +44,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Creates a builder for messages that `key` has signed at their origin; `None`: unsigned.
-    pub(crate) fn signed_by(source: Arc<Source>, key: Option<KeyId>) -> Self {
+    /// Creates a builder for messages that `key` has signed; `None`: unsigned.
+    pub fn signed_by(source: Arc<Source>, key: Option<KeyId>) -> Self {
         Self {
             key,
             ..Self::new(source)

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::views::group_figures::GroupFigures;
 use crate::views::member::{ClientInfo, Member};
-use crate::{Epoch, Instance, NodeId, Pattern, Timestamp};
+use crate::views::zone::OtherZone;
+use crate::{Epoch, Instance, NodeId, Pattern, Timestamp, ZoneName};
 
 /// The state of one node at one moment. Counts are totals since the node started. For a rate, divide the difference of
 /// two counts by the difference of `uptime_ms`, both from snapshots of the same node and epoch.
@@ -47,9 +48,18 @@ pub struct Snapshot<
     /// Members that have failed and not returned, also those that are no longer listed.
     #[serde(default)]
     pub missing_nodes: Vec<NodeId>,
-    /// Members that the node knows, including itself.
+    /// Members that the node knows, including itself, without those of other zones.
     #[serde(default = "Vec::new")]
     pub members: Vec<Node>,
+    /// Zone of the node, if it has one. Snapshots stay in their zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<ZoneName>,
+    /// The other zones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_zones: Vec<OtherZone>,
+    /// Members without a zone, if the node has one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without_zone: Vec<NodeId>,
     /// Links that the node has opened.
     #[serde(default = "Vec::new")]
     pub links: Vec<Link<Lane>>,

@@ -248,6 +248,8 @@ async fn start_mesh(
 ) -> Result<Mesh, StartError> {
     let mut settings = MeshSettings::new(&config.cluster, ring, config.listen);
     settings.listen_also = config.second_address("listen").map(|address| address.ip());
+    // The configuration was checked.
+    settings.zone = config.zone.as_deref().and_then(|zone| zone.parse().ok());
     settings.advertise = config.advertise;
     settings.seeds = config.seeds.clone();
     settings.gossip_interval = config.gossip_interval;

@@ -179,7 +179,7 @@ impl Home {
         };
         // One without a link may be of any version.
         let is_able = |node: &NodeId| mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies));
-        let mut ranked = mesh.ranked_for(&stream.to_string());
+        let mut ranked = mesh.ranked_in_zone(&stream.to_string());
         ranked.retain(|node| node != self.own() && is_able(node));
         ranked
     }

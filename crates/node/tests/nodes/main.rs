@@ -26,3 +26,4 @@ mod streams;
 mod streams_of_the_mesh;
 mod subscription_health;
 mod work;
+mod zones;

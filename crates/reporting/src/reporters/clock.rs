@@ -78,7 +78,7 @@ pub(super) async fn run(node: ReportingNode) {
 
 /// Asks some other nodes for their time.
 async fn ask_others(node: &ReportingNode) -> Vec<Offset> {
-    let others = node.members().into_iter().filter(|member| {
+    let others = node.zone_members().into_iter().filter(|member| {
         let is_other = member.state != MemberState::Own && member.state != MemberState::Down;
         is_other && member.outbound
     });

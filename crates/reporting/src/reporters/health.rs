@@ -128,7 +128,7 @@ async fn raise(node: &ReportingNode, alerts: &mut BTreeMap<Resource, HostAlert>)
 
 /// Number of living members before this node that may be on the same host, by their address.
 fn nodes_before(node: &ReportingNode) -> u32 {
-    let members = node.members();
+    let members = node.zone_members();
     let own = members.iter().find(|member| member.state == MemberState::Own);
     let Some(own) = own.map(|own| own.address.ip()) else {
         return 0;

@@ -1,4 +1,4 @@
-//! Reports nodes that join, leave, fail and return.
+//! Reports nodes that join, leave, fail and return. Each zone reports its own nodes.
 //!
 //! [`ClusterWatch`] decides which changes to report, and which node reports them. This module feeds it events and
 //! publishes the results.
@@ -51,7 +51,7 @@ pub(super) async fn run(node: ReportingNode) {
 async fn found_all(mesh: &Mesh) {
     mesh.joined().await;
     let joined_at = Instant::now();
-    let mut members = mesh.watch_members();
+    let mut members = mesh.watch_zone_members();
     while mesh.has_unlinked_nodes() && joined_at.elapsed() < FOUND_WITHIN {
         let count = members.borrow_and_update().len();
         let next = members.wait_for(|members| members.len() > count);
@@ -110,7 +110,7 @@ impl Reporter {
         });
         let (mut alerts, mut lifecycle): (Option<Subscription>, Option<Subscription>) = (None, None);
         let mut has_subscribed = false;
-        let mut members = mesh.watch_members();
+        let mut members = mesh.watch_zone_members();
         members.mark_changed();
         let mut seen: Vec<ObservedMember> = Vec::new();
         let mut found_all = pin!(found_all(mesh));

@@ -104,7 +104,7 @@ async fn ask_members(
     epochs: &mut BTreeMap<NodeId, Epoch>,
     known: &mut BTreeMap<NodeId, MeshIdentity>,
 ) {
-    let members = node.members().into_iter();
+    let members = node.zone_members().into_iter();
     let living = members.filter(|member| member.state == MemberState::Alive);
     let before = std::mem::replace(epochs, living.map(|member| (member.node, member.epoch)).collect());
     known.retain(|node, _| epochs.contains_key(node) && epochs.get(node) == before.get(node));

@@ -96,7 +96,15 @@ pub(super) fn links(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
     // Missing links, by the nodes where they should begin and end, with the address to dial if it is known.
     let mut missing: BTreeMap<(&NodeId, &NodeId), Option<&str>> = BTreeMap::new();
     for (node, snapshot) in snapshots {
-        for peer in snapshots.keys().filter(|peer| *peer != node) {
+        // A node without a zone gets the snapshots of all zones, which are not linked with each other.
+        let is_near = |other: &Snapshot| {
+            snapshot
+                .zone
+                .as_ref()
+                .zip(other.zone.as_ref())
+                .is_none_or(|(one, other)| one == other)
+        };
+        for (peer, _) in snapshots.iter().filter(|(peer, other)| *peer != node && is_near(other)) {
             match snapshot.members.iter().find(|member| member.node == *peer) {
                 None => {
                     unknown.insert(format!("{node} does not know {peer}"));

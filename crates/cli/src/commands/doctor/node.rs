@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::clock::Clocks;
 use super::finding::{Finding, Verdict, shortened};
 use super::meshes::OtherMesh;
-use super::{groups, members, storage};
+use super::{groups, members, storage, zones};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::version::VERSION;
@@ -80,7 +80,7 @@ async fn collect(client: &Client, removes_foreign: bool) -> Result<MeshState, Ca
     let mut members = Vec::new();
     for _ in 0..ROUND_TRIPS {
         let started = Instant::now();
-        members = client.members().await?;
+        members = snapshots::members(client).await?;
         round_trip = round_trip.min(started.elapsed());
     }
     let mut mesh = MeshState {
@@ -126,7 +126,7 @@ impl MeshState {
                 .unwrap_or(0)
         };
         let to_queried_us = self.round_trip.as_micros() as u64;
-        vec![
+        let mut findings = vec![
             node_status(client, queried, &self.seed_problems),
             members::members(&self.members, queried, &self.snapshots),
             members::links(&self.snapshots),
@@ -138,7 +138,9 @@ impl MeshState {
             members::mtu(&self.snapshots),
             storage::check(&self.instances),
             groups::check(&self.snapshots),
-        ]
+        ];
+        findings.extend(queried.and_then(zones::check));
+        findings
     }
 }
 

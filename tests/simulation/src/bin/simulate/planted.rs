@@ -23,7 +23,8 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             Planted::CutFeedNotContinued,
             Planted::DamageNotMended,
         ];
-        others.contains(bug) || Planted::OUTAGES.contains(bug) || Planted::STREAMS.contains(bug)
+        let of_whole_nodes = [&Planted::OUTAGES[..], &Planted::STREAMS, &Planted::ZONES];
+        others.contains(bug) || of_whole_nodes.concat().contains(bug)
     };
     for bug in Planted::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
         plant(Some(*bug));

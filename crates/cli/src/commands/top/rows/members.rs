@@ -1,6 +1,6 @@
-//! The members of the mesh, a row each.
+//! The members of the mesh, a row each, and one row for each other zone.
 
-use bellwether_client::{InstanceSnapshot, Link, Snapshot};
+use bellwether_client::{InstanceSnapshot, Link, OtherZone, Snapshot};
 use tokio::time::Instant;
 
 use super::super::cell::Cell;
@@ -27,7 +27,36 @@ pub(in crate::commands::top) fn rows(mesh: &Mesh, now: Instant) -> Vec<Row> {
             health: Health::Bad,
         }
     });
-    reported.chain(unreported).collect()
+    let viewer = mesh.reporting(now).find(|known| !known.latest.other_zones.is_empty());
+    let zones = viewer.into_iter().flat_map(|viewer| &viewer.latest.other_zones);
+    reported.chain(unreported).chain(zones.map(zone)).collect()
+}
+
+/// Another zone: its nodes that are up in place of links, and the round trip between the relays.
+fn zone(zone: &OtherZone) -> Row {
+    let numbers = |count| std::iter::repeat_n(Cell::rate(None), count);
+    let problems: Vec<String> = Some(zone.problem.clone())
+        .filter(|text| !text.is_empty())
+        .into_iter()
+        .collect();
+    let known = [
+        Cell::text(&format!("zone:{}", zone.zone)),
+        Cell::text(&zone.state),
+        Cell::text(&summary(&problems)),
+    ];
+    let line = [
+        Cell::text(&format!("{}/{}", zone.nodes_up, zone.nodes)),
+        Cell::micros((zone.away_ms == 0).then_some(zone.round_trip_us)),
+    ];
+    let cells = known.into_iter().chain(numbers(5)).chain(line).chain(numbers(3));
+    Row {
+        cells: cells.chain(std::iter::repeat_n(Cell::text(""), 3)).collect(),
+        health: match zone.is_unreachable() {
+            true => Health::Bad,
+            false if zone.nodes_up < zone.nodes || !problems.is_empty() => Health::Poor,
+            false => Health::Fine,
+        },
+    }
 }
 
 fn member(mesh: &Mesh, known: &NodeSnapshots, now: Instant) -> Row {

@@ -1,0 +1,55 @@
+//! Checks the lines to other zones, and whether a mesh would be better off with zones. Pure.
+
+use bellwether_client::Snapshot;
+
+use super::finding::{Finding, Verdict, shortened};
+
+const CHECK: &str = "zones";
+/// Round trip in microseconds from which two nodes are taken to be at different sites.
+const FAR_US: u64 = 40_000;
+/// Number of members from which zones save much between sites.
+const MANY_MEMBERS: usize = 10;
+
+/// Checks the zones, as the queried node sees them. `None` if it has no zone, and needs none.
+pub(super) fn check(queried: &Snapshot) -> Option<Finding> {
+    let farthest = queried.links.iter().max_by_key(|link| link.round_trip_us);
+    let far = farthest.filter(|link| link.round_trip_us >= FAR_US && queried.members.len() >= MANY_MEMBERS);
+    let hint = far.map(|link| {
+        let (node, peer, ms) = (&queried.node, &link.peer, link.round_trip_us / 1_000);
+        format!(
+            "{node} and {peer} are {ms} ms apart: set `zone` to one name for each site, and each message crosses once"
+        )
+    });
+    let Some(own) = &queried.zone else {
+        return hint.map(|hint| Finding::ok(CHECK, hint));
+    };
+    let zones = &queried.other_zones;
+    let troubled = zones.iter().filter(|zone| !zone.problem.is_empty());
+    let problems = shortened(troubled.map(|zone| format!("{}: {}", zone.zone, zone.problem)), "; ");
+    let finding = if zones.iter().any(|zone| zone.is_unreachable()) {
+        Finding::new(CHECK, Verdict::Critical, problems)
+            .why("messages of that zone do not arrive; they follow once it is back, as far as its nodes retain them")
+            .advice("allow UDP between all nodes of both zones, in both directions; is the secret the same there?")
+    } else if !problems.is_empty() {
+        Finding::new(CHECK, Verdict::Warning, problems)
+            .why("messages of that zone arrive late, or not at all")
+            .advice("`bellwether members` and `bellwether top` show each zone with its relays")
+    } else if !queried.without_zone.is_empty() {
+        let nodes = shortened(queried.without_zone.iter().map(ToString::to_string), " ");
+        Finding::new(CHECK, Verdict::Warning, format!("without a zone: {nodes}"))
+            .why("these nodes exchange messages only with the nodes that they are linked with themselves")
+            .advice("update them, and set `zone` there")
+    } else {
+        let described = zones.iter().map(|zone| match zone.state.as_str() {
+            "up" => format!("{} ({} of {} up)", zone.zone, zone.nodes_up, zone.nodes),
+            state => format!("{} ({state})", zone.zone),
+        });
+        let others = match zones.is_empty() {
+            true => "no other zone is known: is a seed in one?".to_owned(),
+            false => format!("others: {}", shortened(described, ", ")),
+        };
+        let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+        Finding::ok(CHECK, format!("this is {own}; {others}{hint}"))
+    };
+    Some(finding)
+}

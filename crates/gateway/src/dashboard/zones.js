@@ -1,0 +1,43 @@
+// The table of the other zones.
+
+import { Children, byId, setText, tableRow } from './dom.js';
+import { count, duration, roundTrip } from './format.js';
+import { createBadge } from './members.js';
+
+/** For each state of a zone: the state of a member with the same colour, and the symbol. */
+const STATES = { up: ['alive', '●'], connecting: ['suspect', '▲'], unreachable: ['down', '✕'], stopped: ['unknown', '–'] };
+
+/** The other zones, as the node that serves this page sees them. */
+export function otherZones(mesh) {
+  return mesh.nodes.get(mesh.viewer)?.snapshot?.other_zones ?? [];
+}
+
+export class Zones {
+  #rows = new Children(byId('zones-table').tBodies[0], createZone);
+
+  show(mesh) {
+    const zones = otherZones(mesh);
+    byId('zones').hidden = zones.length === 0;
+    setText(byId('zones-title'), `Other zones, seen from ${mesh.nodes.get(mesh.viewer)?.snapshot?.zone ?? 'here'}`);
+    this.#rows.show(zones.map((zone) => ({ zone })), ({ zone }) => `zone ${zone.zone}`);
+  }
+}
+
+function createZone() {
+  const { element, cells } = tableRow(['State', 'Zone', 'Nodes up', 'Relays', 'Round trip', 'Problem'], ['Nodes up', 'Round trip']);
+  const [state, name, nodes, relays, trip, problem] = cells;
+  const badge = createBadge();
+  state.append(badge.element);
+  return {
+    element,
+    update({ zone }) {
+      const [colour, symbol] = STATES[zone.state] ?? ['unknown', '?'];
+      badge.update(colour, [symbol, zone.state], zone.away_ms > 0 ? ` for ${duration(zone.away_ms)}` : '');
+      setText(name, zone.zone);
+      setText(nodes, `${count(zone.nodes_up)} of ${count(zone.nodes)}`);
+      setText(relays, [zone.relay, zone.remote_relay].filter(Boolean).join(' – '));
+      setText(trip, zone.state === 'up' ? roundTrip(zone.round_trip_us) : '–');
+      setText(problem, zone.problem);
+    },
+  };
+}

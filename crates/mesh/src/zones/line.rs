@@ -1,0 +1,168 @@
+//! Lines: the connections that a relay dials to a node of another zone. They carry only requests of the relay.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_message::{Source, ZoneName};
+use bellwether_protocol::lane::Lane;
+use quinn::{Connection, SendStream, VarInt};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::serving::MAX_PASSED_ON;
+use super::{Zones, next_result};
+use crate::close::Close;
+use crate::dial::{Dialed, LinkError, exchange_hello, refusal};
+use crate::inbound::{self, Asker};
+use crate::session::LaneConnection;
+use crate::shared::Shared;
+
+/// Time limit for the handshake and the welcome together.
+pub(super) const DIAL_WITHIN: Duration = Duration::from_secs(5);
+
+/// A line that is up. Its connections are closed when it is dropped.
+pub(super) struct ZoneLine {
+    zone: ZoneName,
+    pub(super) peer: Source,
+    pub(super) address: SocketAddr,
+    /// The connection of the urgent lane. The line ends with it.
+    pub(super) connection: Connection,
+    /// The connections of the other lanes, which are dialed when they are first needed.
+    lanes: [LaneConnection; 2],
+}
+
+impl ZoneLine {
+    /// Dials a node of a zone.
+    pub(super) async fn dial(shared: &Shared, zone: &ZoneName, address: SocketAddr) -> Result<Self, LinkError> {
+        let (connection, peer) = dial(shared, zone, address, Lane::Urgent).await?;
+        Ok(Self {
+            zone: zone.clone(),
+            peer,
+            address,
+            connection,
+            lanes: Default::default(),
+        })
+    }
+
+    /// Returns the connection of a lane; `None` if it cannot be dialed at present.
+    pub(super) async fn lane(&self, shared: &Shared, lane: Lane) -> Option<Connection> {
+        let [events, bulk] = &self.lanes;
+        let connection = match lane {
+            Lane::Urgent => return Some(self.connection.clone()),
+            Lane::Events => events,
+            Lane::Bulk => bulk,
+        };
+        connection.forget_if_lost();
+        let cell = connection.cell();
+        let dialing = cell.get_or_try_init(|| async {
+            match dial(shared, &self.zone, self.address, lane).await? {
+                (connection, peer) if peer == self.peer => Ok(connection),
+                _ => Err(LinkError::Unexpected),
+            }
+        });
+        tokio::select! {
+            dialed = dialing => dialed.ok().cloned(),
+            _ = self.connection.closed() => None,
+        }
+    }
+
+    fn connections(&self) -> impl Iterator<Item = Connection> {
+        let others = self.lanes.iter().filter_map(|lane| lane.cell().get().cloned());
+        others.chain([self.connection.clone()])
+    }
+
+    /// Whether the certificates that the peer has shown are still trusted.
+    pub(super) fn is_trusted(&self, shared: &Shared) -> bool {
+        self.connections()
+            .all(|connection| shared.endpoints.trusts(&connection))
+    }
+
+    /// Whether the peer has closed the line because it has stopped cleanly.
+    pub(super) fn has_peer_left(&self) -> bool {
+        self.connection.close_reason().as_ref().and_then(Close::of) == Some(Close::Leaving)
+    }
+
+    pub(super) fn close(&self) {
+        let open = self
+            .connections()
+            .filter(|connection| connection.close_reason().is_none());
+        open.for_each(|connection| Close::Gone.close(&connection));
+    }
+}
+
+impl Drop for ZoneLine {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+async fn dial(
+    shared: &Shared,
+    zone: &ZoneName,
+    address: SocketAddr,
+    lane: Lane,
+) -> Result<(Connection, Source), LinkError> {
+    let dialing = async {
+        let (connecting, unrelated) = shared.endpoints.connect_line(lane, address)?;
+        let connection = connecting.await.map_err(|err| match unrelated.get() {
+            Some(node) => LinkError::Unrelated(node.clone()),
+            None => err.into(),
+        })?;
+        // Before the hello, which a node of this zone would take for a link.
+        if shared.other_zone_of(&connection).as_ref() != Some(zone) {
+            Close::Gone.close(&connection);
+            return Err(LinkError::OtherZone);
+        }
+        let welcomed = exchange_hello(shared, &connection, lane, 0).await;
+        let (send, recv, welcome) = welcomed.map_err(|err| refusal(shared, &connection).unwrap_or(err))?;
+        let dialed = Dialed {
+            connection,
+            send,
+            recv,
+            welcome,
+        };
+        match dialed.peer(None) {
+            // Keys may have been removed since the handshake.
+            _ if !shared.endpoints.trusts(&dialed.connection) => Err(LinkError::KeyRemoved),
+            Some((peer, _)) => Ok((dialed.connection, peer)),
+            None => Err(LinkError::Unexpected),
+        }
+    };
+    timeout(DIAL_WITHIN, dialing).await.unwrap_or(Err(LinkError::NoAnswer))
+}
+
+/// Serves a connection that a node of another zone has dialed, until it is lost. That node accepts connections at
+/// `address`.
+pub(crate) async fn serve_line(
+    (shared, zones): (&Arc<Shared>, &Zones),
+    asker: Asker,
+    address: SocketAddr,
+    mut control: SendStream,
+) -> Close {
+    let connection = &asker.connection;
+    if let Some(zone) = &asker.other_zone {
+        zones.on_contact(zone, address, shared.started.elapsed());
+    }
+    connection.set_max_concurrent_bi_streams(VarInt::from_u32(MAX_PASSED_ON));
+    if !inbound::welcome(shared, &mut control, Vec::new()).await {
+        return Close::Gone;
+    }
+    let mut keyring = shared.keyring.subscribe();
+    keyring.mark_changed();
+    let mut answers = JoinSet::new();
+    loop {
+        tokio::select! {
+            Ok(()) = keyring.changed() => {
+                if !shared.endpoints.trusts(connection) {
+                    return Close::KeyRemoved;
+                }
+            }
+            opened = connection.accept_bi() => {
+                let Ok((send, recv)) = opened else { return Close::Gone };
+                answers.spawn(inbound::answer(shared.clone(), asker.clone(), send, recv));
+            }
+            () = next_result(&mut answers) => {}
+        }
+    }
+}

@@ -1,0 +1,162 @@
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use bellwether_broker::{Broker, Delivery, Scope, Subscription, Tap};
+use bellwether_message::{Draft, Instance, KeyRing, Pattern, Topic};
+use bytes::BytesMut;
+
+use super::*;
+use crate::replay::ReplayStart;
+use crate::testing::{SECRET, broker, keyring};
+use crate::upstream::Upstreams;
+
+const EVENTS: Instance = Instance::Events;
+
+/// An origin, and a node of another zone with a subscription to `t`.
+struct Ends {
+    keyring: Arc<KeyRing>,
+    origin: Broker,
+    broker: Broker,
+    sources: Upstreams<()>,
+    subscription: Subscription,
+}
+
+struct Stream {
+    tap: Tap,
+    sender: ZoneSender,
+    patterns: PatternReceiver,
+    reader: ZoneReader<()>,
+}
+
+impl Ends {
+    fn new() -> Self {
+        let keyring = keyring(&[SECRET]);
+        let (origin, broker) = (broker("a", &keyring), broker("b", &keyring));
+        origin.enter_zone();
+        broker.enter_zone();
+        let sources = Upstreams::of_zones(broker.clone());
+        sources.accept_relayed(origin.source(), false).unwrap();
+        Self {
+            subscription: broker.subscribe(EVENTS, [Pattern::new("t").unwrap()]).unwrap(),
+            keyring,
+            origin,
+            broker,
+            sources,
+        }
+    }
+
+    fn context(&self) -> ReadContext<'_, ()> {
+        ReadContext {
+            broker: &self.broker,
+            sources: &self.sources,
+            cluster: "c",
+            keyring: &self.keyring,
+        }
+    }
+
+    fn open(&self) -> Stream {
+        let mut stream = Stream {
+            tap: self.origin.tap(EVENTS, Scope::Zone),
+            sender: ZoneSender::default(),
+            patterns: PatternReceiver::default(),
+            reader: ZoneReader::new(EVENTS),
+        };
+        self.carry(&mut stream);
+        stream
+    }
+
+    /// Carries the frames of both directions. Returns the number of bytes from the sender.
+    fn carry(&self, stream: &mut Stream) -> usize {
+        let (mut out, mut items) = (BytesMut::new(), Vec::new());
+        stream.reader.announce(&self.broker, &mut out);
+        stream.patterns.take(out.split().freeze(), &stream.tap).unwrap();
+        let _ = stream
+            .tap
+            .poll_take(&mut Context::from_waker(Waker::noop()), &mut items);
+        stream.sender.put(items, &self.origin.sealer(EVENTS), &mut out);
+        let bytes = out.len();
+        stream.reader.take(out.freeze(), &self.context()).unwrap();
+        bytes
+    }
+
+    fn publish(&self, topic: &str) {
+        let draft = Draft::new(Topic::new(topic).unwrap(), "e").text("x");
+        self.origin.publish(EVENTS, &draft).unwrap();
+    }
+
+    fn delivered(&mut self) -> Vec<String> {
+        let all = std::iter::from_fn(|| self.subscription.try_next());
+        all.map(|delivery| match delivery {
+            Delivery::Message(message) => message.seq().to_string(),
+            Delivery::Gap(gap) => format!("{}-{} {}", gap.first, gap.last, gap.cause),
+            other => panic!("{other:?}"),
+        })
+        .collect()
+    }
+
+    /// Delivers message 1, loses message 2 with the stream, and has message 3 on a new stream.
+    fn with_a_hole() -> (Self, Stream) {
+        let mut ends = Self::new();
+        let mut first = ends.open();
+        ends.publish("t");
+        ends.carry(&mut first);
+        ends.publish("t");
+        let mut second = ends.open();
+        ends.publish("t");
+        ends.carry(&mut second);
+        assert_eq!(ends.delivered(), ["1"]);
+        (ends, second)
+    }
+}
+
+#[test]
+fn unwanted_messages_cost_no_bytes_and_are_no_gap() {
+    let mut ends = Ends::new();
+    let mut stream = ends.open();
+    ends.publish("other");
+    assert_eq!(ends.carry(&mut stream), 0);
+    ends.publish("t");
+    ends.carry(&mut stream);
+    assert_eq!(ends.delivered(), ["2"]);
+}
+
+#[test]
+fn a_message_that_comes_through_two_relays_is_delivered_once() {
+    let mut ends = Ends::new();
+    let (mut first, mut second) = (ends.open(), ends.open());
+    ends.publish("t");
+    ends.carry(&mut first);
+    ends.publish("t");
+    ends.carry(&mut second);
+    ends.carry(&mut first);
+    assert_eq!(ends.delivered(), ["1", "2"]);
+}
+
+#[test]
+fn later_messages_wait_for_the_replay_of_a_hole() {
+    let (mut ends, mut stream) = Ends::with_a_hole();
+    let hole = stream.reader.next_hole(&ends.context(), Duration::ZERO).unwrap();
+    assert_eq!((hole.request.start, hole.request.through), (ReplayStart::Seq(2), 2));
+    let mut kept = Vec::new();
+    ends.origin.read_feed(EVENTS, 2, 1, &mut kept);
+    let replayed: VecDeque<_> = kept.into_iter().map(Delivery::Message).collect();
+    stream
+        .reader
+        .on_replayed(&hole, (replayed, 2), &ends.context())
+        .unwrap();
+    assert_eq!(ends.delivered(), ["2", "3"]);
+    assert!(!stream.reader.has_holes());
+}
+
+#[test]
+fn a_hole_whose_origin_stays_away_becomes_an_exact_gap() {
+    let (mut ends, mut stream) = Ends::with_a_hole();
+    for now in [0, 5, 15].map(Duration::from_secs) {
+        assert!(ends.delivered().is_empty());
+        let hole = stream.reader.next_hole(&ends.context(), now).unwrap();
+        stream.reader.on_request_over(&hole, &ends.context(), now).unwrap();
+    }
+    assert_eq!(ends.delivered(), ["2-2 unreachable", "3"]);
+}

@@ -1,0 +1,85 @@
+//! Goal: zones survive the loss of their relays, and an operator sees what is wrong. Method: two zones of processes.
+
+use bellwether_tests::deadline::{eventually, patiently};
+use bellwether_tests::{Lab, Process, wait_until_linked};
+use serde_json::Value;
+
+/// Starts nodes, each in the zone that the first letter of its name stands for.
+async fn zones(lab: &Lab, names: &[&str]) -> Vec<Process> {
+    let mut nodes: Vec<Process> = Vec::new();
+    for name in names {
+        let mut command = lab.node(name).option("--zone", &name[..1]).with_integration();
+        if let Some(first) = nodes.first() {
+            command = command.seed(first.mesh());
+        }
+        nodes.push(command.start().await);
+    }
+    wait_until_linked(&nodes).await;
+    nodes
+}
+
+async fn other_zone(node: &Process) -> Value {
+    node.client().await.list::<Value>("/v1/zones").await.remove(0)
+}
+
+#[tokio::test]
+async fn messages_are_late_but_complete_when_the_relays_of_both_zones_are_killed() {
+    let lab = Lab::default();
+    let mut nodes = zones(&lab, &["a1", "a2", "a3", "b1", "b2", "b3"]).await;
+    let line = other_zone(&nodes[5]).await;
+    let is_relay = |node: &Process| line["relay"] == node.name() || line["remote_relay"] == node.name();
+    let mut relays: Vec<Process> = nodes.extract_if(.., |node| is_relay(node)).collect();
+    let mut stream = nodes[3].client().await.subscribe(&["events/t"]).await;
+    assert_eq!(stream.live(), (6, 6));
+    let mut publisher = nodes[0].client().await;
+    for number in 0..100 {
+        if number == 50 {
+            for relay in &mut relays {
+                relay.kill().await;
+            }
+        }
+        publisher.publish("events", "t", number.to_string()).await;
+    }
+    for number in 0..100 {
+        assert_eq!(stream.message().await.text(), number.to_string());
+    }
+}
+
+#[tokio::test]
+async fn a_zone_that_is_away_raises_one_alert_and_catches_up() {
+    let lab = Lab::default();
+    let nodes = zones(&lab, &["a1", "b1", "b2"]).await;
+    let (here, there) = (&nodes[0], &nodes[1..]);
+    for (command, words) in [
+        ("members", "ZONE  STATE"),
+        ("members --all", "b2"),
+        ("top", "zone:b"),
+        ("doctor", "this is a; others: b (2 of 2 up)"),
+    ] {
+        let finished = here.run(command).await;
+        assert!(finished.stdout.contains(words), "{finished:?}");
+    }
+    let mut stream = there[1].client().await.subscribe(&["events/t"]).await;
+
+    there.iter().for_each(Process::pause);
+    here.client().await.publish("events", "t", "meanwhile").await;
+    let alerts = async || here.client().await.get("/v1/alerts").await.body;
+    patiently("the zone is reported", async || {
+        alerts().await.contains("zone_unreachable:a:b")
+    })
+    .await;
+    assert!(!alerts().await.contains("node_failure"));
+    assert_eq!(other_zone(here).await["state"], "unreachable");
+    let metrics = here.client().await.get("/metrics").await.body;
+    assert!(
+        metrics.contains("bellwether_zone_unreachable{zone=\"b\"} 1"),
+        "{metrics}"
+    );
+
+    there.iter().for_each(Process::resume);
+    assert_eq!(stream.message().await.text(), "meanwhile");
+    eventually("the alert is over", async || {
+        !alerts().await.contains("zone_unreachable:a:b")
+    })
+    .await;
+}
