@@ -37,6 +37,8 @@ const TASKS_PER_STREAM: u64 = 64;
 /// Highest number of tasks for a copy of a node's messages: at that node, at the one that keeps it, and for looking
 /// after all of them.
 const TASKS_PER_COPY: u64 = 10;
+/// Highest number of tasks of a node for each zone: as a reader, as a relay, and for the relays of that zone.
+const TASKS_PER_ZONE: u64 = 48;
 /// Time within which the tasks of stopped and killed nodes end. quinn keeps a closing connection for three probe
 /// time-outs, which have grown if the peer did not answer.
 const TASKS_END_WITHIN: Duration = Duration::from_secs(60);
@@ -133,6 +135,7 @@ async fn finish(world: &Arc<World>) -> Duration {
         value: tasks(),
         bound: TASKS_PER_PAIR * nodes.pow(2)
             + (TASKS_PER_NODE + TASKS_PER_COPY * copies) * nodes
+            + TASKS_PER_ZONE * nodes * world.plan.zones.len() as u64
             + world.plan.stream.map_or(0, |_| TASKS_PER_STREAM),
     });
     world.record.driver_event(Kind::Quiet {});
@@ -279,6 +282,7 @@ pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
         Fault::Rough(_)
         | Fault::Narrow { .. }
         | Fault::Partition { .. }
+        | Fault::Between { .. }
         | Fault::OneWay { .. }
         | Fault::Pair { .. }
         | Fault::Suspend { .. } => {

@@ -1,10 +1,12 @@
 //! Faults of a run, and their times.
 
 mod draw;
+mod zones;
 
 use std::time::Duration;
 
 pub(crate) use self::draw::{draw_all, draw_damaged_disk, draw_full_disk, draw_lost_disk, draw_lost_home, draw_outage};
+pub(crate) use self::zones::{draw_between_zones, draw_in_zones};
 use crate::net::{Condition, Hosts, Impairment};
 
 /// Offset from a host's number to that of its replacement.
@@ -51,6 +53,15 @@ pub enum Fault {
         one: usize,
         /// The other node.
         other: usize,
+    },
+    /// F2: the paths between some nodes and some others are impaired in both directions, such as those between zones.
+    Between {
+        /// The nodes on one side.
+        one: Vec<usize>,
+        /// The nodes on the other side.
+        other: Vec<usize>,
+        /// What happens to their datagrams.
+        impairment: Impairment,
     },
     /// F3: the connections by which a node has dialed all others are cut, but only those of one lane.
     Lane {
@@ -180,6 +191,7 @@ impl Fault {
             Self::Partition { .. } => "partition",
             Self::OneWay { .. } => "one_way",
             Self::Pair { .. } => "pair",
+            Self::Between { .. } => "between",
             Self::Lane { .. } => "lane",
             Self::Flapping { .. } => "flapping",
             Self::Crash { .. } => "crash",
@@ -201,7 +213,8 @@ impl Fault {
     /// The nodes whose links or processes are affected; all if empty.
     pub fn nodes(&self) -> Vec<usize> {
         match self {
-            Self::Rough(_) | Self::Rotate { .. } => Vec::new(),
+            // Any node may be a relay for the others.
+            Self::Rough(_) | Self::Rotate { .. } | Self::Between { .. } => Vec::new(),
             Self::Partition { left: nodes }
             | Self::Crash { nodes }
             | Self::LostDisk { nodes, .. }
@@ -244,6 +257,10 @@ impl Fault {
             Self::Partition { left } => {
                 let left = hosts_of(left);
                 Condition::both_ways(left, left.others(), Impairment::Cut)
+            }
+            Self::Between { one, other, impairment } => {
+                let [one, other] = [one, other].map(|nodes| Hosts::of(nodes.iter().copied()));
+                Condition::both_ways(one, other, *impairment)
             }
             Self::OneWay { from, to } => {
                 let (from, to) = (hosts_of(&[*from]), hosts_of(&[*to]));

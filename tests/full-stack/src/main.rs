@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use bellwether_full_stack::fault::{Damage, Fault};
 use bellwether_full_stack::outcome::Outcome;
-use bellwether_full_stack::plan::Plan;
+use bellwether_full_stack::plan::{FIRST_WITH_ZONES, Plan};
 use bellwether_full_stack::seeds;
 use bellwether_full_stack::simulation::simulate;
 use bellwether_message::planted::{Planted, plant};
@@ -25,7 +25,7 @@ struct Arguments {
     /// Number of seeds to run
     #[arg(long, default_value_t = REACHES_ALL, conflicts_with = "seed")]
     seeds: u64,
-    /// First seed
+    /// First seed; from 1000000 on, the nodes are in zones
     #[arg(long, default_value_t = 1, conflicts_with = "seed")]
     from: u64,
     /// Number of seeds to run at the same time
@@ -111,7 +111,8 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
     let mut is_good = outcome.violations.is_empty();
     for (marker, count) in outcome.markers.all() {
         println!("  sometimes {count:>7}  {marker}");
-        if count == 0 && outcome.seeds >= REACHES_ALL {
+        // Runs with zones do not have all kinds of faults.
+        if count == 0 && outcome.seeds >= REACHES_ALL && arguments.from < FIRST_WITH_ZONES {
             println!("never reached in {} seeds: {marker}", outcome.seeds);
             is_good = false;
         }
@@ -144,6 +145,7 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
         // Otherwise the feeds would show it.
         Planted::StoredBeforeSync => plan.stream.is_some() && plan.on_disk.is_none() && !plan.faults.is_empty(),
         _ if Planted::STREAMS.contains(&bug) => has_fault(|fault| matches!(fault, Fault::LostHome { .. })),
+        _ if Planted::ZONES.contains(&bug) => !plan.faults.is_empty(),
         _ => plan.outage.is_some(),
     }
 }
@@ -157,7 +159,13 @@ fn find_planted(from: u64) -> Result<ExitCode> {
         .into_iter()
         .chain(Planted::OUTAGES)
         .chain(Planted::STREAMS)
+        .chain(Planted::ZONES)
+        .filter(|bug| from < FIRST_WITH_ZONES || Planted::ZONES.contains(bug))
     {
+        let from = match Planted::ZONES.contains(&bug) {
+            true => from.max(FIRST_WITH_ZONES),
+            false => from,
+        };
         let seeds = (from..).filter(|seed| can_show(bug, &Plan::of(*seed)));
         match seeds::first_failure(&program, seeds.take(FIND_WITHIN), bug) {
             Some((seed, violation)) => println!("{bug:?} is found by seed {seed}: {violation}"),

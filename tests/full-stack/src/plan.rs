@@ -13,6 +13,10 @@ use crate::rng::Rng;
 pub const PROBES: Instance = Instance::Health;
 /// Topic of the probes.
 pub const PROBE_TOPIC: &str = "probe";
+/// The first seed whose nodes are in zones. All later seeds have zones, too.
+pub const FIRST_WITH_ZONES: u64 = 1_000_000;
+/// Sizes of their zones.
+const ZONES: [&[usize]; 4] = [&[4, 4, 4], &[4, 4, 4], &[3, 3], &[1, 2, 3]];
 /// Seeds without any fault, in thousandths.
 const CALM_SEEDS: u64 = 100;
 /// Seeds with a node that is cut off until the others remove it from their view, in thousandths.
@@ -41,6 +45,8 @@ pub struct Plan {
     pub seed: u64,
     /// The nodes, numbered from 1.
     pub nodes: Vec<NodePlan>,
+    /// The numbers of the nodes in each zone; empty if they have none.
+    pub zones: Vec<Vec<usize>>,
     /// The instance that all nodes keep on disk, if any.
     pub on_disk: Option<Instance>,
     /// Number of other nodes that keep a copy of it.
@@ -149,6 +155,53 @@ pub struct SubscriptionPlan {
 impl Plan {
     /// Creates the plan of a seed.
     pub fn of(seed: u64) -> Self {
+        match seed >= FIRST_WITH_ZONES {
+            true => Self::with_zones(seed),
+            false => Self::of_one_mesh(seed),
+        }
+    }
+
+    /// Keeps the times and the network of the plan for one mesh, and draws nodes in zones with faults of their relays.
+    fn with_zones(seed: u64) -> Self {
+        let rng = &mut Rng::of(seed, "zones");
+        let base = Self::of_one_mesh(seed);
+        let (is_calm, mut numbers) = (base.faults.is_empty(), 1..);
+        let zones = rng
+            .pick(&ZONES)
+            .iter()
+            .map(|size| numbers.by_ref().take(*size).collect());
+        let zones: Vec<Vec<usize>> = zones.collect();
+        let count = zones.iter().map(Vec::len).sum();
+        let instances = draw_instances(rng);
+        let nodes = (1..=count).map(|number| NodePlan::of(rng, number, count, &instances, is_calm));
+        let nodes = nodes.collect();
+        let faults = match is_calm {
+            true => Vec::new(),
+            false => crate::fault::draw_in_zones(rng, &zones, base.load),
+        };
+        let has_outage = !is_calm && !instances.contains(&Instance::System) && rng.in_thousand(OUTAGE_SEEDS);
+        let outage = has_outage.then(|| Outage {
+            fault: crate::fault::draw_between_zones(rng, &zones),
+            ..Outage::draw(rng, count, &instances)
+        });
+        let smallest = zones.iter().map(Vec::len).min().unwrap_or(1);
+        let stream = draw_stream(rng, &instances, &faults, outage.as_ref()).map(|stream| StreamPlan {
+            copies: stream.copies.min(smallest - 1),
+            ..stream
+        });
+        Self {
+            on_disk: draw_on_disk(rng, &instances, &faults),
+            copies: 0,
+            nodes,
+            zones,
+            faults,
+            outage,
+            stream,
+            ..base
+        }
+    }
+
+    fn of_one_mesh(seed: u64) -> Self {
         let rng = &mut Rng::of(seed, "plan");
         let is_calm = rng.in_thousand(CALM_SEEDS);
         let forgets = !is_calm && rng.in_thousand(FORGETTING_SEEDS);
@@ -200,6 +253,7 @@ impl Plan {
         }
         Self {
             seed,
+            zones: Vec::new(),
             stream,
             outage,
             nodes,
@@ -314,6 +368,11 @@ impl NodePlan {
 /// Returns the id of a node by its number.
 pub fn name(number: usize) -> String {
     format!("n{number}")
+}
+
+/// Returns the name of a zone by its place, from 0.
+pub fn zone_name(place: usize) -> String {
+    format!("z{}", place + 1)
 }
 
 fn draw_usize(rng: &mut Rng, low: u64, high: u64) -> usize {

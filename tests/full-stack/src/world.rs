@@ -21,7 +21,7 @@ pub use self::node_slot::NodeSlot;
 use crate::clock;
 use crate::fault::{Damage, REPLACEMENT};
 use crate::net::{HostSockets, SimNet, address_of};
-use crate::plan::{NodePlan, Plan, name};
+use crate::plan::{NodePlan, Plan, name, zone_name};
 use crate::process::{OnFailure, Process};
 use crate::record::Record;
 use crate::rng::Rng;
@@ -168,6 +168,10 @@ impl World {
             Some(instance) => builder.instance(instance, |settings| {
                 (settings.storage, settings.copies) = (Storage::Disk, self.plan.copies);
             }),
+            None => builder,
+        };
+        let builder = match self.plan.zones.iter().position(|nodes| nodes.contains(&plan.number)) {
+            Some(zone) => builder.zone(zone_name(zone)),
             None => builder,
         };
         let seeds = plan.seeds.iter().flat_map(|seed| self.plan.hosts_of(*seed));

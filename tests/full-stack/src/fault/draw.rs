@@ -201,7 +201,7 @@ fn draw_fault(rng: &mut Rng, count: usize) -> (Fault, Duration) {
     }
 }
 
-fn draw_rough(rng: &mut Rng) -> Impairment {
+pub(super) fn draw_rough(rng: &mut Rng) -> Impairment {
     Impairment::Rough {
         loss: *rng.pick(&[0, 10, 50, 50, 150, 300]),
         duplicates: *rng.pick(&[0, 20, 200]),
@@ -209,7 +209,7 @@ fn draw_rough(rng: &mut Rng) -> Impairment {
     }
 }
 
-fn draw_partition_time(rng: &mut Rng) -> Duration {
+pub(super) fn draw_partition_time(rng: &mut Rng) -> Duration {
     Duration::from_millis(match rng.within(1, 25) {
         1..=10 => rng.within(300, 4000),
         11..=20 => rng.within(4000, 15_000),
