@@ -137,7 +137,7 @@ fn schemas_have_the_fields_of_the_types() {
             .collect();
         if schema == "Member" {
             // Only members in `/v1/members` have them.
-            described.retain(|field| !["duplicate", "problems"].contains(field));
+            described.retain(|field| !["zone", "duplicate", "problems"].contains(field));
         }
         assert!(!fields.is_empty(), "{schema}");
         assert_eq!(described, fields, "{schema}");
