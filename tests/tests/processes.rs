@@ -25,4 +25,5 @@ mod processes {
     mod storage;
     mod streams;
     mod unauthenticated_peers;
+    mod zones;
 }

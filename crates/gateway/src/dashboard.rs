@@ -74,6 +74,7 @@ const FILES: [File; 32] = files![
     "tail.js": SCRIPT,
     "theme.js": SCRIPT,
     "topology.js": SCRIPT,
+    "zones.js": SCRIPT,
 ];
 
 struct File {

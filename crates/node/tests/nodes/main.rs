@@ -29,3 +29,4 @@ mod streams_of_the_mesh;
 mod subscription_health;
 mod views;
 mod work;
+mod zones;
