@@ -39,7 +39,10 @@ impl Broker {
                 // One that has just joined may not receive this source yet.
                 let worker = worker.filter(|worker| worker.lock().live_from(slot) <= seq);
                 let worker = worker.cloned();
-                let leaving = state.leaving.iter().rfind(|group| group.patterns.contains(pattern));
+                let leaving = match worker {
+                    Some(_) => None,
+                    None => state.leaving.iter().rfind(|group| group.patterns.contains(pattern)),
+                };
                 if worker.is_none() {
                     let has_left = || state.tap_that_has_left(slot, pattern).filter(|_| leaving.is_none());
                     if let Some(tap) = state.choose_tap(Some(slot), pattern, seq).or_else(has_left) {

@@ -200,7 +200,12 @@ impl State {
         let Some(scope) = self.taps.get(&id).map(|tap| tap.scope) else {
             return Ok(());
         };
-        if !self.gates(scope).contains_key(&pattern) && self.interest.lock(scope).len() >= MAX_TAPPED_PATTERNS {
+        let is_full = self
+            .taps
+            .get(&id)
+            .is_some_and(|tap| tap.patterns.len() >= MAX_TAPPED_PATTERNS);
+        let is_new = !self.gates(scope).contains_key(&pattern);
+        if is_full || (is_new && self.interest.lock(scope).len() >= MAX_TAPPED_PATTERNS) {
             return Err(SubscribeError::TooManyPatterns);
         }
         self.hold(scope, &pattern).taps += 1;

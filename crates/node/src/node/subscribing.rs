@@ -212,7 +212,8 @@ impl Node {
     }
 
     /// Whether any subscription of the mesh matches `topic` now. Also true while the interest of a living member is
-    /// still unknown, so that `false` always means that there is no subscriber.
+    /// still unknown, so that `false` means that there is no subscriber. Only subscribers in other zones may be missed,
+    /// while their relay changes.
     pub fn is_wanted(&self, instance: Instance, topic: &str) -> bool {
         let topic = match Topic::new(topic) {
             Ok(topic) => canonical_topic(instance, &topic).into_owned(),

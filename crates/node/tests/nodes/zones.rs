@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether::streams::{Expect, ReadStream};
 use bellwether::work::{GroupName, GroupSettings};
-use bellwether::{Delivery, Instance, Node, ReplayFrom};
+use bellwether::{Config, Delivery, Instance, Node, ReplayFrom};
 use bellwether_tests::deadline::{SOON, soon, until};
 use bellwether_tests::embedded::*;
 
@@ -176,6 +176,10 @@ async fn a_waiting_publisher_loses_nothing_to_a_slow_subscriber_in_another_zone(
     let lab = Lab::default();
     let [a1, _a2, b1, b2] = zones(&lab, ["a1", "a2", "b1", "b2"]).await;
     let [_relay, reader] = by_role([b1, b2]);
+    let older = Config::new(reader.id().clone());
+    let mut newer = older.clone();
+    newer.instances[EVENTS.index()].queue_messages = 512;
+    reader.take_over(&older, &newer);
     let mut subscription = subscribe(&reader, EVENTS, "t").await;
     let publish = async {
         for _ in 0..MESSAGES {
@@ -218,7 +222,7 @@ async fn a_worker_does_the_jobs_of_another_zone() {
 #[tokio::test]
 async fn a_stream_is_used_from_another_zone() {
     let lab = Lab::default();
-    let [a1, _a2, b1, b2] = zones(&lab, ["a1", "a2", "b1", "b2"]).await;
+    let [a1, a2, b1, b2] = zones(&lab, ["a1", "a2", "b1", "b2"]).await;
     assert!(a1.streams().set(&orders(), settings()).await.unwrap());
     for node in [&b1, &b2] {
         until("the stream is known", || node.streams().get(&orders()).is_some()).await;
@@ -231,6 +235,7 @@ async fn a_stream_is_used_from_another_zone() {
 
     // A zone that is added later learns what the others share.
     let c1 = start(&lab, "c1", Some(&b1)).await;
+    wait_until_linked([&a1, &a2, &b1, &b2, &c1]).await;
     until("the new zone knows the stream", || {
         c1.streams().get(&orders()).is_some()
     })
