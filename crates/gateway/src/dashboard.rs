@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 32] = files![
+const FILES: [File; 33] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
