@@ -187,7 +187,7 @@ impl Plan {
             ..Outage::draw(rng, count, &instances)
         });
         let smallest = zones.iter().map(Vec::len).min().unwrap_or(1);
-        let stream = draw_stream(rng, &instances, &faults, outage.as_ref()).map(|stream| StreamPlan {
+        let stream = draw_stream((seed, rng), &instances, &faults, outage.as_ref()).map(|stream| StreamPlan {
             copies: stream.copies.min(smallest - 1),
             ..stream
         });
