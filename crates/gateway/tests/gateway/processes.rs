@@ -193,6 +193,7 @@ async fn a_process_shows_events_only_to_clients_that_may_read_them() {
     succeed(&mut all, ORDERS).await;
     succeed(&mut all, CHECKOUT).await;
     succeed(&mut all, PLACE).await;
+    work(&mut all, "checkout-charge", "done").await;
     let mut without_orders = server.client_with(&admin(&["events:processes:*"])).await;
     without_orders.call(CHECKOUT).await.expect_error("403 denied", "orders");
     succeed(&mut without_orders, "GET /v1/processes/checkout/runs/1?wait=20ms").await;
