@@ -47,13 +47,14 @@ list_routes! {
     /// 200 PublishedMessage - published
     /// 202 PublishedMessage|PublishedLater - published, but not confirmed as requested; or published later
     /// PublishedMessage = {id topic: text, duplicate?: boolean, confirmed? required?: count,
-    ///   peers?: {node outcome: text}[], payload: any}
+    ///   peers?: {node outcome: text}[], payload: object|any}
     POST "/v1/messages/{instance}/{tag}" publish_typed = publish, with TYPED TRACE RELATIONS ASSURANCE,
         errors BadInstance UnknownInstance UnknownType BadTopic ReservedTopic NoRoom TooFewPeers NoResponders
             UnknownOutcome TooManyLater Excluded SchemaMismatch UnknownVersion Stopping;
 
     /// Validate a typed message without publishing it
-    /// 200 {valid: boolean, payload: any} - the message is valid
+    /// 200 {valid: boolean, payload: object|any} - the message is valid; only an event type can have a payload that is no
+    ///   object
     POST "/v1/validate/{instance}/{tag}" validate = validate, with TYPED,
         errors BadInstance UnknownInstance UnknownType SchemaMismatch UnknownVersion;
 }
