@@ -176,6 +176,11 @@ impl Feeds {
         Ok(())
     }
 
+    /// Whether the disk is that of a simulation.
+    pub(crate) fn is_simulated(&self) -> bool {
+        !self.disk.may_block()
+    }
+
     /// Stores the remaining messages, and ends. The broker must refuse publishes. If the disk is full, or files cannot
     /// be written for another passing reason, it is tried again for up to `within`.
     pub(crate) async fn stop(&self, within: Duration) {

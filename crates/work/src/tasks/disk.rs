@@ -242,18 +242,21 @@ impl Disk {
     }
 
     /// Writes the rest, and ends the thread.
-    pub(super) async fn close(&self, groups: &Groups) {
+    pub(super) async fn close(&self, groups: &Groups, is_simulated: bool) {
         self.stops.store(true, Ordering::Release);
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             thread.thread().unpark();
             let groups = groups.clone();
-            let ended = tokio::task::spawn_blocking(move || {
+            let join = move || {
                 // A panic was printed when it happened.
                 let _ = thread.join();
                 drop(groups);
-            });
-            let _ = ended.await;
+            };
+            match is_simulated {
+                true => join(),
+                false => drop(tokio::task::spawn_blocking(join).await),
+            }
         }
     }
 }

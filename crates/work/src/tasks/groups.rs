@@ -234,11 +234,12 @@ impl Groups {
         }
     }
 
-    /// Writes the remaining changes to disk. Call it after all tasks have ended.
-    pub async fn close(&self) {
+    /// Writes the remaining changes to disk. Call it after all tasks have ended. In a simulation this blocks the runtime,
+    /// since the moment at which a thread ends must not decide which task runs next.
+    pub async fn close(&self, is_simulated: bool) {
         // Otherwise the next epoch would read them.
         self.all().iter().for_each(|group| group.pass_unread());
-        self.0.node.disk.close(self).await;
+        self.0.node.disk.close(self, is_simulated).await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
