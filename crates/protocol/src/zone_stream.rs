@@ -5,7 +5,7 @@
 //! a stream begins after that place, it requests the *hole* from the origin, as a replay.
 //!
 //! Both directions have the [frames](crate::frame) of a data stream. A message has the number of its feed in place of
-//! the distance. Marks are [`ToSender`] or [`FromSender`], without a signature. Unknown marks are skipped.
+//! the distance. Marks are `ToSender` or `FromSender`, without a signature. Unknown marks are skipped.
 
 mod reader;
 mod relayed_feed;
