@@ -173,7 +173,7 @@ impl Kv {
                 None => settings.set(key, value).await.map(Some),
             };
             changed.map_err(|err| match err.call() {
-                Some(call) if is_outdated(call) => outdated(&client),
+                Some(call) if is_outdated(call) => outdated(&client, "streams"),
                 _ => err.into(),
             })
         })?;

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::streams::is_outdated;
+use super::streams::{is_outdated, outdated};
 use crate::ask::{Answer, Method, NodeOptions, print_fields, print_table};
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
@@ -216,12 +216,7 @@ fn path_of(process: &str) -> Path {
 
 fn failure(err: CallError, client: &Client) -> Failure {
     match is_outdated(&err) {
-        true => {
-            let node = client.node();
-            Failure::new(format!(
-                "the node at {node} runs an earlier release, which has no processes: update it"
-            ))
-        }
+        true => outdated(client, "processes"),
         false => err.into(),
     }
 }

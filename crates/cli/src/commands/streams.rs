@@ -409,7 +409,7 @@ impl Append {
     fn failure(&self, err: AppendError, client: &Client) -> Failure {
         match err {
             AppendError::Publish { source } => match source.call() {
-                Some(call) if is_outdated(call) => outdated(client),
+                Some(call) if is_outdated(call) => outdated(client, "streams"),
                 _ => source.into(),
             },
             AppendError::WrongVersion { words, .. } => {
@@ -468,7 +468,7 @@ fn print_stream(answer: &Answer) -> Result<(), Failure> {
 /// The failure of a request about streams or buckets. A node of an earlier release has no such path.
 pub(super) fn failure(err: CallError, client: &Client) -> Failure {
     match is_outdated(&err) {
-        true => outdated(client),
+        true => outdated(client, "streams"),
         false => err.into(),
     }
 }
@@ -477,10 +477,10 @@ pub(super) fn is_outdated(err: &CallError) -> bool {
     err.reason() == Some("unknown_path")
 }
 
-pub(super) fn outdated(client: &Client) -> Failure {
+pub(super) fn outdated(client: &Client, feature: &str) -> Failure {
     let node = client.node();
     Failure::new(format!(
-        "the node at {node} runs an earlier release, which has no streams: update it"
+        "the node at {node} runs an earlier release, which has no {feature}: update it"
     ))
 }
 
