@@ -13,15 +13,21 @@ use tokio::time::sleep;
 /// [`StoredFeed::read`](bellwether_broker::StoredFeed::read).
 pub const READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// Runs `work` that uses a disk, on a thread that may wait for it. It is completed even if the future is dropped.
-pub(crate) async fn blocking<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> T + Send + 'static) -> T {
-    if disk.may_block() {
-        return on_thread(work).await;
+/// Runs `work` that uses a disk, on a thread that may wait for it. It is completed even if the future is dropped. In a
+/// simulation, which needs one order for everything, it runs at once.
+pub async fn on_disk<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> T + Send + 'static) -> T {
+    match disk.may_block() {
+        true => on_thread(work).await,
+        false => work(),
     }
-    // In a simulation, which needs one order for everything. As with a thread, other tasks run before the present task
-    // goes on.
-    let done = work();
-    tokio::task::yield_now().await;
+}
+
+/// Like [`on_disk`], but in a simulation too, other tasks run before the present task goes on.
+pub(crate) async fn blocking<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = on_disk(disk, work).await;
+    if !disk.may_block() {
+        tokio::task::yield_now().await;
+    }
     done
 }
 

@@ -50,7 +50,7 @@ mod later_version;
 #[cfg(test)]
 mod testing;
 
-pub use self::blocking::{READ_AGAIN_AFTER, on_thread};
+pub use self::blocking::{READ_AGAIN_AFTER, on_disk, on_thread};
 pub use self::confirmation::Outcome;
 pub use self::copies::CopySettings;
 pub use self::endpoint::{SocketFactory, UdpSockets, bind_second};

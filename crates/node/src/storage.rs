@@ -176,9 +176,9 @@ impl Feeds {
         Ok(())
     }
 
-    /// Whether the disk is that of a simulation.
-    pub(crate) fn is_simulated(&self) -> bool {
-        !self.disk.may_block()
+    /// The disk of this node.
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.disk
     }
 
     /// Stores the remaining messages, and ends. The broker must refuse publishes. If the disk is full, or files cannot

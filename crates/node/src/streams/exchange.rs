@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bellwether_broker::PublishError;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{FeedPosition, ResumeToken};
+use bellwether_mesh::{FeedPosition, ResumeToken, on_disk};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Envelope, Epoch, Instance, MessageId, NodeId, Source, Timestamp};
 use bellwether_store::states::StateFolder;
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::home::{Surroundings, on_disk};
+use super::home::Surroundings;
 use super::stream::Stream;
 use super::{APPENDED_AS, ORIGIN};
 

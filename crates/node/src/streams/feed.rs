@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
+use bellwether_mesh::on_disk;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Purge, Ranges, StreamId, StreamName, StreamSettings, WhenDone};
 use bellwether_work::StreamPart;
 use tokio::sync::watch;
 
-use super::home::{Home, on_disk};
+use super::home::Home;
 use super::reader::{Place, StreamReader};
 use super::stream::Stream;
 use super::{PurgeError, ReadStream, StreamError};

@@ -15,7 +15,7 @@ use bellwether_broker::Broker;
 use bellwether_catalogue::alert::mark_as_end;
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Member, Mesh, Supervisor, on_thread};
+use bellwether_mesh::{Member, Mesh, Supervisor, on_disk};
 use bellwether_message::{Instance, NodeId, Topic};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::Disk;
@@ -596,12 +596,4 @@ pub(super) fn new_id(name: &StreamName) -> StreamId {
 /// A random number from the standard library.
 pub(super) fn random(of: impl Hash) -> u64 {
     RandomState::new().hash_one(of)
-}
-
-/// Runs `work` on a thread that may wait for the disk. It is completed even if the future is dropped.
-pub(super) async fn on_disk<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> T + Send + 'static) -> T {
-    match disk.may_block() {
-        true => on_thread(work).await,
-        false => work(),
-    }
 }

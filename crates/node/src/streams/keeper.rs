@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bellwether_mesh::on_disk;
 use bellwether_streams::StreamId;
 use tokio::time::sleep;
 
-use super::home::{HOME_BYTES, Home, Surroundings, on_disk};
+use super::home::{HOME_BYTES, Home, Surroundings};
 use super::queue::Request;
 use super::stream::Stream;
 

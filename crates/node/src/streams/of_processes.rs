@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use bellwether_mesh::on_disk;
 use bellwether_message::{Draft, Timestamp};
 use bellwether_streams::{Definition, Expect, Purge, StreamId, StreamName, StreamSettings};
 
-use super::home::{Home, on_disk};
+use super::home::Home;
 use super::{Append, AppendError, PurgeError, StreamError};
 
 impl Home {

@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bellwether_mesh::on_disk;
 use bellwether_streams::Definition;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::home::{Home, on_disk};
+use super::home::Home;
 use super::questions::RETRY_AFTER;
 use super::reading::Found;
 use super::stream::{Stored, Stream};

@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use bellwether_catalogue::spelling::patterns_of_names;
+use bellwether_mesh::on_disk;
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
 
-use super::home::on_disk;
 use super::stream::Stream;
 use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
-use bellwether_mesh::{Mesh, living};
+use bellwether_mesh::{Mesh, living, on_disk};
 use bellwether_message::{Digest, NodeId, Source};
 use bellwether_streams::{Definition, StreamId, StreamName, StreamSettings};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::home::{Home, new_id, on_disk};
+use super::home::{Home, new_id};
 use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER};
 use super::refused::Refused;
 use super::{SetStreamError, StreamError};

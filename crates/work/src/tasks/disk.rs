@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use bellwether_lock::Mutex;
+use bellwether_mesh::on_disk;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, OsDisk};
 
@@ -242,7 +243,7 @@ impl Disk {
     }
 
     /// Writes the rest, and ends the thread.
-    pub(super) async fn close(&self, groups: &Groups, is_simulated: bool) {
+    pub(super) async fn close(&self, groups: &Groups, disk: &dyn bellwether_store::Disk) {
         self.stops.store(true, Ordering::Release);
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
@@ -253,10 +254,7 @@ impl Disk {
                 let _ = thread.join();
                 drop(groups);
             };
-            match is_simulated {
-                true => join(),
-                false => drop(tokio::task::spawn_blocking(join).await),
-            }
+            on_disk(disk, join).await;
         }
     }
 }

@@ -234,12 +234,11 @@ impl Groups {
         }
     }
 
-    /// Writes the remaining changes to disk. Call it after all tasks have ended. In a simulation this blocks the runtime,
-    /// since the moment at which a thread ends must not decide which task runs next.
-    pub async fn close(&self, is_simulated: bool) {
+    /// Writes the remaining changes to disk. Call it after all tasks have ended.
+    pub async fn close(&self, disk: &dyn bellwether_store::Disk) {
         // Otherwise the next epoch would read them.
         self.all().iter().for_each(|group| group.pass_unread());
-        self.0.node.disk.close(self, is_simulated).await;
+        self.0.node.disk.close(self, disk).await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {

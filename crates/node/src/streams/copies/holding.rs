@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bellwether_lock::Mutex;
+use bellwether_mesh::on_disk;
 use bellwether_store::{StreamLog, StreamScan};
 use bellwether_streams::{Definition, Removed, StreamId, StreamSettings};
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use tokio::sync::Notify;
 use super::held::{CopyState, Held};
 use super::{CopyError, CopyQuestion, GroupStates, Surveyed, Update};
 use crate::streams::StreamError;
-use crate::streams::home::{Home, new_id, on_disk, random};
+use crate::streams::home::{Home, new_id, random};
 
 /// The streams of which a node has files that it has not opened as their home.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::living;
+use bellwether_mesh::{living, on_disk};
 use bellwether_message::NodeId;
 use bellwether_streams::{Definition, StreamId, StreamName, majority};
 use tokio::time::sleep;
@@ -16,7 +16,7 @@ use super::held::CopyState;
 use super::restoring::{storage, too_few};
 use super::sending::Session;
 use super::{CopyError, CopyQuestion};
-use crate::streams::home::{Home, on_disk};
+use crate::streams::home::Home;
 use crate::streams::questions::{AWAY_WITHIN, Question};
 use crate::streams::refused::Refused;
 use crate::streams::stream::Stream;

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_mesh::on_disk;
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_streams::{Definition, Removed, StreamId, majority};
@@ -14,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::held::CopyState;
 use super::{CopyError, CopyQuestion, Surveyed, Update};
 use crate::streams::StreamError;
-use crate::streams::home::{Home, on_disk};
+use crate::streams::home::Home;
 use crate::streams::questions::{AWAY_WITHIN, RETRY_AFTER};
 
 /// Longest wait for a holder to say what it has.

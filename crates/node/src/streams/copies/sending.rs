@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Member, MemberState, Mesh};
+use bellwether_mesh::{Member, MemberState, Mesh, on_disk};
 use bellwether_message::{Epoch, NodeId};
 use bellwether_store::StreamScan;
 use bellwether_streams::{Definition, Holders, LogOutline, StreamId, Written};
@@ -16,7 +16,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{CopyError, CopyQuestion, SENT_BYTES, Surveyed, Update};
 use crate::streams::exchange::Progress;
-use crate::streams::home::{Home, on_disk};
+use crate::streams::home::Home;
 use crate::streams::questions::RETRY_AFTER;
 use crate::streams::stream::Stream;
 

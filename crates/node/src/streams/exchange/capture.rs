@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::{Delivery, GapCause, SubscribeError};
-use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, subscribe};
+use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, on_disk, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
 use bellwether_streams::KEY_WINDOW;
 use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
-use crate::streams::home::on_disk;
 use crate::streams::queue::{Answered, Waiting};
 use crate::streams::stream::Stream;
 use crate::streams::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use bellwether_mesh::on_disk;
 use bellwether_message::{Draft, Envelope, Headers, IDEMPOTENCY_KEY, Topic};
 use bellwether_streams::Republish;
 use bellwether_text::percent_decoded;
 
 use crate::streams::RESERVED_HEADERS;
-use crate::streams::home::on_disk;
 use crate::streams::stream::Stream;
 
 const STREAM: &str = "Nats-Stream";

@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
+use bellwether_mesh::on_disk;
 use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
 use bellwether_streams::{Definition, StreamId, StreamName, StreamSettings};
 use tokio::sync::oneshot;
 
-use super::{Home, new_id, on_disk};
+use super::{Home, new_id};
 use crate::streams::definitions::DefinitionFile;
 use crate::streams::opening::TOPICS;
 use crate::streams::questions::Question;
