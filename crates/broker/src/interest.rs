@@ -61,6 +61,11 @@ impl SharedInterest {
             newer
         });
     }
+
+    /// Notifies those waiting for a newer version, although there is none.
+    pub(crate) fn wake(&self) {
+        self.version.send_modify(|_| {});
+    }
 }
 
 /// A pattern of the interest.

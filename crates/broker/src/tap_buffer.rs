@@ -67,6 +67,8 @@ pub(crate) struct TapBuffer {
     added: u64,
     /// The value of `added` up to which the reader has capacity, and whether its own buffers are filling up.
     credit: Credit,
+    /// The capacity of the reader when it last said that its buffers are not filling up.
+    usual_credit: Option<usize>,
     /// Messages taken and the credit when a waiting publisher first found no capacity, and the time of that.
     full_since: Option<((u64, Credit), Duration)>,
     waker: Option<Waker>,
@@ -127,8 +129,13 @@ impl TapBuffer {
         true
     }
 
-    pub(crate) fn set_credit(&mut self, until: u64, is_filling: bool) {
-        self.credit = Some((until, is_filling));
+    /// Returns whether the reader has less capacity than senders may have been told, and they do not expect that.
+    pub(crate) fn set_credit(&mut self, until: u64, is_filling: bool) -> bool {
+        if !is_filling {
+            self.usual_credit = usize::try_from(until.saturating_sub(self.taken())).ok();
+        }
+        let before = self.credit.replace((until, is_filling));
+        before.is_none_or(|(known, was_filling)| until < known && !was_filling)
     }
 
     /// How many more messages fit here and at the reader, and whether that may grow without a further message. `None`
@@ -140,17 +147,20 @@ impl TapBuffer {
         let (until, is_filling) = self.credit.unwrap_or((u64::MAX, false));
         let by_credit = usize::try_from(until.saturating_sub(self.added)).unwrap_or(usize::MAX);
         let free = by_count.min(by_bytes).min(by_credit);
+        // A reader with small buffers, or one of many zones, has little capacity even while it is idle.
+        let usual = usable_capacity(settings.queue_messages).min(self.usual_credit.unwrap_or(usize::MAX));
+        let is_low = free < (usual / 2).clamp(1, READ_ITEMS);
         let progress = (self.taken(), self.credit);
         match self.full_since {
             _ if self.has_overflowed => return None,
             Some((before, since)) if before == progress => {
-                if now.saturating_sub(since) >= STUCK_AFTER && free < READ_ITEMS {
+                if now.saturating_sub(since) >= STUCK_AFTER && is_low {
                     return None;
                 }
             }
-            _ => self.full_since = (free < READ_ITEMS).then_some((progress, now)),
+            _ => self.full_since = is_low.then_some((progress, now)),
         }
-        Some((free, is_filling || free < READ_ITEMS))
+        Some((free, is_filling || is_low))
     }
 
     /// Number of messages taken, if half of the buffer is unread.

@@ -300,12 +300,12 @@ impl Inbound<'_> {
     async fn run_control(&self, mut send: SendStream, recv: RecvStream) -> Result<(), ControlError> {
         let mut versions = self.shared.broker.interest_version();
         let mut announcer = InterestAnnouncer::in_scope(self.upstream.scope, self.upstream.slot);
-        self.send_interest(&mut send, &mut announcer).await?;
+        let mut acks = Acks::new(self.shared.sources.flood_counts());
+        self.send_interest(&mut send, &mut announcer, &mut acks).await?;
         let (sender, mut inbox) = control_stream::inbox();
         let mut pump = std::pin::pin!(control_stream::pump::<FromDialer>(recv, sender));
-        let mut acks = Acks::new(self.shared.sources.flood_counts());
         let mut acked_at = Instant::now();
-        let mut ack_at: Option<Instant> = None;
+        let mut ack_at = acks.recheck_after().map(|later| acked_at + later);
         loop {
             tokio::select! {
                 ended = &mut pump => return ended,
@@ -320,7 +320,10 @@ impl Inbound<'_> {
                     FromDialer::Keys(_) => {}
                 },
                 changed = versions.changed() => match changed {
-                    Ok(()) => self.send_interest(&mut send, &mut announcer).await?,
+                    Ok(()) => {
+                        self.send_interest(&mut send, &mut announcer, &mut acks).await?;
+                        ack_at = ack_at.into_iter().chain(acks.recheck_after().map(|later| acked_at + later)).min();
+                    }
                     // The broker is gone, because the node is stopping.
                     Err(_) => return Ok(()),
                 },
@@ -329,15 +332,20 @@ impl Inbound<'_> {
                 }
                 () = tokio::time::sleep_until(ack_at.unwrap_or_else(Instant::now)), if ack_at.is_some() => {
                     acked_at = Instant::now();
-                    let (sources, now) = (self.shared.sources.count(), self.shared.started.elapsed());
-                    let due = acks.due(&self.shared.broker, self.upstream, sources, now);
+                    self.send_acks(&mut send, &mut acks).await?;
                     ack_at = acks.recheck_after().map(|later| acked_at + later);
-                    if !due.is_empty() {
-                        control_stream::write(&mut send, &FromAcceptor::Ack(due)).await?;
-                    }
                 }
             }
         }
+    }
+
+    async fn send_acks(&self, send: &mut SendStream, acks: &mut Acks) -> Result<(), ControlError> {
+        let (sources, now) = (self.shared.sources.count(), self.shared.started.elapsed());
+        let due = acks.due(&self.shared.broker, self.upstream, sources, now);
+        if !due.is_empty() {
+            control_stream::write(send, &FromAcceptor::Ack(due)).await?;
+        }
+        Ok(())
     }
 
     /// Sends the changes of the interest since the last call; at first, the whole interest.
@@ -345,8 +353,14 @@ impl Inbound<'_> {
         &self,
         send: &mut SendStream,
         announcer: &mut InterestAnnouncer,
+        acks: &mut Acks,
     ) -> Result<(), ControlError> {
-        for frame in announcer.frames(&self.shared.broker) {
+        let frames = announcer.frames(&self.shared.broker);
+        // The source must know the capacity of a reader in another zone before its patterns are live.
+        if self.upstream.scope == Scope::Zone {
+            self.send_acks(send, acks).await?;
+        }
+        for frame in frames {
             control_stream::write(send, &FromAcceptor::Interest(frame)).await?;
         }
         Ok(())

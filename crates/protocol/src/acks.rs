@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::Broker;
+use bellwether_broker::{Broker, Scope};
 use bellwether_message::Instance;
 
 use crate::control::Ack;
@@ -52,13 +52,17 @@ impl Acks {
 
     /// Returns the acknowledgements that contain news. `sources` is the number of sources that may fill the same
     /// buffers; `now` is the broker's clock.
+    ///
+    /// The capacity of a node in a zone includes that of the readers in other zones, which come and go. So its sources
+    /// are told before their first message, and whenever it has shrunk.
     pub fn due<C>(&mut self, broker: &Broker, upstream: &Upstream<C>, sources: usize, now: Duration) -> Vec<Ack> {
         let mut due = Vec::new();
         self.is_bounded = false;
         self.is_busy = false;
+        let is_in_zone = upstream.scope == Scope::Zone;
         for (instance, last) in Instance::ALL.into_iter().zip(&mut self.feeds) {
             let seq = upstream.feed(instance).acknowledged();
-            if seq == 0 {
+            if seq == 0 && !(is_in_zone && broker.interest_in(Scope::Zone).has_instance(instance)) {
                 continue;
             }
             let flood_ended = last.flood.record(seq, now);
@@ -68,8 +72,9 @@ impl Acks {
             let share = share.max(usize::from(capacity.is_all)) as u64;
             let capacity_until = seq.saturating_add(share);
             let has_grown = capacity_until >= last.capacity_until.saturating_add(share.clamp(1, CAPACITY_STEP));
+            let has_shrunk = is_in_zone && capacity_until.saturating_add(share / 4) < last.capacity_until;
             // When a flood ends, its larger share is withdrawn, because others may flood next.
-            if seq > last.seq || has_grown || flood_ended {
+            if seq > last.seq || has_grown || has_shrunk || flood_ended {
                 self.is_busy |= uses_half((last.seq, last.capacity_until), seq);
                 (last.seq, last.capacity_until) = (seq, capacity_until);
                 due.push(Ack {
@@ -141,6 +146,27 @@ mod tests {
             "although it has sent nothing"
         );
         assert_eq!(acknowledge(1, 1400, 1021), (Some((1400, all * 4 / 5)), Some(PERIOD)));
+    }
+
+    #[test]
+    fn a_source_in_the_zone_hears_of_a_reader_with_little_capacity_before_its_first_message() {
+        let broker = broker("here", &keyring(&[SECRET]));
+        broker.enter_zone();
+        let upstreams = Upstreams::<()>::new(broker.clone());
+        let upstream = upstreams.accept_link_in(Scope::Zone, &source("a", 1), 1, true).unwrap();
+        let mut acks = Acks::new(upstreams.flood_counts());
+        let mut announced = |seconds| {
+            let due = acks.due(&broker, &upstream, 1, Duration::from_secs(seconds));
+            (due.first().map(|ack| ack.capacity_until), acks.recheck_after())
+        };
+        assert_eq!(announced(0), (None, None), "nothing is wanted");
+        let tap = broker.tap(Instance::Events, Scope::Zone);
+        tap.set_credit(1_000, false);
+        tap.add(1, bellwether_message::Pattern::new("t").unwrap()).unwrap();
+        assert_eq!(announced(0), (Some(1_000), None));
+        tap.set_credit(100, false);
+        assert_eq!(announced(0), (Some(100), None));
+        assert_eq!(announced(5), (None, None), "an idle reader is not stuck");
     }
 
     #[test]

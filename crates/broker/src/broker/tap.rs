@@ -87,10 +87,15 @@ impl Tap {
         self.exchange.interest.announce();
     }
 
-    /// Records that the reader has capacity for messages up to this number, counted from the first one of this tap.
+    /// Records that the reader has capacity for messages up to this number, counted from the first one of this tap. If
+    /// that is less than before, the watchers of the [interest](Broker::interest_version) are woken to tell the sources.
     pub fn set_credit(&self, until: u64, is_filling: bool) {
-        if let Some(tap) = self.exchange.lock().taps.get_mut(&self.id) {
-            tap.buffer.set_credit(until, is_filling);
+        let mut state = self.exchange.lock();
+        let tap = state.taps.get_mut(&self.id);
+        let has_shrunk = tap.is_some_and(|tap| tap.buffer.set_credit(until, is_filling));
+        drop(state);
+        if has_shrunk {
+            self.exchange.interest.wake();
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bellwether_broker::MAX_PATTERNS;
 use bellwether_message::Instance;
-use bellwether_protocol::control::{FromAcceptor, FromDialer, InterestFrame};
+use bellwether_protocol::control::{Ack, FromAcceptor, FromDialer, InterestFrame};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::frame::{STREAM_GOSSIP, STREAM_GOSSIP_CHANGES};
 use bellwether_protocol::gossip_changes::LastMessage;
@@ -33,6 +33,8 @@ pub(crate) struct ControlLoop<'a> {
     pings: Vec<(u64, oneshot::Sender<()>)>,
     next_ping: u64,
     interest: InterestCollector,
+    /// The last acknowledgement of each instance that has no feed yet: a peer in a zone sends its capacity first.
+    early_acks: [Option<Ack>; Instance::COUNT],
 }
 
 impl<'a> ControlLoop<'a> {
@@ -44,6 +46,7 @@ impl<'a> ControlLoop<'a> {
             pings: Vec::new(),
             next_ping: 0,
             interest: InterestCollector::default(),
+            early_acks: [None; Instance::COUNT],
         }
     }
 
@@ -101,6 +104,8 @@ impl<'a> ControlLoop<'a> {
                     let feed = Instance::from_index(ack.instance).and_then(|instance| self.session.feed(instance));
                     if let Some(feed) = feed {
                         feed.on_ack(&ack);
+                    } else if let Some(early) = self.early_acks.get_mut(usize::from(ack.instance)) {
+                        *early = Some(ack).filter(|_| self.session.shares_zone);
                     }
                 }
                 self.shared.links.acknowledgements.send_replace(());
@@ -158,6 +163,9 @@ impl<'a> ControlLoop<'a> {
                 feed.end();
             }
         });
+        if let Some(ack) = self.early_acks.get_mut(instance.index()).and_then(Option::take) {
+            feed.on_ack(&ack);
+        }
         if let Some(slot) = feeds.get_mut(instance.index()) {
             *slot = Some(feed.clone());
         }

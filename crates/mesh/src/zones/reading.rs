@@ -163,7 +163,7 @@ impl Reading {
         interest.mark_changed();
         let mut keyring = keyrings.borrow_and_update().clone();
         let mut reader = ZoneReader::new(instance);
-        let (mut chunk, mut out) = (BytesMut::new(), BytesMut::new());
+        let (mut chunk, mut patterns, mut out) = (BytesMut::new(), BytesMut::new(), BytesMut::new());
         let ((answers, mut parts), mut requests) = (mpsc::channel::<Part>(PARTS), JoinSet::new());
         let (mut hold_budget, mut check_at) = (MAX_HOLD, None);
         loop {
@@ -184,8 +184,8 @@ impl Reading {
                     None => reader.on_request_over(&hole, &self.context(&keyring), shared.started.elapsed())?,
                 },
                 Ok(()) = interest.changed() => {
-                    reader.announce(broker, &mut out);
-                    if !out.is_empty() {
+                    reader.announce(broker, &mut patterns);
+                    if !patterns.is_empty() {
                         reader.look_again(&self.context(&keyring))?;
                     }
                 }
@@ -215,6 +215,8 @@ impl Reading {
                 true => Some(Instant::now() + CHECK_CAPACITY_EVERY),
                 false => reader.has_holes().then(|| Instant::now() + CHECK_HOLES_EVERY),
             };
+            // After the credit, so that it has reached the origins when the patterns are live.
+            out.unsplit(patterns.split());
             if !out.is_empty() && pipe.writer.write_all(&out.split()).await.is_err() {
                 return Ok(());
             }

@@ -16,7 +16,7 @@ const CAPACITY_POLL: Duration = Duration::from_millis(1);
 impl Node {
     /// Waits until one more message can be published on the topic without loss: every link that makes progress has at
     /// most half of the backlog still to send, and no subscription that is being read, here or at a peer, would
-    /// overflow. A full buffer in another zone may be noticed too late.
+    /// overflow.
     ///
     /// Links and subscriptions without progress for 1 s are ignored, and get a gap when they overflow. Returns `false`
     /// if there was no capacity within the given time. Publishers that wait at the same time may all see the same free

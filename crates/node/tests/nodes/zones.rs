@@ -171,7 +171,7 @@ async fn a_queue_group_in_several_zones_gets_each_message_once() {
 }
 
 #[tokio::test]
-async fn a_slow_subscriber_in_another_zone_gets_each_message_or_a_gap_for_it() {
+async fn a_waiting_publisher_loses_nothing_to_a_slow_subscriber_in_another_zone() {
     const MESSAGES: u64 = 3_000;
     let lab = Lab::default();
     let [a1, _a2, b1, b2] = zones(&lab, ["a1", "a2", "b1", "b2"]).await;
@@ -187,16 +187,9 @@ async fn a_slow_subscriber_in_another_zone_gets_each_message_or_a_gap_for_it() {
         }
     };
     let read = async {
-        let mut due = 1;
-        while due <= MESSAGES {
-            let (first, last) = match next_delivery(&mut subscription).await {
-                Delivery::Message(message) => (message.seq(), message.seq()),
-                Delivery::Gap(gap) => (gap.first, gap.last),
-                other => panic!("{other:?}"),
-            };
-            assert_eq!(first, due);
-            due = last + 1;
-            if due % 100 == 0 {
+        for seq in 1..=MESSAGES {
+            assert_eq!(next_message(&mut subscription).await.seq(), seq);
+            if seq % 100 == 0 {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
