@@ -4,15 +4,18 @@
 //! has any, otherwise a peer in turn. The choice of a peer is kept beside the backlog until the peer's link reaches the
 //! message. The peer then chooses among its own subscriptions.
 //!
+//! A relay is in a queue group for the members in another zone. While it has none of its own, it also joins the group's
+//! [marker](marker_of), and origins choose it only if no other peer has a member.
+//!
 //! Delivery is at most once. A message whose chosen subscription or peer is gone is lost to the group; none is
 //! delivered twice. A subscription that first [leaves](crate::Subscription::leave_queue_group) loses nothing.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Pattern, Source};
+use bellwether_message::{Digest, Pattern, Source};
 
 use crate::pattern_group::PatternGroup;
 
@@ -32,8 +35,29 @@ pub(crate) struct QueueGroup {
     seats: Vec<(u64, Arc<Source>)>,
     /// Number of taps that are in the group for readers elsewhere. They are chosen if there is no other member.
     pub(crate) taps: usize,
+    /// The [marker](marker_of) of the group, if this node is in a zone.
+    pub(crate) marker: Option<Pattern>,
+    /// Whether this node's interest has the marker.
+    pub(crate) is_marked: bool,
     /// Counter for choosing in turn.
     turn: usize,
+}
+
+/// The queue group that a node joins to say that its members of `group` are all in other zones. Nothing is published on
+/// its topic. As a pattern, it reaches the origins with the rest of the interest.
+pub(crate) fn marker_of(group: &Pattern) -> Option<Pattern> {
+    let digest = Digest::of(group.as_str().bytes());
+    Pattern::new(&format!("$queue:{digest:016x}:$bw:elsewhere")).ok()
+}
+
+/// Chooses the receiver of the next message of this node's own feed. `None` if the group has only taps.
+pub(crate) fn choose<'a>(groups: &'a mut HashMap<Pattern, QueueGroup>, pattern: &Pattern) -> Option<Chosen<'a>> {
+    let marker = groups.get(pattern)?.marker.clone().filter(|marker| marker != pattern);
+    let (group, marked) = match marker {
+        Some(marker) => groups.get_disjoint_mut([pattern, &marker]).into(),
+        None => (groups.get_mut(pattern), None),
+    };
+    group?.choose(marked.map_or(&[], |marked| &marked.seats))
 }
 
 /// Receiver of a message.
@@ -79,14 +103,20 @@ impl QueueGroup {
         self.workers.is_empty() && self.seats.is_empty() && self.taps == 0
     }
 
-    /// Chooses the receiver of the next message of this node's own feed. `None` if the group has only taps.
-    pub(crate) fn choose(&mut self) -> Option<Chosen<'_>> {
+    /// `elsewhere` are the seats whose members are all in other zones.
+    fn choose(&mut self, elsewhere: &[(u64, Arc<Source>)]) -> Option<Chosen<'_>> {
         if !self.workers.is_empty() {
             return self.choose_worker().map(Chosen::Local);
         }
         self.turn = self.turn.wrapping_add(1);
-        let index = self.turn.checked_rem(self.seats.len())?;
-        self.seats.get(index).map(|(_, peer)| Chosen::Peer(peer))
+        let is_near = |(seat, _): &&(u64, Arc<Source>)| !elsewhere.iter().any(|(marked, _)| marked == seat);
+        let mut near = self.seats.iter().filter(is_near);
+        let count = if elsewhere.is_empty() { 0 } else { near.clone().count() };
+        let seat = match self.turn.checked_rem(count) {
+            Some(index) => near.nth(index),
+            None => self.seats.get(self.turn.checked_rem(self.seats.len())?),
+        };
+        seat.map(|(_, peer)| Chosen::Peer(peer))
     }
 
     /// Chooses one of this node's subscriptions: the next in turn, unless one of those after it has fewer items queued.
@@ -141,7 +171,7 @@ mod tests {
     use crate::samples::source as peer;
 
     fn chosen(queue: &mut QueueGroup) -> Option<String> {
-        match queue.choose()? {
+        match queue.choose(&[])? {
             Chosen::Peer(peer) => Some(peer.node.to_string()),
             Chosen::Local(_) => Some("here".to_owned()),
         }

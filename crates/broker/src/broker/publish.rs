@@ -13,7 +13,7 @@ use super::{Broker, Exchange, NotPublished, StorageProblem};
 use crate::counters::DropReason;
 use crate::delivery::Delivery;
 use crate::pattern_group::PatternGroup;
-use crate::queue_group::{Chosen, QueueGroup};
+use crate::queue_group::{self, Chosen, QueueGroup};
 use crate::signal::Signal;
 
 /// Why a message was not published. No seq was used for it.
@@ -178,7 +178,7 @@ impl Exchange {
         };
         route.groups.iter().for_each(&mut push);
         for pattern in &route.queue_groups {
-            match state.queue_groups.get_mut(pattern).and_then(QueueGroup::choose) {
+            match queue_group::choose(&mut state.queue_groups, pattern) {
                 Some(Chosen::Local(worker)) => {
                     push(worker);
                     if worker.lock().on_chosen() {

@@ -34,7 +34,9 @@ impl QueueSeat {
     /// later ones.
     pub fn join(&self, pattern: &Pattern) -> u64 {
         let mut state = self.exchange.lock();
-        state.queue_group_mut(pattern).add_seat(self.number, self.peer.clone());
+        state.change_queue_group(pattern, |queue_group| {
+            queue_group.add_seat(self.number, self.peer.clone())
+        });
         state.backlog.head()
     }
 

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bellwether_message::{Envelope, Instance, Pattern, Sealer, Segment};
 
 use super::sources::SlotState;
-use super::tap::TapState;
+use super::tap::{MAX_TAPPED_PATTERNS, TapState};
 use super::topic_watch::TopicWatches;
 use super::{BacklogExtent, LastSeq, PublishError, StorageProblem, SubscribeError};
 use crate::backlog::Backlog;
 use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
 use crate::interest::{Interest, SharedInterest};
 use crate::pattern_group::{self, PatternGroup};
-use crate::queue_group::{Choices, QueueGroup};
+use crate::queue_group::{Choices, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
 use crate::signal::Signal;
@@ -185,7 +185,7 @@ impl State {
             }
         }
         if let Some(queue_group) = queue_group_of(&patterns) {
-            self.queue_group_mut(queue_group).add_worker(group.clone());
+            self.change_queue_group(queue_group, |queue_group| queue_group.add_worker(group.clone()));
         } else {
             self.routes.add_group(&group);
             self.groups.insert(patterns, group.clone());
@@ -288,21 +288,28 @@ impl State {
         self.groups.values().chain(workers).chain(&self.leaving)
     }
 
-    /// Returns the queue group, created if necessary.
-    pub(super) fn queue_group_mut(&mut self, pattern: &Pattern) -> &mut QueueGroup {
-        if !self.queue_groups.contains_key(pattern) {
-            self.routes.add_queue_group(pattern);
-        }
-        self.queue_groups.entry(pattern.clone()).or_default()
-    }
-
-    /// Changes a queue group, and removes it if it has no members left.
+    /// Changes a queue group. It is created if necessary, and removed if it has no members left.
     pub(super) fn change_queue_group(&mut self, pattern: &Pattern, change: impl FnOnce(&mut QueueGroup)) {
-        let Some(queue_group) = self.queue_groups.get_mut(pattern) else {
-            return;
-        };
-        change(queue_group);
-        if queue_group.is_empty() {
+        let group = self.queue_groups.entry(pattern.clone()).or_insert_with(|| {
+            self.routes.add_queue_group(pattern);
+            QueueGroup::default()
+        });
+        change(group);
+        if group.marker.is_none() && self.scopes.contains(&Scope::Zone) {
+            group.marker = marker_of(pattern);
+        }
+        let is_elsewhere = group.taps > 0 && group.workers().is_empty();
+        if let Some(marker) = group.marker.as_ref().filter(|_| group.is_marked != is_elsewhere) {
+            let mut interest = self.interest.lock(Scope::Zone);
+            if group.is_marked {
+                interest.release(self.instance, marker);
+            }
+            group.is_marked = is_elsewhere && interest.len() < MAX_TAPPED_PATTERNS;
+            if group.is_marked {
+                interest.hold(self.instance, marker);
+            }
+        }
+        if group.is_empty() {
             self.queue_groups.remove(pattern);
             self.routes.remove_queue_group(pattern);
         }

@@ -19,7 +19,7 @@ use crate::settings::InstanceSettings;
 use crate::tap_buffer::{TapBuffer, Tapped};
 
 /// A tap gets no new pattern once the node has this many, so that the rest is left to its own subscriptions.
-const MAX_TAPPED_PATTERNS: usize = MAX_PATTERNS / 2;
+pub(super) const MAX_TAPPED_PATTERNS: usize = MAX_PATTERNS / 2;
 /// Number of queue groups that a tap has left, and for which it still takes messages that were on their way. When full,
 /// the oldest is forgotten.
 const MAX_LEFT_GROUPS: usize = 64;
@@ -213,11 +213,12 @@ impl State {
         if is_full || (is_new && self.interest.lock(scope).len() >= MAX_TAPPED_PATTERNS) {
             return Err(SubscribeError::TooManyPatterns);
         }
-        self.hold(scope, &pattern).taps += 1;
         match pattern.queue() {
-            Some(_) => self.queue_group_mut(&pattern).taps += 1,
+            Some(_) => self.change_queue_group(&pattern, |group| group.taps += 1),
             None => self.routes.add_tap(&pattern, (id, added)),
         }
+        // After the marker of a queue group, so that origins never take this node for a member.
+        self.hold(scope, &pattern).taps += 1;
         if let Some(tap) = self.taps.get_mut(&id) {
             if pattern.queue().is_some() {
                 tap.queue_groups.insert(pattern.clone(), added);

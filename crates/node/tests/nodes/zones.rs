@@ -149,24 +149,46 @@ async fn the_last_messages_of_a_node_that_stops_reach_other_zones_with_the_end_o
 #[tokio::test]
 async fn a_queue_group_in_several_zones_gets_each_message_once() {
     let lab = Lab::default();
-    let [a1, a2, b1, b2, c1] = zones(&lab, ["a1", "a2", "b1", "b2", "c1"]).await;
+    let [a1, _a2, b1, b2, c1] = zones(&lab, ["a1", "a2", "b1", "b2", "c1"]).await;
     let mut members = Vec::new();
-    for node in [&a2, &b1, &b2, &c1] {
+    for node in [&b1, &b2, &c1] {
         members.push(subscribe(node, EVENTS, "$queue:workers:t").await);
     }
     for _ in 0..200 {
         a1.publish(EVENTS, &draft("t", "x")).unwrap();
     }
-    let [w, x, y, z] = &mut members[..] else { panic!() };
+    let [x, y, z] = &mut members[..] else { panic!() };
     let mut seqs = BTreeSet::new();
     while seqs.len() < 200 {
         let message = tokio::select! {
-            message = next_message(w) => message,
             message = next_message(x) => message,
             message = next_message(y) => message,
             message = next_message(z) => message,
         };
         assert!(seqs.insert(message.seq()), "{message:?} came twice");
+    }
+}
+
+#[tokio::test]
+async fn a_queue_group_gets_messages_in_another_zone_only_if_the_own_one_has_no_member() {
+    let lab = Lab::default();
+    let nodes = zones(&lab, ["a1", "a2", "a3", "b1"]).await;
+    let (near, [b1]) = nodes.split_last_chunk().unwrap();
+    let mut far = subscribe(b1, EVENTS, "$queue:workers:t").await;
+    // One of them is the relay, and has the pattern for `far` already.
+    for member in near {
+        let mut subscription = subscribe(member, EVENTS, "$queue:workers:t").await;
+        for publisher in near {
+            for _ in 0..4 {
+                publisher.publish(EVENTS, &draft("t", "near")).unwrap();
+                assert_eq!(next_text(&mut subscription).await, "near");
+            }
+        }
+        member.leave_queue_group(&subscription).await;
+    }
+    for publisher in near {
+        publisher.publish(EVENTS, &draft("t", "far")).unwrap();
+        assert_eq!(next_text(&mut far).await, "far");
     }
 }
 
