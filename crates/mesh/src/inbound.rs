@@ -410,7 +410,9 @@ async fn try_answer(
         None => REQUEST_WITHIN,
     };
     let mut request = read_request(&mut recv, within).await?;
-    if let Some(sender) = zones::sender_if_addressed_here(shared, &request) {
+    let sender = zones::sender_if_addressed_here(shared, &request);
+    let is_from_other_zone = sender.is_some();
+    if let Some(sender) = sender {
         asker.source = sender;
         asker.allow_passing_on();
         let passed_on = read_request(&mut recv, PASSED_ON_WITHIN).await;
@@ -425,7 +427,9 @@ async fn try_answer(
         [WORK_REQUEST] => {
             if let Some(work_streams) = &shared.work_streams {
                 // If the node stops, there is no receiver any more, and dropping the stream closes it.
-                let _ = work_streams.send(WorkStream::new(peer.clone(), send, recv)).await;
+                let _ = work_streams
+                    .send(WorkStream::new(peer.clone(), is_from_other_zone, send, recv))
+                    .await;
             }
             Ok(())
         }

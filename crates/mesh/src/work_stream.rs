@@ -22,6 +22,8 @@ pub(crate) const WORK_REQUEST: u8 = 20;
 pub struct WorkStream {
     /// Node at the other end.
     pub peer: Source,
+    /// Whether it is in another zone.
+    pub is_in_other_zone: bool,
     /// Sends to it.
     pub writer: WorkWriter,
     /// Receives from it.
@@ -37,9 +39,10 @@ pub struct WorkWriter(SendStream);
 pub struct WorkReader(RecvStream);
 
 impl WorkStream {
-    pub(crate) fn new(peer: Source, send: SendStream, recv: RecvStream) -> Self {
+    pub(crate) fn new(peer: Source, is_in_other_zone: bool, send: SendStream, recv: RecvStream) -> Self {
         Self {
             peer,
+            is_in_other_zone,
             writer: WorkWriter(send),
             reader: WorkReader(recv),
         }
@@ -94,7 +97,7 @@ impl Mesh {
             let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
             requested.map_err(|_| NoWorkStream::NotLinked)?;
             let (node, epoch) = (node.clone(), other.epoch);
-            return Ok(WorkStream::new(Source { node, epoch }, send, recv));
+            return Ok(WorkStream::new(Source { node, epoch }, true, send, recv));
         }
         let session = self.shared.links.to_node(node).ok_or(NoWorkStream::NotLinked)?;
         if !session.features.has(Feature::Work) {
@@ -108,7 +111,7 @@ impl Mesh {
         let (mut send, recv) = connection.open_bi().await.map_err(|err| not_linked(&err))?;
         let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
         requested.map_err(|err| not_linked(&err))?;
-        Ok(WorkStream::new(session.peer.clone(), send, recv))
+        Ok(WorkStream::new(session.peer.clone(), false, send, recv))
     }
 
     /// Returns the opener that verifies messages under this header.

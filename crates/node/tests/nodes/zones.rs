@@ -242,6 +242,48 @@ async fn a_worker_does_the_jobs_of_another_zone() {
 }
 
 #[tokio::test]
+async fn a_worker_in_another_zone_gets_only_the_jobs_that_those_of_the_own_zone_leave() {
+    let lab = Lab::default();
+    let nodes = zones(&lab, ["a1", "a2", "b1"]).await;
+    let group = GroupName::new("billing").unwrap();
+    let created = nodes[0].set_group(&group, GroupSettings::new(EVENTS, [pattern("t")]));
+    assert_eq!(created, Ok(true));
+    until("all know the group", || {
+        nodes.iter().all(|node| node.groups().contains_key(&group))
+    })
+    .await;
+    let [a1, a2, b1] = &nodes;
+    let publish = || a1.publish(EVENTS, &draft("t", "x")).unwrap();
+    let mut far = b1.work(&group).unwrap();
+    // After a job, the origin knows the worker.
+    publish();
+    let job = soon("a job", far.next()).await.unwrap();
+    assert_eq!(job.done_confirmed().await, Ok(()));
+    publish();
+    let kept = soon("a job", far.next()).await.unwrap();
+    let mut near = a2.work(&group).unwrap();
+    publish();
+    let job = soon("a job", near.next()).await.unwrap();
+    assert_eq!(
+        [job.done_confirmed().await, kept.done_confirmed().await],
+        [Ok(()), Ok(())]
+    );
+
+    for _ in 0..20 {
+        publish();
+        let job = tokio::select! {
+            job = soon("a job", near.next()) => job.unwrap(),
+            job = far.next() => panic!("{job:?}"),
+        };
+        assert_eq!(job.done_confirmed().await, Ok(()));
+    }
+    publish();
+    let _busy = soon("a job", near.next()).await.unwrap();
+    let left = publish();
+    assert_eq!(soon("a job", far.next()).await.unwrap().envelope().id(), left);
+}
+
+#[tokio::test]
 async fn a_stream_is_used_from_another_zone() {
     let lab = Lab::default();
     let [a1, a2, b1, b2] = zones(&lab, ["a1", "a2", "b1", "b2"]).await;

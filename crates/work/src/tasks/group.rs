@@ -23,6 +23,7 @@ pub(super) use self::takers::ToTaker;
 use super::disk::Disk;
 use super::origins::Origins;
 use super::streams::{StreamFeed, Streams};
+use crate::rules::demand::Overflow;
 use crate::rules::dispatcher::{Dispatcher, HandedOut, MessageOutcome, Start};
 use crate::rules::pool::Pool;
 use crate::rules::record::{Record, Restored};
@@ -102,6 +103,8 @@ pub(super) struct State {
     reports_at: Duration,
     /// Nodes that take jobs.
     takers: Vec<TakerLink>,
+    /// Whether those in other zones get any.
+    overflow: Overflow,
 }
 
 impl Group {
@@ -134,6 +137,7 @@ impl Group {
             logs_at: Duration::ZERO,
             reports_at: Duration::ZERO,
             takers: Vec::new(),
+            overflow: Overflow::default(),
         };
         Self {
             name,
@@ -174,7 +178,7 @@ impl Group {
             let changed = change(&mut state, now);
             self.distribute(&mut state, now);
             state.pool.take_wakers(&mut wakers);
-            state.signal_takers();
+            state.signal_takers(now);
             self.store_changes(&mut state);
             let ends = state.dispatcher.take_ends();
             if let Some(stream) = self.stream.filter(|_| !ends.is_empty()) {

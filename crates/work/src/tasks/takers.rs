@@ -42,6 +42,7 @@ pub(super) async fn run(groups: Groups, mut streams: mpsc::Receiver<WorkStream>,
 /// A node that takes jobs.
 struct Taker {
     source: Arc<Source>,
+    is_in_other_zone: bool,
     /// Notified when a group has jobs.
     signal: Arc<Notify>,
     groups: Vec<Taken>,
@@ -64,11 +65,13 @@ struct Taken {
 async fn serve(groups: &Groups, stream: WorkStream) -> Result<(), &'static str> {
     let WorkStream {
         peer,
+        is_in_other_zone,
         mut writer,
         mut reader,
     } = stream;
     let mut taker = Taker {
         source: Arc::new(peer),
+        is_in_other_zone,
         signal: Arc::default(),
         groups: Vec::new(),
         jobs: JobWriter::new(groups.broker().clone()),
@@ -121,7 +124,7 @@ impl Taker {
             FromTaker::Join(number) => {
                 let taken = self.groups.get_mut(number as usize).ok_or(NO_GROUP)?;
                 taken.is_joined = true;
-                taken.join(&self.source, &self.signal);
+                taken.join(&self.source, self.is_in_other_zone, &self.signal);
             }
             FromTaker::Leave(number) => {
                 let taken = self.groups.get_mut(number as usize).ok_or(NO_GROUP)?;
@@ -198,7 +201,7 @@ impl Taker {
                 if taken.is_joined {
                     // Jobs that it has requested from the earlier group do not come.
                     frame::put(&FromOrigin::Empty(number as u32, u32::MAX), &[], &mut self.out);
-                    taken.join(&self.source, &self.signal);
+                    taken.join(&self.source, self.is_in_other_zone, &self.signal);
                 }
             }
         }
@@ -233,10 +236,10 @@ impl Taker {
 
 impl Taken {
     /// The taker has workers. Jobs that it does not have are handed out again.
-    fn join(&mut self, taker: &Arc<Source>, signal: &Arc<Notify>) {
+    fn join(&mut self, taker: &Arc<Source>, is_in_other_zone: bool, signal: &Arc<Notify>) {
         let held = std::mem::take(&mut self.held);
         if let Some(group) = &self.group {
-            group.on_join(taker, signal, &held);
+            group.on_join(taker, is_in_other_zone, signal, &held);
         }
     }
 }

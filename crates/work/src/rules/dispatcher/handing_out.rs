@@ -39,6 +39,11 @@ impl Dispatcher {
         self.pause.is_none() && !self.ready.is_empty() && self.handed_out < self.settings.max_unacknowledged as usize
     }
 
+    /// Whether jobs wait for a worker, or messages that are not read yet.
+    pub fn has_waiting(&self) -> bool {
+        !self.ready.is_empty() || self.ahead.count() > 0
+    }
+
     /// Learns whether the group is paused.
     pub(super) fn check_pause(&mut self, now: Now) {
         let until = self.settings.paused_until.filter(|until| *until > now.time);

@@ -244,7 +244,11 @@ impl State {
 
     /// When the group's task has to do something, if nothing happens before.
     fn next_due(&self) -> Option<Duration> {
-        let due = [self.dispatcher.next_due(), self.pool.next_due()];
+        let due = [
+            self.dispatcher.next_due(),
+            self.pool.next_due(),
+            self.overflow.next_due(),
+        ];
         due.into_iter().flatten().min()
     }
 

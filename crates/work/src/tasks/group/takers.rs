@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Group, State};
-use crate::rules::demand::{Demand, Notice};
+use crate::rules::demand::{Demand, Notice, Overflow};
 use crate::rules::dispatcher::{HandedOut, JobRef, Outcome};
 use crate::rules::{Answer, Now};
 
@@ -15,6 +15,7 @@ use crate::rules::{Answer, Now};
 #[derive(Debug)]
 pub(super) struct TakerLink {
     source: Arc<Source>,
+    is_in_other_zone: bool,
     /// Notified when there is something for the node. Its address also distinguishes this stream from others.
     signal: Arc<Notify>,
     is_signalled: bool,
@@ -36,7 +37,7 @@ pub(crate) struct ToTaker {
 
 impl Group {
     /// A node has workers. `held` are the jobs that it has: all other jobs that it was sent have not arrived.
-    pub(crate) fn on_join(&self, taker: &Arc<Source>, signal: &Arc<Notify>, held: &[JobRef]) {
+    pub(crate) fn on_join(&self, taker: &Arc<Source>, is_in_other_zone: bool, signal: &Arc<Notify>, held: &[JobRef]) {
         self.change(|state, now| {
             if let Some(link) = state.link(signal) {
                 // All that was sent on this stream arrives. But if the node has created the group again, it has
@@ -50,6 +51,7 @@ impl Group {
             state.takers.retain(|link| link.source != *taker);
             state.takers.push(TakerLink {
                 source: taker.clone(),
+                is_in_other_zone,
                 signal: signal.clone(),
                 is_signalled: false,
                 has_workers: true,
@@ -84,11 +86,14 @@ impl Group {
     pub(crate) fn hand_out_to(&self, signal: &Arc<Notify>, max: usize) -> ToTaker {
         self.change(|state, now| {
             let mut out = ToTaker::default();
+            let is_open = state.overflow == Overflow::Open;
             let State { takers, dispatcher, .. } = state;
             if let Some(link) = takers.iter_mut().find(|link| Arc::ptr_eq(&link.signal, signal)) {
                 link.is_signalled = false;
                 out.answered = std::mem::take(&mut link.answered);
-                if link.demand.is_waiting() {
+                if link.is_in_other_zone && !is_open {
+                    out.notice = link.demand.decline();
+                } else if link.demand.is_waiting() {
                     out.notice = link.demand.serve(dispatcher, &link.source, max, now, &mut out.jobs);
                 }
             }
@@ -115,10 +120,19 @@ impl Group {
 
 impl State {
     /// Notifies the nodes that wait for jobs, if there are any.
-    pub(super) fn signal_takers(&mut self) {
+    pub(super) fn signal_takers(&mut self, now: Now) {
+        if self.takers.iter().any(|taker| taker.is_in_other_zone) {
+            let is_near = |taker: &TakerLink| taker.has_workers && !taker.is_in_other_zone;
+            let has_near_workers = self.pool.has_workers() || self.takers.iter().any(is_near);
+            self.overflow
+                .update(has_near_workers, self.dispatcher.has_waiting(), now.elapsed);
+        } else {
+            self.overflow = Overflow::Closed;
+        }
         if self.dispatcher.has_jobs() {
             for taker in &mut self.takers {
-                if !taker.is_signalled && taker.demand.is_waiting() {
+                let may_take = !taker.is_in_other_zone || self.overflow == Overflow::Open;
+                if may_take && !taker.is_signalled && taker.demand.is_waiting() {
                     taker.is_signalled = true;
                     taker.signal.notify_one();
                 }

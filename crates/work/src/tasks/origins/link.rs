@@ -143,7 +143,9 @@ impl OriginLink {
     }
 
     async fn serve(&self, groups: &Groups, mesh: &Mesh, stream: WorkStream) {
-        let WorkStream { peer, writer, reader } = stream;
+        let WorkStream {
+            peer, writer, reader, ..
+        } = stream;
         tracing::debug!(target: LOG_TARGET, %peer, lane = self.lane.name(), "work stream is up");
         let ended = tokio::select! {
             ended = self.write(groups, writer) => ended.map_err(|WorkStreamClosed| "the link is lost"),
