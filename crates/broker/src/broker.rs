@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::views::ClientInfo;
-use bellwether_message::{Epoch, Instance, KeyRing, Sealer, Source, Timestamp, WallClock};
+use bellwether_message::{Epoch, Instance, KeyRing, Sealer, Source, SubscriptionScope, Timestamp, WallClock};
 
 pub use self::capacity::FreeCapacity;
 pub(crate) use self::exchange::Exchange;
@@ -51,6 +51,8 @@ pub struct Broker {
     is_nodes_own: bool,
     /// The client that has the subscriptions made through this handle, if it is known.
     client: Option<Arc<ClientInfo>>,
+    /// The scope of the subscriptions made through this handle.
+    scope: SubscriptionScope,
 }
 
 #[derive(Debug)]
@@ -108,6 +110,7 @@ impl Broker {
             }),
             is_nodes_own: false,
             client: None,
+            scope: SubscriptionScope::Mesh,
         }
     }
 
@@ -119,6 +122,7 @@ impl Broker {
             inner: self.inner.clone(),
             is_nodes_own: true,
             client: None,
+            scope: SubscriptionScope::Mesh,
         }
     }
 
@@ -129,7 +133,14 @@ impl Broker {
             inner: self.inner.clone(),
             is_nodes_own: false,
             client,
+            scope: SubscriptionScope::Mesh,
         }
+    }
+
+    /// Returns this broker for subscriptions with a scope.
+    #[must_use]
+    pub fn in_scope(self, scope: SubscriptionScope) -> Self {
+        Self { scope, ..self }
     }
 
     /// This node and its epoch.

@@ -6,14 +6,17 @@ use std::task::Waker;
 
 use bellwether_lock::Mutex;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, Pattern};
+use bellwether_message::{Batch, Pattern, SubscriptionScope};
 
 use crate::InstanceSettings;
 use crate::delivery::{Delivery, Gap};
-use crate::gates::{CLOSED, SourceSlot};
+use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::ring::Ring;
 
-/// The subscriptions of one instance that have the same patterns.
+/// What the subscriptions of a group have in common: their patterns, sorted and without duplicates, and their scope.
+pub(crate) type GroupKey = (Box<[Pattern]>, SubscriptionScope);
+
+/// The subscriptions of one instance that have the same patterns and scope.
 ///
 /// A group accepts messages of another source only from the seq at which that source confirmed to send everything that
 /// matches. Before that it would get some and miss others.
@@ -21,6 +24,8 @@ use crate::ring::Ring;
 pub(crate) struct PatternGroup {
     /// Sorted, without duplicates.
     pub(crate) patterns: Box<[Pattern]>,
+    /// [`SubscriptionScope::Zone`] only if this node is in a zone.
+    pub(crate) scope: SubscriptionScope,
     inner: Mutex<Inner>,
 }
 
@@ -36,10 +41,11 @@ pub(crate) struct Inner {
 }
 
 impl PatternGroup {
-    pub(crate) fn new(patterns: Box<[Pattern]>, settings: &InstanceSettings) -> Self {
+    pub(crate) fn new((patterns, scope): GroupKey, settings: &InstanceSettings) -> Self {
         let ring = Ring::new(settings);
         Self {
             patterns,
+            scope,
             inner: Mutex::new(Inner {
                 ring,
                 live_from: Vec::new(),
@@ -47,6 +53,11 @@ impl PatternGroup {
                 may_take: None,
             }),
         }
+    }
+
+    /// Whether the group receives the sources of a scope.
+    pub(crate) fn receives(&self, sources: Scope) -> bool {
+        self.scope == SubscriptionScope::Mesh || sources == Scope::Zone
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Digest, Pattern, Source};
 
+use crate::gates::Scope;
 use crate::pattern_group::PatternGroup;
 
 /// Maximum number of workers compared to find the one with the fewest queued items, so that the cost of a publish does
@@ -106,7 +107,7 @@ impl QueueGroup {
     /// `elsewhere` are the seats whose members are all in other zones.
     fn choose(&mut self, elsewhere: &[(u64, Arc<Source>)]) -> Option<Chosen<'_>> {
         if !self.workers.is_empty() {
-            return self.choose_worker().map(Chosen::Local);
+            return self.choose_worker(Scope::Zone).map(Chosen::Local);
         }
         self.turn = self.turn.wrapping_add(1);
         let is_near = |(seat, _): &&(u64, Arc<Source>)| !elsewhere.iter().any(|(marked, _)| marked == seat);
@@ -119,12 +120,15 @@ impl QueueGroup {
         seat.map(|(_, peer)| Chosen::Peer(peer))
     }
 
-    /// Chooses one of this node's subscriptions: the next in turn, unless one of those after it has fewer items queued.
-    pub(crate) fn choose_worker(&mut self) -> Option<&Arc<PatternGroup>> {
+    /// Chooses one of this node's subscriptions that receive the sources of a scope: the next in turn, unless one of
+    /// those after it has fewer items queued.
+    pub(crate) fn choose_worker(&mut self, sources: Scope) -> Option<&Arc<PatternGroup>> {
         let count = self.workers.len();
         self.turn = self.turn.wrapping_add(1);
         let start = self.turn.checked_rem(count)?;
-        let candidates = (0..count.min(MAX_COMPARED_WORKERS)).map(|step| (start + step) % count);
+        let receives = |index: &usize| self.workers.get(*index).is_some_and(|worker| worker.receives(sources));
+        let candidates = (0..count).map(|step| (start + step) % count);
+        let candidates = candidates.filter(receives).take(MAX_COMPARED_WORKERS);
         let waiting = |index: &usize| {
             self.workers
                 .get(*index)

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bellwether_message::{Instance, Pattern, Source};
+use bellwether_message::{Instance, Pattern, Source, SubscriptionScope};
 use futures_core::Stream;
 
 use crate::broker::{Exchange, LastSeq};
@@ -113,6 +113,11 @@ impl Subscription {
     /// Patterns subscribed to, sorted, without duplicates.
     pub fn patterns(&self) -> &[Pattern] {
         &self.group.patterns
+    }
+
+    /// The nodes whose messages it receives. [`SubscriptionScope::Zone`] only if this node is in a zone.
+    pub fn scope(&self) -> SubscriptionScope {
+        self.group.scope
     }
 
     /// Returns the seq from which it receives each feed known at present. Earlier messages are available only by a

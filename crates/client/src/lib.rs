@@ -110,7 +110,7 @@ pub use bellwether_message::views::{
 pub use bellwether_message::{
     Confirm, ConfirmTextError, ContentType, Draft, DraftError, Due, Epoch, HeaderError, Headers, IDEMPOTENCY_KEY,
     Instance, InstanceError, LaterId, LaterIdError, MessageId, NodeId, NodeIdError, Pattern, Severity, SeverityError,
-    Timestamp, Topic, TopicError,
+    SubscriptionScope, SubscriptionScopeError, Timestamp, Topic, TopicError,
 };
 
 /// Compiles the examples of the crate's page.

@@ -10,7 +10,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bellwether_message::{Instance, Pattern, Severity};
+use bellwether_message::{Instance, Pattern, Severity, SubscriptionScope};
 use bytes::Bytes;
 use futures_core::Stream;
 use hyper::Request;
@@ -61,6 +61,7 @@ impl Client {
             wanted: wanted.into_iter().collect(),
             beginning: Beginning::Live,
             severity: None,
+            scope: SubscriptionScope::Mesh,
             reconnects: true,
         }
     }
@@ -74,6 +75,7 @@ pub struct Subscribe {
     wanted: Vec<(Instance, Pattern)>,
     beginning: Beginning,
     severity: Option<Severity>,
+    scope: SubscriptionScope,
     reconnects: bool,
 }
 
@@ -88,6 +90,12 @@ impl Subscribe {
     /// older one that cannot refuses the subscription.
     pub fn severity(mut self, minimum: Severity) -> Self {
         self.severity = Some(minimum);
+        self
+    }
+
+    /// Sets the nodes whose messages it receives. Default: those of all zones. An older node refuses any other scope.
+    pub fn scope(mut self, scope: SubscriptionScope) -> Self {
+        self.scope = scope;
         self
     }
 
@@ -272,6 +280,9 @@ async fn connect(subscribe: Subscribe, cursor: Option<Cursor>) -> Result<EventSt
         query.add("pattern", &format!("{instance}/{pattern}"));
     }
     query.add_given("severity", subscribe.severity.map(Severity::name));
+    if subscribe.scope != SubscriptionScope::Mesh {
+        query.add("scope", subscribe.scope.name());
+    }
     let given = match subscribe.beginning {
         // A resume token may be too long for a query, and is sent in a header.
         Beginning::Cursor(cursor) => Some(cursor),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bellwether::catalogue::severity::Severity;
-use bellwether::subscriptions::ResumeToken;
+use bellwether::subscriptions::{ResumeToken, SubscriptionScope};
 use bellwether::{Delivery, Instance, LiveReport, Node, Pattern};
 use bellwether_access::{Caller, Denied, Session};
 use serde::Serialize;
@@ -62,8 +62,17 @@ pub enum SubscriptionEvent {
     Ended(Refusal),
 }
 
+/// Limits a subscription to some of the messages that match its patterns. By default it gets all.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SubscriptionFilter {
+    /// Only messages of at least this severity.
+    pub severity: Option<Severity>,
+    /// Only messages of these nodes.
+    pub scope: SubscriptionScope,
+}
+
 impl ClientSubscription {
-    /// Subscribes, if the client has the permission, to messages of at least `severity`, and waits until every known
+    /// Subscribes, if the client has the permission, to the messages that pass `filter`, and waits until every known
     /// node has confirmed it or the time for that is over. `has_tokens`: there are [resume tokens](Self::token). Cancel
     /// safe.
     ///
@@ -74,11 +83,11 @@ impl ClientSubscription {
         session: Arc<Session>,
         patterns: BTreeMap<Instance, Vec<Pattern>>,
         from: Beginning,
-        severity: Option<Severity>,
+        filter: SubscriptionFilter,
         has_tokens: bool,
     ) -> Result<(Self, Subscribed), Refusal> {
         let warning = pattern_warning(patterns.values().flatten());
-        let (mut open, report) = OpenSubscription::open(&node, &session, patterns, &from, severity).await?;
+        let (mut open, report) = OpenSubscription::open(&node, &session, patterns, &from, filter).await?;
         if has_tokens {
             open.track_position(&node, &from);
         }
@@ -91,9 +100,9 @@ impl ClientSubscription {
         session: &Arc<Session>,
         patterns: BTreeMap<Instance, Vec<Pattern>>,
         from: Beginning,
-        severity: Option<Severity>,
+        filter: SubscriptionFilter,
     ) -> Self {
-        let opening = Self::open(node.clone(), session.clone(), patterns, from, severity, true);
+        let opening = Self::open(node.clone(), session.clone(), patterns, from, filter, true);
         Self(State::Opening(Box::pin(opening)))
     }
 

@@ -45,7 +45,9 @@ pub use self::appending::append;
 pub use self::assurance::Assurance;
 pub use self::beginning::{Beginning, BeginningError};
 pub use self::client_socket::{Carrier, ClientSocket};
-pub use self::client_subscription::{ClientSubscription, Subscribed, SubscriptionEvent, pattern_warning};
+pub use self::client_subscription::{
+    ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
+};
 pub use self::client_worker::{ClientWorker, MAX_CAPACITY};
 pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS};
 pub use self::group_access::{

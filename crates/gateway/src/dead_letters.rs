@@ -10,7 +10,9 @@ use axum::response::Response;
 use bellwether::messages::MessageJson;
 use bellwether::work::DEAD_LETTERS;
 use bellwether::{Delivery, Envelope, MessageId, Pattern};
-use bellwether_delivery::{Beginning, ClientSubscription, Reason, Refusal, SubscriptionEvent, may_affect_endpoint};
+use bellwether_delivery::{
+    Beginning, ClientSubscription, Reason, Refusal, SubscriptionEvent, SubscriptionFilter, may_affect_endpoint,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -64,7 +66,14 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
         .map_err(|err| Refusal::new(Reason::Internal, err.to_string()))?;
     let patterns = BTreeMap::from([(group.instance, vec![pattern])]);
     let (node, session) = (api.node.clone(), client.session().clone());
-    let opened = ClientSubscription::open(node, session, patterns, Beginning::last(last), None, false);
+    let opened = ClientSubscription::open(
+        node,
+        session,
+        patterns,
+        Beginning::last(last),
+        SubscriptionFilter::default(),
+        false,
+    );
     let (mut subscription, _) = opened.await?;
     let most_bytes = client.session().limits().queued_bytes;
     let (mut letters, mut bytes) = (Vec::<Envelope>::new(), 0);

@@ -4,8 +4,11 @@ use axum::Extension;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::catalogue::severity::Severity;
+use bellwether::subscriptions::SubscriptionScope;
 use bellwether::{Instance, Node};
-use bellwether_delivery::{Beginning, BeginningError, ClientSubscription, Handover, Reason, Refusal};
+use bellwether_delivery::{
+    Beginning, BeginningError, ClientSubscription, Handover, Reason, Refusal, SubscriptionFilter,
+};
 use bellwether_text::with_causes;
 
 use crate::deliveries::Deliveries;
@@ -31,6 +34,7 @@ list_routes! {
     /// ?format 'ndjson'|'sse'|'cloudevents' - default: sse if the Accept header names it, else ndjson
     /// ?from text (last:10) - live, earliest, last:N, id:ID or time:RFC3339
     /// ?severity Severity - only messages of this severity or a higher one
+    /// ?scope 'mesh'|'zone' - zone: only messages of the nodes in the zone of this node; default: mesh
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
     /// header last-event-id text - the `id:` of the last event received; the stream continues after it
@@ -60,8 +64,8 @@ pub(crate) async fn subscribe(
     handover.identify(client.session(), &headers, name.as_deref().unwrap_or_default());
     let (node, session) = (api.node.clone(), client.session().clone());
     let has_tokens = request.format.has_resume_tokens();
-    let (patterns, from, severity) = (request.patterns.0, request.from, request.severity);
-    let (subscription, report) = ClientSubscription::open(node, session, patterns, from, severity, has_tokens).await?;
+    let (patterns, from, filter) = (request.patterns.0, request.from, request.filter);
+    let (subscription, report) = ClientSubscription::open(node, session, patterns, from, filter, has_tokens).await?;
     let session = request
         .session
         .map(|(store, name)| NamedSession::start(&api.node, store, name));
@@ -72,8 +76,7 @@ pub(crate) async fn subscribe(
 struct SubscribeRequest {
     patterns: Patterns,
     from: Beginning,
-    /// Only messages of at least this severity; all if `None`.
-    severity: Option<Severity>,
+    filter: SubscriptionFilter,
     format: StreamFormat,
     /// Store and name of a named session.
     session: Option<(String, String)>,
@@ -83,14 +86,15 @@ impl SubscribeRequest {
     fn parse(pairs: &[(String, String)], headers: &HeaderMap, node: &Node) -> Result<Self, Refusal> {
         let mut patterns = Patterns::default();
         let mut format = None;
-        let (mut from, mut last_event, mut severity) = (None, None, None);
+        let (mut from, mut last_event, mut filter) = (None, None, SubscriptionFilter::default());
         let (mut store, mut session) = (None, None);
         for (name, value) in pairs {
             match name.as_str() {
                 "pattern" => patterns.add(value)?,
                 "format" => format = Some(value.as_str()),
                 "from" => from = Some(parse_from(value)?),
-                "severity" => severity = Some(parse_severity(value)?),
+                "severity" => filter.severity = Some(parse_severity(value)?),
+                "scope" => filter.scope = parse_scope(value)?,
                 "session" => session = Some(parse_name("session", value)?),
                 "store" => store = Some(parse_name("store", value)?),
                 // Some libraries write `lastEventID`.
@@ -100,7 +104,7 @@ impl SubscribeRequest {
                 other => {
                     let words = format!(
                         "unknown parameter `{}`; this path takes pattern, from, {LAST_EVENT_ID_PARAMETER}, severity, \
-                         format, session and store",
+                         scope, format, session and store",
                         other.escape_debug()
                     );
                     return Err(Refusal::new(Reason::BadQuery, words));
@@ -136,7 +140,7 @@ impl SubscribeRequest {
         Ok(Self {
             patterns,
             from,
-            severity,
+            filter,
             format,
             session: session.map(|session| (store, session)),
         })
@@ -163,6 +167,12 @@ pub(crate) fn parse_severity(text: &str) -> Result<Severity, Refusal> {
     let given = text.escape_debug();
     text.parse()
         .map_err(|err| Refusal::new(Reason::BadQuery, format!("`severity` is `{given}`: {err}")))
+}
+
+pub(crate) fn parse_scope(text: &str) -> Result<SubscriptionScope, Refusal> {
+    let given = text.escape_debug();
+    text.parse()
+        .map_err(|err| Refusal::new(Reason::BadQuery, format!("`scope` is `{given}`: {err}")))
 }
 
 /// The start after the event with this id. `None` if it is empty, as from clients that have received no event.

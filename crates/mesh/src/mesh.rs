@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source};
+use bellwether_broker::Scope;
+use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source, SubscriptionScope};
 use bellwether_protocol::control;
 use bellwether_protocol::copies::holders;
 use bellwether_protocol::feature::{Feature, Features};
@@ -35,6 +36,8 @@ use crate::unauthenticated::UnauthenticatedPeers;
 #[derive(Clone)]
 pub struct Mesh {
     pub(crate) shared: Arc<Shared>,
+    /// Whether this handle sees only the nodes of this node's zone.
+    is_limited_to_zone: bool,
 }
 
 impl std::fmt::Debug for Mesh {
@@ -47,9 +50,29 @@ impl std::fmt::Debug for Mesh {
 }
 
 impl Mesh {
+    /// Returns the mesh as subscriptions with a scope see it: its members, confirmations and replays.
+    #[must_use]
+    pub fn in_scope(&self, scope: SubscriptionScope) -> Self {
+        Self {
+            shared: self.shared.clone(),
+            is_limited_to_zone: scope == SubscriptionScope::Zone && self.shared.zones.is_some(),
+        }
+    }
+
+    /// Whether a member is in the scope of this handle. One whose link has not arrived yet may be.
+    fn sees(&self, node: &NodeId) -> bool {
+        let is_in_zone = || {
+            let upstream = self.shared.sources.of(node);
+            upstream.is_none_or(|upstream| upstream.scope == Scope::Zone) && self.shared.in_other_zone(node).is_none()
+        };
+        !self.is_limited_to_zone || is_in_zone()
+    }
+
     /// The membership view, this node and all zones included, sorted by node id.
     pub fn members(&self) -> Vec<Member> {
-        self.shared.all_members().borrow().clone()
+        let mut members = self.shared.all_members().borrow().clone();
+        members.retain(|member| self.sees(&member.node));
+        members
     }
 
     /// The living members, this node included, in an order that depends on `name` and is the same at all nodes.
@@ -80,7 +103,9 @@ impl Mesh {
     /// Epochs of other nodes that are over, the last one of each node, with how far their feeds came. Sorted by node
     /// id.
     pub(crate) fn past_epochs(&self) -> Vec<PastEpoch> {
-        self.shared.sources.past_epochs()
+        let mut past = self.shared.sources.past_epochs();
+        past.retain(|past| !self.is_limited_to_zone || past.scope == Scope::Zone);
+        past
     }
 
     /// Requests the first feed of an instance that a source has of epoch `from` or later: all messages that match any
@@ -202,11 +227,15 @@ impl Mesh {
 
     /// The other members of all zones, except those that are down.
     fn other_live_members(&self) -> Vec<NodeId> {
-        let members = self.shared.all_members().borrow();
-        let living = members
-            .iter()
-            .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down));
-        living.map(|member| member.node.clone()).collect()
+        let mut living: Vec<NodeId> = {
+            let members = self.shared.all_members().borrow();
+            let living = members
+                .iter()
+                .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down));
+            living.map(|member| member.node.clone()).collect()
+        };
+        living.retain(|node| self.sees(node));
+        living
     }
 
     /// A newer epoch of this node, which a peer has reported when it refused the present epoch. The next epoch must be

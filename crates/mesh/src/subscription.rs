@@ -15,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bellwether_broker::{Broker, Delivery, Gap, Live, Position, SubscribeError};
-use bellwether_message::{Envelope, Instance, Pattern, Source};
+use bellwether_message::{Envelope, Instance, Pattern, Source, SubscriptionScope};
 use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -51,7 +51,9 @@ pub async fn subscribe(
     if from != ReplayFrom::Live && subscription.patterns().iter().any(|pattern| pattern.queue().is_some()) {
         return Err(SubscribeError::QueueReplay);
     }
-    if let Some(mesh) = mesh {
+    let scope = subscription.scope();
+    let mesh = mesh.map(|mesh| mesh.in_scope(scope));
+    if let Some(mesh) = &mesh {
         let _ = timeout(JOIN_TIMEOUT, mesh.joined()).await;
         let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
     }
@@ -59,7 +61,7 @@ pub async fn subscribe(
     if from == ReplayFrom::Live {
         return Ok(Subscription::from(subscription).selected_by(selection));
     }
-    let absent = match mesh {
+    let absent = match &mesh {
         Some(mesh) => mesh.absent_writers(instance).await,
         None => Vec::new(),
     };
@@ -68,13 +70,13 @@ pub async fn subscribe(
     let delivered = Delivered::from(from.delivered(instance));
     let patterns = subscription.patterns().into();
     let anchor = (subscription, selection.clone());
-    let task = replay::run(broker.clone(), mesh.cloned(), anchor, (from, absent.clone()), items);
+    let task = replay::run(broker.clone(), mesh, anchor, (from, absent.clone()), items);
     supervisor.spawn("replay", task);
     Ok(Subscription {
         delivered,
         absent,
         selection,
-        ..Subscription::new(instance, patterns, State::Replaying(inbox))
+        ..Subscription::new((instance, scope), patterns, State::Replaying(inbox))
     })
 }
 
@@ -92,6 +94,7 @@ pub async fn subscribe(
 #[derive(Debug)]
 pub struct Subscription {
     instance: Instance,
+    scope: SubscriptionScope,
     patterns: Arc<[Pattern]>,
     state: State,
     delivered: Delivered,
@@ -127,14 +130,15 @@ impl From<bellwether_broker::Subscription> for Subscription {
     /// Continues a subscription that is live on this node, without a replay.
     fn from(subscription: bellwether_broker::Subscription) -> Self {
         let (instance, patterns) = (subscription.instance(), subscription.patterns().into());
-        Self::new(instance, patterns, State::Live(subscription))
+        Self::new((instance, subscription.scope()), patterns, State::Live(subscription))
     }
 }
 
 impl Subscription {
-    fn new(instance: Instance, patterns: Arc<[Pattern]>, state: State) -> Self {
+    fn new((instance, scope): (Instance, SubscriptionScope), patterns: Arc<[Pattern]>, state: State) -> Self {
         Self {
             instance,
+            scope,
             patterns,
             state,
             delivered: Delivered::default(),
@@ -224,6 +228,11 @@ impl Subscription {
     /// The instance subscribed to.
     pub fn instance(&self) -> Instance {
         self.instance
+    }
+
+    /// The nodes whose messages it receives. [`SubscriptionScope::Zone`] only if this node is in a zone.
+    pub fn scope(&self) -> SubscriptionScope {
+        self.scope
     }
 
     /// The subscribed patterns, sorted and without duplicates.

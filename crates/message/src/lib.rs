@@ -43,6 +43,7 @@ mod open;
 mod seal;
 mod stored;
 mod stream_header;
+mod subscription_scope;
 
 pub mod bucket;
 pub mod cloud_event;
@@ -82,6 +83,7 @@ pub use self::segment::{Piece, Segment};
 pub use self::severity::{Severity, SeverityError};
 pub use self::stored::StoredReader;
 pub use self::stream_header::StreamHeader;
+pub use self::subscription_scope::{SubscriptionScope, SubscriptionScopeError};
 pub use self::timestamp::{Timestamp, TimestampError, WallClock};
 pub use self::topic::{MAX_TOPIC_BYTES, MAX_TOPIC_LEVELS, Topic, TopicError};
 pub use self::trace_context::{TRACEPARENT, TRACESTATE, TraceParent};

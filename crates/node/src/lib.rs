@@ -128,6 +128,8 @@ pub mod subscriptions {
     pub use bellwether_broker::{EpochEnded, GapCause, Live, Position};
     #[doc(inline)]
     pub use bellwether_mesh::{FeedPosition, ResumeToken, ResumeTokenError};
+    #[doc(inline)]
+    pub use bellwether_message::{SubscriptionScope, SubscriptionScopeError};
 
     pub use crate::selection::SubscribeOptions;
     #[doc(hidden)]

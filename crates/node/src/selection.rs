@@ -9,7 +9,7 @@ use bellwether_catalogue::store_health::{DuplicateFilter, StoreHealthSelection, 
 use bellwether_lock::Mutex;
 use bellwether_mesh::{MessageSelection, ReplayFrom};
 use bellwether_message::views::ClientInfo;
-use bellwether_message::{Envelope, Instance, Pattern, Severity};
+use bellwether_message::{Envelope, Instance, Pattern, Severity, SubscriptionScope};
 
 /// Event tag of the events of store subscriptions, which some programs publish on two topics.
 const SUBSCRIPTION_EVENT: &str = "subscription_health";
@@ -25,6 +25,8 @@ pub struct SubscribeOptions {
     /// Log records on `logs:{service}:{level}` are selected where they are published, all other messages where they are
     /// received. The members of a queue group with another severity are a group of their own.
     pub severity: Option<Severity>,
+    /// The nodes whose messages it receives, retained ones included. Default: those of all zones.
+    pub scope: SubscriptionScope,
     /// The client of a listener for which it subscribes, so that reports about slow subscribers can name it. Default:
     /// the program itself subscribes.
     pub client: Option<Arc<ClientInfo>>,

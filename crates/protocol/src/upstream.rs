@@ -73,6 +73,8 @@ pub struct Upstreams<C> {
 pub struct PastEpoch {
     /// The node and the epoch.
     pub source: Arc<Source>,
+    /// The interest that has applied to it.
+    pub scope: Scope,
     /// Per instance, the last seq of its feed that this node knows of.
     pub last: [u64; Instance::COUNT],
     /// Per instance, whether the source itself has confirmed that this was the last seq.
@@ -292,6 +294,7 @@ impl<C: Carrier> Upstreams<C> {
         self.broker.detach(upstream.slot);
         let ended = PastEpoch {
             source: upstream.source.clone(),
+            scope: upstream.scope,
             last: Instance::ALL.map(|instance| upstream.feed(instance).seen()),
             is_whole: Instance::ALL.map(|instance| upstream.feed(instance).has_ended()),
         };

@@ -32,16 +32,20 @@ impl Broker {
                     list_if_filling(&mut state.filling, group, &mut inner);
                 }
             }
-            let mut for_taps = Vec::new();
+            let (mut for_taps, scope) = (Vec::new(), state.scope_of(slot));
             for (index, pattern) in chosen {
                 let seq = batch.seq_at(*index);
-                let worker = state.queue_groups.get_mut(pattern).and_then(QueueGroup::choose_worker);
+                let group = state.queue_groups.get_mut(pattern);
+                let worker = group.and_then(|group| group.choose_worker(scope));
                 // One that has just joined may not receive this source yet.
                 let worker = worker.filter(|worker| worker.lock().live_from(slot) <= seq);
                 let worker = worker.cloned();
                 let leaving = match worker {
                     Some(_) => None,
-                    None => state.leaving.iter().rfind(|group| group.patterns.contains(pattern)),
+                    None => state
+                        .leaving
+                        .iter()
+                        .rfind(|group| group.patterns.contains(pattern) && group.receives(scope)),
                 };
                 if worker.is_none() {
                     let has_left = || state.tap_that_has_left(slot, pattern).filter(|_| leaving.is_none());

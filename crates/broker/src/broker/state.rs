@@ -12,7 +12,7 @@ use super::{BacklogExtent, LastSeq, PublishError, StorageProblem, SubscribeError
 use crate::backlog::Backlog;
 use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
 use crate::interest::{Interest, SharedInterest};
-use crate::pattern_group::{self, PatternGroup};
+use crate::pattern_group::{self, GroupKey, PatternGroup};
 use crate::queue_group::{Choices, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
@@ -28,7 +28,7 @@ pub(super) struct State {
     pub(super) backlog: Backlog,
     /// Memory for copies of messages that this node's buffers receive while the batch is still open.
     pub(super) segment: Segment,
-    pub(super) groups: HashMap<Box<[Pattern]>, Arc<PatternGroup>>,
+    pub(super) groups: HashMap<GroupKey, Arc<PatternGroup>>,
     /// Queue groups that have members, here or at a peer.
     pub(super) queue_groups: HashMap<Pattern, QueueGroup>,
     /// Subscriptions that have left their queue group. They get only messages for which other sources chose this node
@@ -167,28 +167,29 @@ impl State {
         }
     }
 
-    pub(super) fn add_group(&mut self, patterns: Box<[Pattern]>) -> Result<Arc<PatternGroup>, SubscribeError> {
-        let group = Arc::new(PatternGroup::new(patterns.clone(), &self.settings));
+    pub(super) fn add_group(&mut self, key: GroupKey) -> Result<Arc<PatternGroup>, SubscribeError> {
+        let group = Arc::new(PatternGroup::new(key.clone(), &self.settings));
+        let patterns = &group.patterns;
         {
             // All stay locked, so that other instances cannot take the capacity meanwhile.
             let mut interests: Vec<_> = self.scopes.iter().map(|scope| self.interest.lock(*scope)).collect();
             if !interests
                 .iter()
-                .all(|interest| interest.has_capacity_for(self.instance, &patterns))
+                .all(|interest| interest.has_capacity_for(self.instance, patterns))
             {
                 return Err(SubscribeError::TooManyPatterns);
             }
-            for (interest, gates) in interests.iter_mut().zip(&mut self.gates) {
-                for pattern in &patterns {
+            for ((interest, gates), scope) in interests.iter_mut().zip(&mut self.gates).zip(self.scopes) {
+                for pattern in patterns.iter().filter(|_| group.receives(*scope)) {
                     hold(interest, gates, self.instance, pattern).groups.push(group.clone());
                 }
             }
         }
-        if let Some(queue_group) = queue_group_of(&patterns) {
+        if let Some(queue_group) = queue_group_of(patterns) {
             self.change_queue_group(queue_group, |queue_group| queue_group.add_worker(group.clone()));
         } else {
             self.routes.add_group(&group);
-            self.groups.insert(patterns, group.clone());
+            self.groups.insert(key, group.clone());
         }
         (0..self.last_seqs.len()).for_each(|slot| self.refresh_group(&group, SourceSlot(slot)));
         Ok(group)
@@ -199,10 +200,10 @@ impl State {
             self.change_queue_group(queue_group, |queue_group| queue_group.remove_worker(group));
         } else {
             self.routes.remove_group(group);
-            self.groups.remove(&group.patterns);
+            self.groups.remove(&(group.patterns.clone(), group.scope));
         }
         self.filling.retain(|known| !Arc::ptr_eq(known, group));
-        for scope in self.scopes {
+        for scope in self.scopes.iter().filter(|scope| group.receives(**scope)) {
             for pattern in &group.patterns {
                 self.release(*scope, pattern, |gates| {
                     gates.groups.retain(|known| !Arc::ptr_eq(known, group))
@@ -211,9 +212,13 @@ impl State {
         }
     }
 
+    pub(super) fn is_in_zone(&self) -> bool {
+        self.scopes.contains(&Scope::Zone)
+    }
+
     /// Adds the patterns of all subscriptions to the interest of [`Scope::Zone`], from now on.
     pub(super) fn enter_zone(&mut self) {
-        if self.scopes.contains(&Scope::Zone) {
+        if self.is_in_zone() {
             return;
         }
         self.scopes = &[Scope::Mesh, Scope::Zone];
@@ -330,6 +335,7 @@ impl State {
                 .map_or(CLOSED, |gates| gates.get(slot).live_from)
         };
         let from = group.patterns.iter().map(live_from).max();
+        let from = from.filter(|_| group.receives(self.scope_of(slot)));
         group.lock().set_live_from(slot, from.unwrap_or(CLOSED));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, MutexGuard};
 
-use bellwether_message::{Instance, Pattern, Source};
+use bellwether_message::{Instance, Pattern, Source, SubscriptionScope};
 use tokio::sync::watch;
 
 use super::{Broker, Exchange, LastSeq};
@@ -51,7 +51,7 @@ impl Broker {
             return Err(SubscribeError::NoPattern);
         }
         let exchange = self.exchange(instance).clone();
-        let (group, cursor, since) = exchange.subscribe(patterns.into())?;
+        let (group, cursor, since) = exchange.subscribe(patterns.into(), self.scope)?;
         exchange.interest.announce();
         if self.is_nodes_own {
             group.lock().ring.mark_as_nodes_own(cursor);
@@ -98,6 +98,7 @@ impl Exchange {
     fn subscribe(
         &self,
         patterns: Box<[Pattern]>,
+        scope: SubscriptionScope,
     ) -> Result<(Arc<PatternGroup>, CursorId, Vec<LastSeq>), SubscribeError> {
         let mut state = self.lock();
         if state.closed {
@@ -106,10 +107,18 @@ impl Exchange {
         if patterns.len() > 1 && patterns.iter().any(|pattern| pattern.queue().is_some()) {
             return Err(SubscribeError::QueueNotAlone);
         }
-        let known = state.groups.get(&patterns).cloned();
+        let key = (
+            patterns,
+            if state.is_in_zone() {
+                scope
+            } else {
+                SubscriptionScope::Mesh
+            },
+        );
+        let known = state.groups.get(&key).cloned();
         let group = match known {
             Some(group) => group,
-            None => state.add_group(patterns)?,
+            None => state.add_group(key)?,
         };
         let id = group.lock().ring.add_cursor();
         let own = LastSeq {
@@ -137,7 +146,8 @@ impl Exchange {
             live_from: initial_seq(own).map(|seq| seq + 1),
         };
         let others = state.last_seqs.iter().enumerate().filter_map(|(slot, last)| {
-            let last = last.as_ref()?;
+            let is_received = group.receives(state.scope_of(SourceSlot(slot)));
+            let last = last.as_ref().filter(|_| is_received)?;
             let gate = inner.live_from(SourceSlot(slot));
             let first = initial_seq(&last.source).unwrap_or(0) + 1;
             Some(Position {

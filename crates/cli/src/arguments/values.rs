@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use bellwether_client::Beginning;
-use bellwether_message::{MAX_EVENT_BYTES, MAX_ID_BYTES, Pattern, Severity};
+use bellwether_message::{MAX_EVENT_BYTES, MAX_ID_BYTES, Pattern, Severity, SubscriptionScope};
 use bellwether_text::value::unquote;
 use bellwether_text::with_causes;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
@@ -30,6 +30,11 @@ pub(crate) fn severity() -> impl TypedValueParser<Value = Severity> {
     let values = Severity::ALL
         .map(|severity| PossibleValue::new(severity.name()).aliases(severity.words().iter().copied().skip(1)));
     PossibleValuesParser::new(values).map(|word| Severity::from_word(&word).expect("it is one of the words"))
+}
+
+/// Parses the scope of a subscription.
+pub(crate) fn scope() -> impl TypedValueParser<Value = SubscriptionScope> {
+    PossibleValuesParser::new(SubscriptionScope::ALL.map(SubscriptionScope::name)).try_map(|name| name.parse())
 }
 
 /// Parses an event tag.

@@ -2,7 +2,7 @@
 
 use bellwether::MAX_ALERT_ID_BYTES;
 use bellwether_client::Path;
-use bellwether_message::{DEFAULT_EVENT, Instance, Timestamp};
+use bellwether_message::{DEFAULT_EVENT, Instance, SubscriptionScope, Timestamp};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -74,6 +74,7 @@ impl Alerts {
             from: self.period.beginning(None)?,
             until: Some(self.period.until.unwrap_or(End::Now)),
             severity: None,
+            scope: SubscriptionScope::Mesh,
             filter: Filter {
                 events: EVENTS.map(str::to_owned).into(),
                 ..Filter::default()

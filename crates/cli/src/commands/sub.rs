@@ -1,11 +1,11 @@
 //! `bellwether sub`: subscribes to patterns of topics.
 
 use bellwether_client::Beginning;
-use bellwether_message::{Instance, Pattern, Severity};
+use bellwether_message::{Instance, Pattern, Severity, SubscriptionScope};
 use clap::Args;
 
 use crate::arguments;
-use crate::arguments::values::{beginning, in_queue, severity};
+use crate::arguments::values::{beginning, in_queue, scope, severity};
 use crate::commands::subscribe::Subscribe;
 use crate::commands::subscribe::filter::Filter;
 use crate::connect::ConnectOptions;
@@ -33,6 +33,9 @@ pub(crate) struct Sub {
     /// Receive only messages of this severity or a higher one, and none without a severity
     #[arg(long, value_parser = severity())]
     severity: Option<Severity>,
+    /// With `zone`, receive only the messages of the nodes in the zone of the node that is asked
+    #[arg(long, value_parser = scope(), default_value = "mesh")]
+    scope: SubscriptionScope,
     /// Exit after this many messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
@@ -53,6 +56,7 @@ impl Sub {
             from: self.period.beginning(self.from)?,
             until: self.period.until,
             severity: self.severity,
+            scope: self.scope,
             filter: Filter::default(),
             terse: false,
             count: self.count,

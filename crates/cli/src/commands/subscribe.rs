@@ -9,7 +9,7 @@ use bellwether_client::{
     SubscribeError, Subscribed, Subscription,
 };
 use bellwether_message::json::{JsonWriter, add_cursor};
-use bellwether_message::{Instance, Pattern, Severity};
+use bellwether_message::{Instance, Pattern, Severity, SubscriptionScope};
 use bytes::Bytes;
 
 use self::filter::Filter;
@@ -30,6 +30,7 @@ pub(super) struct Subscribe {
     pub(super) until: Option<End>,
     /// The lowest severity of messages that the node sends; all if none.
     pub(super) severity: Option<Severity>,
+    pub(super) scope: SubscriptionScope,
     /// Selects the messages to print.
     pub(super) filter: Filter,
     /// Leaves out the text lines that only report an instance as live. On a terminal, each message takes one line.
@@ -57,7 +58,7 @@ impl Subscribe {
     }
 
     fn request(&self, client: &Client, patterns: Vec<(Instance, Pattern)>) -> Request {
-        let mut request = client.subscribe(patterns);
+        let mut request = client.subscribe(patterns).scope(self.scope);
         if let Some(severity) = self.severity {
             request = request.severity(severity);
         }

@@ -2,11 +2,11 @@
 
 use bellwether::ReplayFrom;
 use bellwether_client::Beginning;
-use bellwether_message::{Instance, NodeId, Pattern, Severity};
+use bellwether_message::{Instance, NodeId, Pattern, Severity, SubscriptionScope};
 use bellwether_text::with_causes;
 use clap::Args;
 
-use crate::arguments::values::{event, severity};
+use crate::arguments::values::{event, scope, severity};
 use crate::commands::subscribe::Subscribe;
 use crate::commands::subscribe::filter::{Filter, Text};
 use crate::connect::ConnectOptions;
@@ -44,6 +44,9 @@ pub(crate) struct Tail {
     /// Show only messages of this severity or a higher one
     #[arg(long, value_parser = severity())]
     severity: Option<Severity>,
+    /// With `zone`, receive only the messages of the nodes in the zone of the node that is asked
+    #[arg(long, value_parser = scope(), default_value = "mesh")]
+    scope: SubscriptionScope,
     /// Exit after printing this many messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
@@ -76,6 +79,7 @@ impl Tail {
             },
             node: self.node,
             severity: None,
+            scope: self.scope,
             terse: true,
             count: self.count,
             reconnect: true,

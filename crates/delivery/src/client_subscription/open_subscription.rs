@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bellwether::catalogue::severity::Severity;
-use bellwether::subscriptions::{ResumeToken, StreamPosition, SubscribeOptions};
+use bellwether::subscriptions::{ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
 use bellwether::{Delivery, GapCause, Instance, LiveReport, Node, Pattern, ReplayFrom, Subscription};
 use bellwether_access::{Caller, Denied, Permit, Session};
 use futures_core::Stream;
 use tokio::task::JoinSet;
 
-use super::SubscriptionEvent;
+use super::{SubscriptionEvent, SubscriptionFilter};
 use crate::beginning::Beginning;
 use crate::refusal::{Reason, Refusal};
 
@@ -41,7 +40,7 @@ impl OpenSubscription {
         session: &Session,
         patterns: BTreeMap<Instance, Vec<Pattern>>,
         from: &Beginning,
-        severity: Option<Severity>,
+        filter: SubscriptionFilter,
     ) -> Result<(Self, LiveReport), Refusal> {
         let mut permits = Vec::new();
         for (instance, patterns) in &patterns {
@@ -62,7 +61,8 @@ impl OpenSubscription {
                 from => from,
             };
             let mut options = SubscribeOptions::default();
-            (options.from, options.severity, options.client) = (from, severity, session.client().cloned());
+            (options.from, options.client) = (from, session.client().cloned());
+            (options.severity, options.scope) = (filter.severity, filter.scope);
             let node = node.clone();
             waiting.spawn(async move { node.subscribe_with(instance, patterns, options).await });
         }
@@ -92,7 +92,11 @@ impl OpenSubscription {
         for subscription in &self.subscriptions {
             let instance = subscription.instance();
             let from = from.for_instance(instance);
-            position.add_subscription(subscription, &from, node.is_on_disk(instance), || node.members());
+            let members = || match subscription.scope() {
+                SubscriptionScope::Zone => node.zone_members(),
+                _ => node.members(),
+            };
+            position.add_subscription(subscription, &from, node.is_on_disk(instance), members);
         }
     }
 

@@ -14,7 +14,7 @@ use bellwether::{Node, Topic};
 use bellwether_access::Session;
 use bellwether_delivery::{
     Carrier, ClientSocket, ClientSubscription, PendingPublishes, ReadySet, Reason, SessionWatch, Subscribed,
-    SubscriptionEvent,
+    SubscriptionEvent, SubscriptionFilter,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -198,7 +198,8 @@ impl<C: Carrier> SocketTask<C> {
                 Effect::Subscribe { channel, topic, from } => {
                     let patterns = BTreeMap::from([(topic.instance, vec![topic.pattern.clone()])]);
                     let (node, session) = (&self.setup.node, &self.setup.session);
-                    let subscription = ClientSubscription::opening(node, session, patterns, from, None);
+                    let subscription =
+                        ClientSubscription::opening(node, session, patterns, from, SubscriptionFilter::default());
                     self.subscriptions.insert((channel, subscription));
                 }
                 Effect::Unsubscribe(channel) => self.subscriptions.retain(|(known, _)| *known != channel),

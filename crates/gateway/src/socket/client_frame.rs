@@ -1,8 +1,7 @@
 //! Parses the frames of a client.
 
-use bellwether::catalogue::severity::Severity;
 use bellwether::work::GroupName;
-use bellwether_delivery::{Beginning, MAX_CAPACITY, Reason, Refusal};
+use bellwether_delivery::{Beginning, MAX_CAPACITY, Reason, Refusal, SubscriptionFilter};
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +9,7 @@ use crate::body::parse_json;
 use crate::job_answer::{ANSWERS, AnswerFields, JobAnswer};
 use crate::message_line::MessageLine;
 use crate::patterns::Patterns;
-use crate::subscribe::{parse_from, parse_severity};
+use crate::subscribe::{parse_from, parse_scope, parse_severity};
 
 /// Maximum length of a subscription's id and of `ref`.
 const MAX_ID_BYTES: usize = 128;
@@ -45,8 +44,7 @@ pub(crate) struct Subscribe {
     pub(crate) id: String,
     pub(crate) patterns: Patterns,
     pub(crate) from: Beginning,
-    /// Only messages of at least this severity; all if `None`.
-    pub(crate) severity: Option<Severity>,
+    pub(crate) filter: SubscriptionFilter,
     /// `None`: unlimited.
     pub(crate) credit: Option<u32>,
 }
@@ -105,6 +103,7 @@ enum Fields {
         patterns: Vec<String>,
         from: Option<String>,
         severity: Option<String>,
+        scope: Option<String>,
         credit: Option<u32>,
     },
     Credit {
@@ -174,12 +173,16 @@ impl<'a> ClientFrame<'a> {
                 patterns,
                 from,
                 severity,
+                scope,
                 credit,
             } => Self::Subscribe(Subscribe {
                 id,
                 patterns: parse_patterns(&patterns)?,
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
-                severity: severity.as_deref().map(parse_severity).transpose()?,
+                filter: SubscriptionFilter {
+                    severity: severity.as_deref().map(parse_severity).transpose()?,
+                    scope: scope.as_deref().map(parse_scope).transpose()?.unwrap_or_default(),
+                },
                 credit,
             }),
             Fields::Credit { id, n } => Self::Credit { id, credit: n },

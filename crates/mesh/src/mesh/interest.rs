@@ -29,7 +29,8 @@ impl Mesh {
     pub(crate) fn reach(&self, node: &NodeId, instance: Instance, patterns: &[Pattern]) -> Reach {
         let is_it = |member: &&Member| member.node == *node;
         // The members must not stay borrowed while a link is asked.
-        let Some(member) = self.shared.all_members().borrow().iter().find(is_it).cloned() else {
+        let member = self.shared.all_members().borrow().iter().find(is_it).cloned();
+        let Some(member) = member.filter(|_| self.sees(node)) else {
             return Reach::Unknown;
         };
         let upstream = self.shared.sources.of(node);

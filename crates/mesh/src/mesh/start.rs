@@ -169,7 +169,10 @@ impl Mesh {
         let gossip = Gossip::start(gossip, Box::new(send), inbox);
         let gossip = gossip.await.map_err(MeshError::Gossip)?;
         shared.spawn_tasks(Arc::new(gossip), settings.seeds);
-        Ok(Self { shared })
+        Ok(Self {
+            shared,
+            is_limited_to_zone: false,
+        })
     }
 }
 

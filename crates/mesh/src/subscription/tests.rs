@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bellwether_broker::{Delivery, EpochEnded, Live};
-use bellwether_message::{Draft, Instance, Pattern, Source, Topic};
+use bellwether_message::{Draft, Instance, Pattern, Source, SubscriptionScope, Topic};
 use tokio::sync::{mpsc, oneshot};
 
 use super::live_on_some::LeftOut;
@@ -41,7 +41,11 @@ async fn after_handover(
     let (items, inbox) = mpsc::channel(2);
     let mut subscription = Subscription {
         delivered: delivered.into(),
-        ..Subscription::new(INSTANCE, patterns.clone().into(), State::Replaying(inbox))
+        ..Subscription::new(
+            (INSTANCE, SubscriptionScope::Mesh),
+            patterns.clone().into(),
+            State::Replaying(inbox),
+        )
     };
     let live = broker.subscribe(INSTANCE, patterns).unwrap();
     let handover = Handover {
@@ -86,7 +90,11 @@ async fn messages_of_a_silent_node_are_left_out_until_the_earlier_ones_were_repl
         broker.publish(INSTANCE, &draft).unwrap();
     };
     let (items, inbox) = mpsc::channel(2);
-    let mut subscription = Subscription::new(INSTANCE, patterns.clone().into(), State::Replaying(inbox));
+    let mut subscription = Subscription::new(
+        (INSTANCE, SubscriptionScope::Mesh),
+        patterns.clone().into(),
+        State::Replaying(inbox),
+    );
     let live = broker.subscribe(INSTANCE, patterns).unwrap();
     let left_out = vec![LeftOut::new(own.node.clone())];
     items.send(Item::Live(handover(live, left_out))).await.unwrap();

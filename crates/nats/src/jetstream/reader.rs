@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use bellwether::{Delivery, Envelope, GapCause, Instance, Pattern, Timestamp};
 use bellwether_access::Session;
-use bellwether_delivery::{Beginning, ClientSubscription, Refusal, SubscriptionEvent};
+use bellwether_delivery::{Beginning, ClientSubscription, Refusal, SubscriptionEvent, SubscriptionFilter};
 use bellwether_lock::Mutex;
 
 use crate::jetstream::sequence::{is_before, sequence_of};
@@ -90,7 +90,13 @@ impl Reader {
             },
         };
         Self {
-            subscription: ClientSubscription::opening(&server.node, &session, selected.clone(), beginning, None),
+            subscription: ClientSubscription::opening(
+                &server.node,
+                &session,
+                selected.clone(),
+                beginning,
+                SubscriptionFilter::default(),
+            ),
             server,
             session,
             selected,
@@ -160,7 +166,7 @@ impl Reader {
                         &self.session,
                         self.selected.clone(),
                         beginning,
-                        None,
+                        SubscriptionFilter::default(),
                     );
                 }
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bellwether_broker::SubscribeError;
 use bellwether_catalogue::spelling::canonical_topic;
-use bellwether_mesh::{ReplayFrom, Subscription};
+use bellwether_mesh::{MemberState, Mesh, ReplayFrom, Subscription};
 use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
@@ -93,26 +93,34 @@ impl Node {
         &self,
         instance: Instance,
         patterns: impl IntoIterator<Item = Pattern>,
-        SubscribeOptions { from, severity, client }: SubscribeOptions,
+        SubscribeOptions {
+            from,
+            severity,
+            scope,
+            client,
+        }: SubscribeOptions,
     ) -> Result<(Subscription, LiveReport), SubscribeError> {
         let (patterns, selection) = select(instance, patterns, severity);
-        let (broker, mesh, supervisor) = (self.broker().for_client(client), self.mesh(), self.supervisor());
+        let broker = self.broker().for_client(client).in_scope(scope);
+        let (mesh, supervisor) = (self.mesh(), self.supervisor());
         let subscription =
             bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
-        let report = self.live_report(instance, subscription.patterns());
+        let mesh = mesh.map(|mesh| mesh.in_scope(scope));
+        let report = live_report(mesh.as_ref(), instance, subscription.patterns());
         Ok((subscription.observed_by(self.spans().observer()), report))
     }
 
     /// Waits until this node has joined the mesh and every known node has confirmed the subscription. The future does
     /// not borrow the subscription. Cancel safe.
     pub fn became_live(&self, subscription: &Subscription) -> impl Future<Output = LiveReport> + Send + use<> {
-        let (this, instance, patterns) = (self.clone(), subscription.instance(), subscription.patterns().to_vec());
+        let (instance, patterns) = (subscription.instance(), subscription.patterns().to_vec());
+        let mesh = self.mesh().map(|mesh| mesh.in_scope(subscription.scope()));
         async move {
-            if let Some(mesh) = this.mesh() {
+            if let Some(mesh) = &mesh {
                 mesh.joined().await;
                 mesh.confirmed(instance, &patterns).await;
             }
-            this.live_report(instance, &patterns)
+            live_report(mesh.as_ref(), instance, &patterns)
         }
     }
 
@@ -126,25 +134,6 @@ impl Node {
             if let Some(left) = left {
                 left.await;
             }
-        }
-    }
-
-    fn live_report(&self, instance: Instance, patterns: &[Pattern]) -> LiveReport {
-        let Some(mesh) = self.mesh() else {
-            return LiveReport {
-                live: 1,
-                nodes: 1,
-                not_yet: Vec::new(),
-                joined: true,
-            };
-        };
-        let not_yet = mesh.unconfirmed(instance, patterns);
-        let nodes = self.living().len();
-        LiveReport {
-            live: nodes.saturating_sub(not_yet.len()),
-            nodes,
-            not_yet,
-            joined: mesh.has_joined(),
         }
     }
 
@@ -221,5 +210,28 @@ impl Node {
         };
         self.broker().is_wanted(instance, topic.as_str())
             || self.mesh().is_some_and(|mesh| mesh.may_want(instance, topic.as_str()))
+    }
+}
+
+fn live_report(mesh: Option<&Mesh>, instance: Instance, patterns: &[Pattern]) -> LiveReport {
+    let Some(mesh) = mesh else {
+        return LiveReport {
+            live: 1,
+            nodes: 1,
+            not_yet: Vec::new(),
+            joined: true,
+        };
+    };
+    let not_yet = mesh.unconfirmed(instance, patterns);
+    let members = mesh.members();
+    let nodes = members
+        .iter()
+        .filter(|member| member.state != MemberState::Down)
+        .count();
+    LiveReport {
+        live: nodes.saturating_sub(not_yet.len()),
+        nodes,
+        not_yet,
+        joined: mesh.has_joined(),
     }
 }

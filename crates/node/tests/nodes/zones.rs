@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether::streams::{Expect, ReadStream};
+use bellwether::subscriptions::{SubscribeOptions, SubscriptionScope};
 use bellwether::work::{GroupName, GroupSettings};
 use bellwether::{Config, Delivery, Instance, Node, ReplayFrom};
 use bellwether_tests::deadline::{SOON, soon, until};
@@ -89,6 +90,49 @@ async fn a_replay_has_the_messages_of_other_zones_and_continues_with_new_ones() 
     a1.publish(EVENTS, &draft("t:x", "new")).unwrap();
     for subscription in &mut subscriptions {
         assert_eq!(next_text(subscription).await, "new");
+    }
+}
+
+fn in_own_zone(from: ReplayFrom) -> SubscribeOptions {
+    let mut options = SubscribeOptions::default();
+    (options.from, options.scope) = (from, SubscriptionScope::Zone);
+    options
+}
+
+#[tokio::test]
+async fn a_subscription_to_its_own_zone_asks_no_other_zone_and_gets_nothing_of_it() {
+    let lab = Lab::default();
+    let [a1, a2, b1] = zones(&lab, ["a1", "a2", "b1"]).await;
+    for node in [&b1, &a2] {
+        node.publish(EVENTS, &draft("t", "old")).unwrap();
+    }
+    let subscribed = a1.subscribe_with(EVENTS, [pattern("t")], in_own_zone(ReplayFrom::Earliest));
+    let (mut near, report) = subscribed.await.unwrap();
+    assert_eq!((report.live, report.nodes), (2, 2));
+    assert_eq!(until_live(&mut near).await, ["a21", "live 1 []"]);
+    assert_eq!(near.positions().len(), 2);
+    // Patterns arrive in order.
+    let _later = subscribe(&a1, EVENTS, "later").await;
+    assert!(b1.is_wanted(EVENTS, "later") && !b1.is_wanted(EVENTS, "t"));
+
+    let mut all = subscribe(&a1, EVENTS, "t").await;
+    for (node, text) in [(&b1, "far"), (&a2, "near")] {
+        node.publish(EVENTS, &draft("t", text)).unwrap();
+        assert_eq!(next_text(&mut all).await, text);
+    }
+    assert_eq!(next_text(&mut near).await, "near");
+}
+
+#[tokio::test]
+async fn a_member_of_a_queue_group_that_is_limited_to_its_zone_leaves_other_messages_to_the_rest() {
+    let lab = Lab::default();
+    let [a1, b1] = zones(&lab, ["a1", "b1"]).await;
+    let limited = a1.subscribe_with(EVENTS, [pattern("$queue:w:t")], in_own_zone(ReplayFrom::Live));
+    let _limited = limited.await.unwrap();
+    let mut unlimited = subscribe(&a1, EVENTS, "$queue:w:t").await;
+    for seq in 1..=10 {
+        b1.publish(EVENTS, &draft("t", "x")).unwrap();
+        assert_eq!(next_message(&mut unlimited).await.seq(), seq);
     }
 }
 

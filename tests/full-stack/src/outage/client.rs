@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bellwether::access::{Access, Credentials, Session};
 use bellwether::{Instance, Node, Timestamp};
-use bellwether_delivery::{Beginning, ClientSubscription, SubscriptionEvent};
+use bellwether_delivery::{Beginning, ClientSubscription, SubscriptionEvent, SubscriptionFilter};
 use bellwether_history::{Kind, NodeEpoch};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -68,7 +68,7 @@ impl ResumingClient {
             self.session.clone(),
             BTreeMap::from([(self.instance, vec![pattern("*")])]),
             beginning,
-            None,
+            SubscriptionFilter::default(),
             true,
         );
         let Ok((mut subscription, subscribed)) = opening.await else {

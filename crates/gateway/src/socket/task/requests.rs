@@ -74,11 +74,11 @@ impl SocketTask {
             id,
             patterns,
             from,
-            severity,
+            filter,
             ..
         } = subscribe;
         let session = self.watch.session();
-        let subscription = ClientSubscription::opening(&self.api.node, session, patterns.0, from, severity);
+        let subscription = ClientSubscription::opening(&self.api.node, session, patterns.0, from, filter);
         self.sources.insert((id, Source::Subscription(subscription)));
     }
 
