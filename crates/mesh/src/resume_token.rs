@@ -35,6 +35,8 @@ pub struct ResumeToken {
     sources: Vec<SourcePosition>,
     /// How exactly the last text has named the positions.
     precision: compact::Precision,
+    /// Number of sources for which the last text had no space, so that the next is not first written too long.
+    left_out: usize,
     /// Reused between writes to save allocations.
     bytes: Vec<u8>,
 }
@@ -134,7 +136,7 @@ impl ResumeToken {
     pub fn write(&mut self, out: &mut Vec<u8>) {
         self.bytes.clear();
         let is_short = plain::length(&self.sources) * 4 <= MAX_PLAIN_CHARS * 3;
-        if is_short || self.sources.len() > compact::MAX_SOURCES {
+        if is_short {
             plain::write(&self.sources, &mut self.bytes);
         } else {
             self.write_compact();
@@ -151,7 +153,8 @@ impl ResumeToken {
     /// Writes up to [`MAX_BYTES`], as exactly as possible. If not even all sources fit, the sources that began last are
     /// left out: their messages are repeated from the beginning.
     fn write_compact(&mut self) {
-        let mut named = self.sources.len();
+        let most = self.sources.len().min(compact::MAX_SOURCES);
+        let mut named = most.saturating_sub(self.left_out).max(1);
         loop {
             self.bytes.clear();
             let sources = self.sources.get(..named).unwrap_or_default();
@@ -164,9 +167,13 @@ impl ResumeToken {
                 None => named -= named.div_ceil(8),
             }
         }
+        self.left_out = most.saturating_sub(named);
         // One more bit for each position adds up to a tenth.
         if self.bytes.len() < MAX_BYTES - MAX_BYTES / 8 {
-            self.precision = self.precision.higher();
+            match self.left_out {
+                0 => self.precision = self.precision.higher(),
+                left_out => self.left_out = left_out.saturating_sub(named.div_ceil(8)),
+            }
         }
     }
 

@@ -30,7 +30,7 @@ const ROUNDED_VERSION: u8 = 3;
 const CHARACTERS: &[u8; 38] = b"abcdefghijklmnopqrstuvwxyz0123456789-.";
 /// Maximum length of a node's name.
 const MAX_NAME_BYTES: usize = 128;
-/// Maximum number of sources, four times the maximum number of members. Bounds the memory that a short text can take.
+/// Maximum number of sources; more do not fit into a token. Bounds the memory that a short text can take.
 pub(super) const MAX_SOURCES: usize = 1024;
 
 /// How exactly seqs are written: the number of bits that are kept of the differences between them in one instance, on

@@ -86,7 +86,11 @@ fn a_token_stays_short_whatever_the_number_of_nodes() {
 fn a_token_that_would_be_too_long_names_earlier_positions() {
     let short = |node| format!("ip-10-0-103-{}.eu.example", 100 + node);
     let random = |node: u64| format!("{:x}", (node + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));
-    for (mut token, leaves_out) in [(mesh(256, 10, short), false), (mesh(900, 10, random), true)] {
+    for (mut token, leaves_out) in [
+        (mesh(256, 10, short), false),
+        (mesh(900, 10, random), true),
+        (mesh(5_000, 1, short), true),
+    ] {
         for index in 0..token.sources.len() {
             let source = token.sources[index].source.clone();
             token.set(Instance::Alerts, &source, index as u64 % 4);
