@@ -176,6 +176,12 @@ impl Links {
             .unwrap_or_default()
     }
 
+    /// The address of each link that is up, with its shortest round trip so far. Load does not raise that.
+    pub(crate) fn shortest_round_trips(&self) -> Vec<(SocketAddr, Duration)> {
+        let of_session = |session: &Arc<Session>| (session.link.address, session.urgent().stats().path.min_rtt);
+        self.sessions().iter().map(of_session).collect()
+    }
+
     /// Records that a node has shown that it is running. A waiting link to it dials at once, and a link to an older
     /// epoch is dialed again.
     pub(crate) fn on_peer_running(&self, source: &Source, address: SocketAddr) {

@@ -20,7 +20,7 @@ use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig
 use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::message::GossipMessage;
-use self::rounds::Rounds;
+use self::rounds::{RoundTrips, Rounds};
 use self::transport::{LinkSocket, LinkTransport, SendGossip, State};
 use crate::wakeups::Wakeups;
 
@@ -47,6 +47,7 @@ pub(crate) struct GossipSettings {
     pub(crate) interval: Duration,
     /// The moments at which this node wakes up. They begin with the first round of gossip.
     pub(crate) wakeups: Wakeups,
+    pub(crate) round_trips: RoundTrips,
 }
 
 /// A running instance of chitchat.
@@ -87,7 +88,7 @@ impl Gossip {
             send,
             inbox,
             state: state.clone(),
-            rounds: Rounds::new(interval),
+            rounds: Rounds::new(interval, settings.round_trips),
             wakeups: settings.wakeups,
         };
         let transport = LinkTransport(Mutex::new(Some(socket)));
@@ -179,6 +180,7 @@ mod tests {
             cluster: "c".to_owned(),
             interval: Duration::from_secs(1),
             wakeups: Wakeups::default(),
+            round_trips: Box::new(Vec::new),
         };
         let (inbox, received) = mpsc::channel(INBOX);
         let (outbox, sent) = mpsc::channel(INBOX);

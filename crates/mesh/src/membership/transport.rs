@@ -52,9 +52,11 @@ pub(super) struct LinkSocket {
 #[async_trait]
 impl Socket for LinkSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        if matches!(message, ChitchatMessage::Syn { .. }) && !self.should_contact(to) {
-            return Ok(());
-        }
+        let to = match message {
+            ChitchatMessage::Syn { .. } => self.contact(to),
+            _ => Some(to),
+        };
+        let Some(to) = to else { return Ok(()) };
         // Each link keeps the last message, so it must not have spare capacity.
         let mut bytes = Vec::with_capacity(message.serialized_len());
         message.serialize(&mut bytes);
@@ -91,14 +93,16 @@ impl Socket for LinkSocket {
 }
 
 impl LinkSocket {
-    /// Whether to send this node's digest to an address. Only live nodes can be left out: chitchat contacts others
-    /// rarely, and they may be back.
-    fn should_contact(&mut self, to: SocketAddr) -> bool {
+    /// Where to send the digest that chitchat wants to send to an address, if at all. Only live nodes can be left out:
+    /// chitchat contacts others rarely, and they may be back.
+    fn contact(&mut self, to: SocketAddr) -> Option<SocketAddr> {
         let known_epochs = self.read_state(|chitchat| {
             let is_live = chitchat.live_nodes().any(|id| id.gossip_advertise_addr == to);
             is_live.then(|| chitchat.node_states().len())
         });
-        known_epochs.flatten().is_none_or(|epochs| self.rounds.admits(epochs))
+        known_epochs
+            .flatten()
+            .map_or(Some(to), |epochs| self.rounds.contact(to, epochs))
     }
 
     /// Reads chitchat's state. Its task does not hold the lock while it sends or receives, and nothing else takes it

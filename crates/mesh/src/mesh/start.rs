@@ -153,12 +153,19 @@ impl Mesh {
             newer_epoch: AtomicU64::new(0),
             own: own.clone(),
         });
+        let weak = Arc::downgrade(&shared);
+        let round_trips = move || {
+            weak.upgrade()
+                .map(|shared| shared.links.shortest_round_trips())
+                .unwrap_or_default()
+        };
         let gossip = GossipSettings {
             own,
             advertise,
             cluster: settings.cluster,
             interval: settings.gossip_interval,
             wakeups,
+            round_trips: Box::new(round_trips),
         };
         let weak = Arc::downgrade(&shared);
         let send = move |to, message, owners: &dyn Fn() -> Vec<Source>| {
