@@ -111,7 +111,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         connection: connection.clone(),
     };
     if let Some(own) = shared.zones.as_ref().filter(|_| asker.other_zone.is_some()) {
-        let close = zones::serve_line((&shared, own), asker, hello.advertise, send).await;
+        let close = zones::serve_line((&shared, own), asker, (hello.advertise, hello.link), send).await;
         return close.close(&connection);
     }
     let scope = match shared.shares_zone(&connection) {

@@ -227,6 +227,12 @@ impl Session {
 #[derive(Debug, Default)]
 pub(crate) struct LaneConnection(Mutex<Arc<OnceCell<Connection>>>);
 
+impl From<Connection> for LaneConnection {
+    fn from(connection: Connection) -> Self {
+        Self(Mutex::new(Arc::new(OnceCell::from(connection))))
+    }
+}
+
 impl LaneConnection {
     pub(crate) fn cell(&self) -> Arc<OnceCell<Connection>> {
         self.0.lock().clone()

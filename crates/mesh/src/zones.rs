@@ -3,11 +3,13 @@
 //! `view` keeps the members of the other zones, and chooses a relay for each (`remote`). A `relay` keeps a `line` to a
 //! node of its zone. It reads the feeds there into a broker of its own, from which the members of this zone read them
 //! in the same way (`reading`, `serving`). Requests for single nodes are passed on by both ends of the line (`way`).
-//! `directory` finds the zones, and `leaving` lets a node stop without loss.
+//! `directory` finds the zones, `offers` has lines into zones that can only dial out, and
+//! `leaving` lets a node stop without loss.
 
 mod directory;
 mod leaving;
 mod line;
+mod offers;
 mod reading;
 mod relay;
 mod remote;
@@ -62,6 +64,8 @@ pub(crate) struct Zones {
     has_own_zone: watch::Sender<bool>,
     /// The zones for which this node is a relay, as long as any node asks.
     relays: Mutex<BTreeMap<ZoneName, Weak<Relay>>>,
+    /// The nodes of other zones to which this node has offered a line.
+    offered_to: Mutex<BTreeSet<NodeId>>,
     directory: Mutex<Directory>,
     /// Notified when the directory has a new zone.
     new_zones: watch::Sender<()>,
@@ -102,6 +106,7 @@ impl Zones {
             wake: Notify::new(),
             has_own_zone: watch::Sender::new(false),
             relays: Mutex::default(),
+            offered_to: Mutex::default(),
             directory: Mutex::default(),
             new_zones: watch::Sender::default(),
             tell_members: Notify::new(),

@@ -28,6 +28,8 @@ const PORT: u16 = 7400;
 const FIRST_EPHEMERAL: u16 = 40_000;
 /// Buffer of a path with limited bandwidth. Datagrams beyond it are lost, as in a router.
 const NARROW_BUFFER: Duration = Duration::from_millis(200);
+/// Time for which NAT lets answers in.
+const MAPPED_FOR: Duration = Duration::from_secs(30);
 
 /// The address on which a host's node listens.
 pub fn address_of(host: usize) -> SocketAddr {
@@ -83,6 +85,10 @@ struct State {
     free_at: BTreeMap<(usize, usize), Instant>,
     /// When the last datagram sent arrives, by pair of hosts.
     last_due: BTreeMap<(usize, usize), Instant>,
+    /// Hosts that others reach only from an address to which they have sent.
+    behind_nat: Hosts,
+    /// When a host behind NAT has last sent from one address to another.
+    mapped_at: BTreeMap<(SocketAddr, SocketAddr), Instant>,
     packets: Packets,
 }
 
@@ -108,6 +114,8 @@ impl SimNet {
             next_datagram: 0,
             free_at: BTreeMap::new(),
             last_due: BTreeMap::new(),
+            behind_nat: Hosts::default(),
+            mapped_at: BTreeMap::new(),
             packets: Packets::new(keep_packets),
         };
         Self {
@@ -132,6 +140,11 @@ impl SimNet {
                 None => sooner.await,
             }
         }
+    }
+
+    /// Lets only answers through to these hosts, except from each other.
+    pub fn put_behind_nat(&self, hosts: Hosts) {
+        self.lock().behind_nat = hosts;
     }
 
     /// Imposes conditions until they are lifted. Returns an id for [`lift`](Self::lift).
@@ -259,9 +272,23 @@ impl State {
         holding.any(|each| each.is_on(datagram.from, datagram.to))
     }
 
+    fn passes_nat(&mut self, from: SocketAddr, to: SocketAddr) -> bool {
+        match [from, to].map(|address| self.behind_nat.has(host_of(address))) {
+            [true, false] => drop(self.mapped_at.insert((from, to), Instant::now())),
+            [false, true] => {
+                return self
+                    .mapped_at
+                    .get(&(to, from))
+                    .is_some_and(|at| at.elapsed() < MAPPED_FOR);
+            }
+            _ => {}
+        }
+        true
+    }
+
     /// Returns the arrival time of each copy of a datagram; `None` if it is lost.
     fn copies(&mut self, from: SocketAddr, to: SocketAddr, len: usize) -> Option<Vec<Instant>> {
-        if len > self.path.mtu {
+        if len > self.path.mtu || !self.passes_nat(from, to) {
             return None;
         }
         let pair = (host_of(from), host_of(to));

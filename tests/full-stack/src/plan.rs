@@ -15,6 +15,8 @@ pub const PROBES: Instance = Instance::Health;
 pub const PROBE_TOPIC: &str = "probe";
 /// The first seed whose nodes are in zones. All later seeds have zones, too.
 pub const FIRST_WITH_ZONES: u64 = 1_000_000;
+/// In one of this many of them, a zone is behind NAT.
+const NAT_EVERY: u64 = 4;
 /// Sizes of their zones.
 const ZONES: [&[usize]; 4] = [&[4, 4, 4], &[4, 4, 4], &[3, 3], &[1, 2, 3]];
 /// Seeds without any fault, in thousandths.
@@ -47,6 +49,8 @@ pub struct Plan {
     pub nodes: Vec<NodePlan>,
     /// The numbers of the nodes in each zone; empty if they have none.
     pub zones: Vec<Vec<usize>>,
+    /// The numbers of the nodes that can only dial out: none, or those of the last zone.
+    pub behind_nat: Vec<usize>,
     /// The instance that all nodes keep on disk, if any.
     pub on_disk: Option<Instance>,
     /// Number of other nodes that keep a copy of it.
@@ -195,6 +199,11 @@ impl Plan {
             on_disk: draw_on_disk(rng, &instances, &faults),
             copies: 0,
             nodes,
+            behind_nat: zones
+                .last()
+                .filter(|_| seed.is_multiple_of(NAT_EVERY))
+                .cloned()
+                .unwrap_or_default(),
             zones,
             faults,
             outage,
@@ -256,6 +265,7 @@ impl Plan {
         Self {
             seed,
             zones: Vec::new(),
+            behind_nat: Vec::new(),
             stream,
             outage,
             nodes,

@@ -9,7 +9,7 @@ use bellwether_history::{Checker, Event, Report, Rules};
 use tokio::runtime::Builder;
 
 use crate::marker::Markers;
-use crate::net::{Packets, SimNet};
+use crate::net::{Hosts, Packets, SimNet};
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::world::World;
@@ -63,6 +63,7 @@ pub fn simulate(plan: Plan, directory: &Path, keep_packets: bool) -> io::Result<
 async fn run(plan: Plan, directory: &Path, keep_packets: bool) -> Simulated {
     clock::begin();
     let net = SimNet::new(plan.seed, plan.path, keep_packets);
+    net.put_behind_nat(Hosts::of(plan.behind_nat.iter().copied()));
     tokio::spawn(net.clone().run());
     let world = World::new(plan, net, directory);
     let view_within = driver::run(&world).await;

@@ -1,16 +1,16 @@
-//! Lines: the connections that a relay dials to a node of another zone. They carry only requests of the relay.
+//! Lines: the connections of a relay to a node of another zone. They carry only requests of the relay.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bellwether_message::{Source, ZoneName};
 use bellwether_protocol::lane::Lane;
-use quinn::{Connection, SendStream, VarInt};
+use quinn::{Connection, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::serving::MAX_PASSED_ON;
+use super::offers::FIRST_OFFER;
 use super::{Zones, next_result};
 use crate::close::Close;
 use crate::dial::{Dialed, LinkError, exchange_hello, refusal};
@@ -20,6 +20,8 @@ use crate::shared::Shared;
 
 /// Time limit for the handshake and the welcome together.
 pub(super) const DIAL_WITHIN: Duration = Duration::from_secs(5);
+/// The number in the hello of a line that its relay has dialed.
+const NOT_OFFERED: u64 = 0;
 
 /// A line that is up. Its connections are closed when it is dropped.
 pub(super) struct ZoneLine {
@@ -30,19 +32,39 @@ pub(super) struct ZoneLine {
     pub(super) connection: Connection,
     /// The connections of the other lanes, which are dialed when they are first needed.
     lanes: [LaneConnection; 2],
+    /// Whether the peer has dialed all connections.
+    pub(super) is_offered: bool,
 }
 
 impl ZoneLine {
     /// Dials a node of a zone.
     pub(super) async fn dial(shared: &Shared, zone: &ZoneName, address: SocketAddr) -> Result<Self, LinkError> {
-        let (connection, peer) = dial(shared, zone, address, Lane::Urgent).await?;
+        let (connection, peer) = dial(shared, zone, address, Lane::Urgent, NOT_OFFERED).await?;
         Ok(Self {
             zone: zone.clone(),
             peer,
             address,
             connection,
             lanes: Default::default(),
+            is_offered: false,
         })
+    }
+
+    /// A line of the connections that the peer has offered, in the order of the lanes.
+    pub(super) fn offered(
+        zone: &ZoneName,
+        peer: Source,
+        address: SocketAddr,
+        [urgent, events, bulk]: [Connection; 3],
+    ) -> Self {
+        Self {
+            zone: zone.clone(),
+            peer,
+            address,
+            connection: urgent,
+            lanes: [events, bulk].map(LaneConnection::from),
+            is_offered: true,
+        }
     }
 
     /// Returns the connection of a lane; `None` if it cannot be dialed at present.
@@ -53,10 +75,13 @@ impl ZoneLine {
             Lane::Events => events,
             Lane::Bulk => bulk,
         };
-        connection.forget_if_lost();
+        // The peer ends a line that it has offered if one of the lanes is lost.
+        if !self.is_offered {
+            connection.forget_if_lost();
+        }
         let cell = connection.cell();
         let dialing = cell.get_or_try_init(|| async {
-            match dial(shared, &self.zone, self.address, lane).await? {
+            match dial(shared, &self.zone, self.address, lane, NOT_OFFERED).await? {
                 (connection, peer) if peer == self.peer => Ok(connection),
                 _ => Err(LinkError::Unexpected),
             }
@@ -97,11 +122,13 @@ impl Drop for ZoneLine {
     }
 }
 
-async fn dial(
+/// Dials one lane to a node of a zone, with a number for its hello.
+pub(super) async fn dial(
     shared: &Shared,
     zone: &ZoneName,
     address: SocketAddr,
     lane: Lane,
+    number: u64,
 ) -> Result<(Connection, Source), LinkError> {
     let dialing = async {
         let (connecting, unrelated) = shared.endpoints.connect_line(lane, address)?;
@@ -114,7 +141,7 @@ async fn dial(
             Close::Gone.close(&connection);
             return Err(LinkError::OtherZone);
         }
-        let welcomed = exchange_hello(shared, &connection, lane, 0).await;
+        let welcomed = exchange_hello(shared, &connection, lane, number).await;
         let (send, recv, welcome) = welcomed.map_err(|err| refusal(shared, &connection).unwrap_or(err))?;
         let dialed = Dialed {
             connection,
@@ -132,22 +159,35 @@ async fn dial(
     timeout(DIAL_WITHIN, dialing).await.unwrap_or(Err(LinkError::NoAnswer))
 }
 
-/// Serves a connection that a node of another zone has dialed, until it is lost. That node accepts connections at
-/// `address`.
+/// Serves a connection that a node of another zone has dialed, until it is lost. Its hello has named the address at
+/// which it accepts connections, and a number.
 pub(crate) async fn serve_line(
     (shared, zones): (&Arc<Shared>, &Zones),
     asker: Asker,
-    address: SocketAddr,
+    (address, number): (SocketAddr, u64),
     mut control: SendStream,
 ) -> Close {
-    let connection = &asker.connection;
-    if let Some(zone) = &asker.other_zone {
-        zones.on_contact(zone, address, shared.started.elapsed());
+    let Some(zone) = &asker.other_zone else {
+        return Close::Gone;
+    };
+    zones.on_contact(zone, address, shared.started.elapsed());
+    if number >= FIRST_OFFER {
+        let relay = zones.relays.lock().get(zone).and_then(Weak::upgrade);
+        match relay.filter(|relay| relay.way().is_none()) {
+            Some(relay) => relay.state.offers.add(&asker, number, address),
+            None => return Close::Gone,
+        }
     }
-    connection.set_max_concurrent_bi_streams(VarInt::from_u32(MAX_PASSED_ON));
     if !inbound::welcome(shared, &mut control, Vec::new()).await {
         return Close::Gone;
     }
+    answer_requests(shared, asker).await
+}
+
+/// Answers the requests on a connection with a node of another zone, until it is lost.
+pub(super) async fn answer_requests(shared: &Arc<Shared>, asker: Asker) -> Close {
+    let connection = &asker.connection;
+    asker.allow_passing_on();
     let mut keyring = shared.keyring.subscribe();
     keyring.mark_changed();
     let mut answers = JoinSet::new();

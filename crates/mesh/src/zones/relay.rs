@@ -15,10 +15,11 @@ use bellwether_protocol::upstream::Upstreams;
 use bellwether_protocol::zones::{LineState, Listed, ListedState, Listing, ZoneRequest, relays};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::DropGuard;
 
 use super::line::{DIAL_WITHIN, ZoneLine};
+use super::offers::{self, Offers};
 use super::reading::{self, Inbox};
 use super::way::{Pipe, Way};
 use super::{Zones, directory, next_result, spawn_while_held};
@@ -52,6 +53,7 @@ pub(super) struct RelayState {
     /// Notified when sources were attached to the broker.
     pub(super) attached: watch::Sender<()>,
     pub(super) listing: watch::Sender<Listing>,
+    pub(super) offers: Offers,
     way: watch::Sender<Option<Way>>,
 }
 
@@ -70,6 +72,7 @@ impl Relay {
             broker,
             attached: watch::Sender::default(),
             listing: watch::Sender::default(),
+            offers: Offers::default(),
             way: watch::Sender::default(),
         });
         let task = run(shared.clone(), zones.clone(), state.clone());
@@ -82,12 +85,9 @@ impl Relay {
         relay
     }
 
-    /// The line, while it is up.
-    pub(super) fn line(&self) -> Option<Arc<ZoneLine>> {
-        match &*self.state.way.borrow() {
-            Some(Way::Line(line)) => Some(line.clone()),
-            _ => None,
-        }
+    /// The way into the zone, while a line is up.
+    pub(super) fn way(&self) -> Option<Way> {
+        self.state.way.borrow().clone()
     }
 }
 
@@ -110,6 +110,7 @@ async fn run(shared: Arc<Shared>, zones: Arc<Zones>, state: Arc<RelayState>) {
     tokio::select! {
         () = reading => {}
         () = keeper.run() => {}
+        () = offers::follow_calls((&shared, &zones), &state.zone, state.listing.subscribe()) => {}
     }
 }
 
@@ -127,7 +128,7 @@ impl LineKeeper<'_> {
         let mut connected = self.connect(None).await;
         // The first address was that of any node. Lines to the nodes that rank first spread the load.
         let first = relays(&self.zones.own, connected.listing.living(), 1).pop();
-        let first = first.filter(|first| *first != connected.line.peer.node);
+        let first = first.filter(|first| *first != connected.line.peer.node && !connected.line.is_offered);
         if let Some(address) = first.and_then(|first| connected.listing.address(&first)) {
             let within = DIAL_EVERY.0 + connected.line.connection.rtt() * 5;
             if let Ok(Ok(better)) =
@@ -149,6 +150,7 @@ impl LineKeeper<'_> {
             }
             self.state.listing.send_modify(|listing| {
                 listing.line.state = LineState::Connecting;
+                listing.calls.clear();
                 if has_left {
                     listing
                         .nodes
@@ -192,6 +194,11 @@ impl LineKeeper<'_> {
                         Ok(connected) => return connected,
                         Err(err) => (address, err.failure(&self.shared.cluster)),
                     },
+                    line = self.state.offers.next(&self.state.zone) => {
+                        let (shared, zone) = (self.shared.clone(), self.state.zone.clone());
+                        attempts.spawn(async move { (line.address, list(&shared, &zone, line).await) });
+                        continue;
+                    }
                     () = sleep_until(dial_at) => break,
                 };
                 // A refusal is more helpful than an address that does not answer.
@@ -259,6 +266,7 @@ impl LineKeeper<'_> {
         tracing::debug!(zone = %state.zone, peer = %line.peer, "the line to a zone is up");
         self.on_listing(&line, &listing);
         state.way.send_replace(Some(Way::Line(line.clone())));
+        state.offers.decline_all();
         let listening = async {
             while members.read_listing(&mut listing).await.is_some() {
                 self.on_listing(&line, &listing);
@@ -339,19 +347,24 @@ async fn check(shared: &Arc<Shared>, state: &RelayState, line: &ZoneLine) -> Con
     std::future::pending().await
 }
 
-/// Dials a node of a zone, and waits for its members. It reports them once it has found them itself.
+/// Dials a node of a zone, and waits for its members.
 async fn attempt(shared: Arc<Shared>, zone: ZoneName, address: SocketAddr) -> Result<Connected, LinkError> {
-    let line = Arc::new(ZoneLine::dial(&shared, &zone, address).await?);
-    let request = ZoneRequest::Members { zone: zone.to_string() };
+    list(&shared, &zone, ZoneLine::dial(&shared, &zone, address).await?).await
+}
+
+/// Waits for the members of the zone at the other end of a line. Its peer reports them once it has found them itself.
+async fn list(shared: &Arc<Shared>, zone: &ZoneName, line: ZoneLine) -> Result<Connected, LinkError> {
+    let (line, request) = (Arc::new(line), ZoneRequest::Members { zone: zone.to_string() });
     let listed = async {
-        let mut members = Way::Line(line.clone()).pipe(&shared, Lane::Urgent, request).await?;
+        let mut members = Way::Line(line.clone()).pipe(shared, Lane::Urgent, request).await?;
         let mut listing = Listing::default();
         members.read_listing(&mut listing).await?;
         Some((members, listing))
     };
-    let (members, listing) = tokio::select! {
-        listed = listed => listed.ok_or(LinkError::NoAnswer)?,
-        () = sleep(DIAL_WITHIN) => return Err(LinkError::NoAnswer),
-    };
+    let (members, listing) = timeout(DIAL_WITHIN, listed)
+        .await
+        .ok()
+        .flatten()
+        .ok_or(LinkError::NoAnswer)?;
     Ok(Connected { line, members, listing })
 }

@@ -42,6 +42,8 @@ pub(super) struct Remote {
     pub(super) members: Mutex<RemoteMembers>,
     pub(super) received: Arc<Received>,
     pub(super) duplicates: Mutex<Vec<NodeId>>,
+    /// The relays of this zone whose line to it is not up.
+    pub(super) without_line: Mutex<Vec<NodeId>>,
     contact: Mutex<Contact>,
 }
 
@@ -228,6 +230,7 @@ impl RelayChoice {
             members: Mutex::default(),
             received: Arc::default(),
             duplicates: Mutex::default(),
+            without_line: Mutex::default(),
             contact: Mutex::new(Contact {
                 relay: None,
                 line: Line::default(),
@@ -266,6 +269,8 @@ impl RelayChoice {
 
     /// Chooses among the candidates, and applies the listing of the one in use.
     pub(super) fn update(&mut self, zones: &Zones, now: Duration) {
+        let without_line = self.candidates.iter().filter(|candidate| !candidate.is_up());
+        *self.remote.without_line.lock() = without_line.map(|candidate| candidate.source.node.clone()).collect();
         let place = match self.candidates.as_slice() {
             [first, second] if !first.is_up() && second.is_up() => {
                 let is_due = now.saturating_sub(*self.second_since.get_or_insert(now)) >= SECOND_AFTER;

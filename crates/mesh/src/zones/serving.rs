@@ -18,7 +18,7 @@ use bellwether_protocol::zones::{LineState, Listed, ListedState, Listing, ZONE_R
 use bytes::BytesMut;
 use quinn::{RecvStream, SendStream, VarInt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::relay::Relay;
 use super::way::{Pipe, Way, decode_request, pass_on};
@@ -29,13 +29,16 @@ use crate::replay::{AnswerError, refuse};
 use crate::shared::Shared;
 
 /// Maximum number of streams on a connection on which requests are passed on. Further streams wait.
-pub(super) const MAX_PASSED_ON: u32 = 8_192;
+const MAX_PASSED_ON: u32 = 8_192;
 /// Priority of listings, and of patterns and credit: as for gossip.
 pub(super) const CONTROL_PRIORITY: i32 = 100;
 /// Interval at which the keys of members are listed, and skipped messages reported if there are many.
 const TICK: Duration = Duration::from_secs(1);
 /// Number of ticks after which all skipped messages are reported.
 const TICKS_PER_REPORT: u32 = 30;
+/// Time for which the relays of this zone dial by themselves, after the other zone has got through, before they ask it
+/// to dial.
+const CALL_AFTER: Duration = Duration::from_secs(1);
 /// A line is slow if it takes nothing for this long while messages wait.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// Time for which a line is reported as slow afterwards.
@@ -139,9 +142,14 @@ async fn serve_own(shared: &Arc<Shared>, zones: &Zones, reader: &ZoneName, reque
         // Until then, members would be missing.
         zones.has_own_zone.subscribe().wait_for(|has| *has).await.ok()?;
         let (mut members, mut ticks) = (shared.members.subscribe(), shared.wakeups.interval(TICK));
-        let mut sent = Listing::default();
+        let (mut sent, calls_from) = (Listing::default(), Instant::now() + CALL_AFTER);
         loop {
-            send_listing(own_listing(shared, zones, reader), &mut sent, &mut pipe.writer).await?;
+            let mut listing = own_listing(shared, zones, reader);
+            let remote = zones.remotes.lock().get(reader).cloned();
+            if let Some(remote) = remote.filter(|_| Instant::now() >= calls_from) {
+                listing.calls.clone_from(&remote.without_line.lock());
+            }
+            send_listing(listing, &mut sent, &mut pipe.writer).await?;
             tokio::select! {
                 changed = members.changed() => changed.ok()?,
                 _ = ticks.tick() => {}

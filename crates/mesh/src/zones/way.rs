@@ -115,7 +115,10 @@ impl Way {
                 let session = session.filter(|session| session.peer == *member && session.shares_zone)?;
                 session.lane(shared, lane).await.ok()?
             }
-            Self::Here(relay) => relay.line()?.lane(shared, lane).await?,
+            Self::Here(relay) => match relay.way()? {
+                Self::Line(line) => line.lane(shared, lane).await?,
+                _ => return None,
+            },
             Self::Line(line) => line.lane(shared, lane).await?,
         };
         let (send, recv) = request_on(&connection, request).await?;

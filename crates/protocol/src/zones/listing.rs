@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use bellwether_message::codec::{Decode, Encode};
 use bellwether_message::{Epoch, NodeId, Source};
 
+use super::RELAYS;
 use crate::feature::Features;
 use crate::roster::MAX_MEMBERS;
 
@@ -19,6 +20,8 @@ pub struct Listing {
     pub nodes: BTreeMap<NodeId, Listed>,
     /// The line from the relay to the zone.
     pub line: Line,
+    /// Relays of the listed zone that have no line to the reader's zone, and so ask to be dialed.
+    pub calls: Vec<NodeId>,
 }
 
 /// A node in a listing.
@@ -88,6 +91,8 @@ pub enum ListingFrame {
     Node(String, Option<Listed>),
     /// The listing is complete with the frames so far.
     Complete(Line),
+    /// Replaces the [calls](Listing::calls).
+    Calls(Vec<String>),
 }
 
 impl Listed {
@@ -127,6 +132,9 @@ impl Listing {
             .iter()
             .filter(|(node, listed)| before.nodes.get(*node) != Some(listed));
         frames.extend(changed.map(|(node, listed)| ListingFrame::Node(node.to_string(), Some(listed.clone()))));
+        if self.calls != before.calls {
+            frames.push(ListingFrame::Calls(self.calls.iter().map(NodeId::to_string).collect()));
+        }
         frames.push(ListingFrame::Complete(self.line.clone()));
         frames
     }
@@ -140,6 +148,14 @@ impl Listing {
                     let listed = listed.filter(|_| self.nodes.len() < MAX_LISTED);
                     self.nodes.extend(listed.map(|listed| (node, listed)));
                 }
+                false
+            }
+            ListingFrame::Calls(nodes) => {
+                self.calls = nodes
+                    .iter()
+                    .take(RELAYS)
+                    .filter_map(|node| NodeId::new(node).ok())
+                    .collect();
                 false
             }
             ListingFrame::Complete(line) => {

@@ -86,13 +86,14 @@ fn a_zone_is_forgotten_after_a_day_although_nodes_keep_telling_each_other_of_it(
 #[test]
 fn the_changes_of_a_listing_turn_the_earlier_one_into_it() {
     let mut before = listing(&[("a", 1, ListedState::Alive), ("b", 1, ListedState::Alive)]);
-    let after = listing(&[("b", 1, ListedState::Alive), ("c", 1, ListedState::Alive)]);
+    let mut after = listing(&[("b", 1, ListedState::Alive), ("c", 1, ListedState::Alive)]);
+    after.calls = vec![node("c")];
     let complete: Vec<bool> = after
         .changes(&before)
         .into_iter()
         .map(|frame| before.apply(frame))
         .collect();
-    assert_eq!((complete, before), (vec![false, false, true], after));
+    assert_eq!((complete, before), (vec![false, false, false, true], after));
 }
 
 #[test]

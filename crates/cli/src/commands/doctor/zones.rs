@@ -29,7 +29,7 @@ pub(super) fn check(queried: &Snapshot) -> Option<Finding> {
     let finding = if zones.iter().any(|zone| zone.is_unreachable()) {
         Finding::new(CHECK, Verdict::Critical, problems)
             .why("messages of that zone do not arrive; they follow once it is back, as far as its nodes retain them")
-            .advice("allow UDP between all nodes of both zones, in both directions; is the secret the same there?")
+            .advice("allow UDP from all nodes of one zone to all nodes of the other; is the secret the same there?")
     } else if !problems.is_empty() {
         Finding::new(CHECK, Verdict::Warning, problems)
             .why("messages of that zone arrive late, or not at all")
