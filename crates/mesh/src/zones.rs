@@ -10,6 +10,7 @@ mod directory;
 mod leaving;
 mod line;
 mod offers;
+mod readers;
 mod reading;
 mod relay;
 mod remote;
@@ -121,6 +122,13 @@ impl Zones {
     /// Number of other zones.
     pub(crate) fn count(&self) -> usize {
         self.remotes.lock().len()
+    }
+
+    /// The members of another zone.
+    fn nodes_of(&self, zone: &ZoneName) -> Vec<NodeId> {
+        let others = self.others.lock();
+        let of_zone = others.iter().filter(|(_, other)| other.remote.zone == *zone);
+        of_zone.map(|(node, _)| node.clone()).collect()
     }
 
     /// Whether a member of another zone has everything of this node, which is leaving.

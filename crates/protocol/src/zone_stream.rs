@@ -7,6 +7,7 @@
 //! Both directions have the [frames](crate::frame) of a data stream. A message has the number of its feed in place of
 //! the distance. Marks are `ToSender` or `FromSender`, without a signature. Unknown marks are skipped.
 
+mod positions;
 mod reader;
 mod relayed_feed;
 mod sender;
@@ -14,6 +15,7 @@ mod sender;
 use bellwether_message::codec::{self, BorrowDecode, Encode};
 use bytes::BytesMut;
 
+pub use self::positions::Positions;
 pub use self::reader::{Hole, ReadContext, ZoneReader};
 pub use self::sender::{PatternReceiver, TapError, ZoneSender};
 use crate::frame::{FrameError, put_mark};
@@ -30,6 +32,8 @@ enum ToSender<'a> {
     Commit(u64),
     /// The reader has capacity up to this number of messages of the stream; and whether its buffers are filling up.
     Credit(u64, bool),
+    /// The reader needs the feed of this node and epoch from this seq on. Sent first, and only to a relay.
+    Position(&'a str, u64, u64),
 }
 
 /// Marks that the sender sends. Most begin with the number of a feed, and are an item of the

@@ -62,6 +62,24 @@ impl Broker {
         slot
     }
 
+    /// Lets all present patterns of an instance receive a source from this seq on, even if its feed had come further.
+    /// Returns false and changes nothing if any pattern receives it already.
+    pub fn begin_at(&self, slot: SourceSlot, instance: Instance, live_from: u64) -> bool {
+        let mut state = self.exchange(instance).lock();
+        let mut gates = state.gates_of(slot).values();
+        if live_from == 0 || gates.any(|gates| gates.get(slot).live_from != CLOSED) {
+            return false;
+        }
+        state.set_last_seq(slot, live_from - 1);
+        if let Some(known) = state.slots.get_mut(slot.0) {
+            known.passed = live_from - 1;
+        }
+        let confirmed = false;
+        state.set_gates(slot, Gate { live_from, confirmed });
+        state.restate_taps(slot);
+        true
+    }
+
     /// Removes a source. Its slot may be assigned to another.
     pub fn detach(&self, slot: SourceSlot) {
         for exchange in &self.inner.exchanges {

@@ -11,7 +11,7 @@ use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::frame::STREAM_DATA;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::replay::{ReplayReader, ReplayStart};
-use bellwether_protocol::zone_stream::{Hole, ReadContext, ZoneReader};
+use bellwether_protocol::zone_stream::{Hole, Positions, ReadContext, ZoneReader};
 use bellwether_protocol::zones::ZoneRequest;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -114,27 +114,34 @@ impl Reading {
         }
     }
 
-    /// Reads one stream after the other. Each continues the feeds where they are.
+    /// Reads the instance, as a relay only while members read it.
     async fn run(self, mut ways: watch::Receiver<Option<Way>>) {
-        let mut backoff = Backoff::default();
+        let Inbox::Relay(relay) = &self.inbox else {
+            return self.follow(&mut ways).await;
+        };
+        let readers = relay.readers(self.instance);
+        loop {
+            readers.wait_until(true).await;
+            tokio::select! {
+                () = self.follow(&mut ways) => return,
+                () = readers.wait_until(false) => {}
+            }
+        }
+    }
+
+    /// Reads on whichever way there is.
+    async fn follow(&self, ways: &mut watch::Receiver<Option<Way>>) {
         loop {
             let way = ways.borrow_and_update().clone();
             let reading = async {
                 let Some(way) = way else {
                     return std::future::pending().await;
                 };
-                let began = Instant::now();
-                if let Err(err) = self.read(&way).await {
-                    let (zone, instance, err) = (&self.zone, self.instance, &err as &dyn std::error::Error);
-                    match backoff.is_first() {
-                        true => tracing::warn!(%zone, %instance, err, "gave up a stream of another zone; trying again"),
-                        false => tracing::debug!(%zone, %instance, err, "gave up a stream of another zone"),
-                    }
+                if let Inbox::Relay(relay) = &self.inbox {
+                    let positions = relay.readers(self.instance).take_positions().await;
+                    positions.begin_there(&relay.broker, &relay.sources, self.instance);
                 }
-                if began.elapsed() >= STABLE_AFTER {
-                    backoff.reset();
-                }
-                sleep(backoff.next(true, rand::random())).await;
+                self.read_streams(&way).await;
             };
             tokio::select! {
                 () = reading => {}
@@ -142,6 +149,25 @@ impl Reading {
                     return;
                 },
             }
+        }
+    }
+
+    /// Reads one stream after the other. Each continues the feeds where they are. Never returns.
+    async fn read_streams(&self, way: &Way) {
+        let mut backoff = Backoff::default();
+        loop {
+            let began = Instant::now();
+            if let Err(err) = self.read(way).await {
+                let (zone, instance, err) = (&self.zone, self.instance, &err as &dyn std::error::Error);
+                match backoff.is_first() {
+                    true => tracing::warn!(%zone, %instance, err, "gave up a stream of another zone; trying again"),
+                    false => tracing::debug!(%zone, %instance, err, "gave up a stream of another zone"),
+                }
+            }
+            if began.elapsed() >= STABLE_AFTER {
+                backoff.reset();
+            }
+            sleep(backoff.next(true, rand::random())).await;
         }
     }
 
@@ -164,6 +190,9 @@ impl Reading {
         let mut keyring = keyrings.borrow_and_update().clone();
         let mut reader = ZoneReader::new(instance);
         let (mut chunk, mut patterns, mut out) = (BytesMut::new(), BytesMut::new(), BytesMut::new());
+        if matches!(self.inbox, Inbox::Node) {
+            Positions::of(broker, &shared.sources, instance, &self.zones.nodes_of(&self.zone)).announce(&mut out);
+        }
         let ((answers, mut parts), mut requests) = (mpsc::channel::<Part>(PARTS), JoinSet::new());
         let (mut hold_budget, mut check_at) = (MAX_HOLD, None);
         loop {

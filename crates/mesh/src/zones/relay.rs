@@ -20,6 +20,7 @@ use tokio_util::sync::DropGuard;
 
 use super::line::{DIAL_WITHIN, ZoneLine};
 use super::offers::{self, Offers};
+use super::readers::Readers;
 use super::reading::{self, Inbox};
 use super::way::{Pipe, Way};
 use super::{Zones, directory, next_result, spawn_while_held};
@@ -54,7 +55,15 @@ pub(super) struct RelayState {
     pub(super) attached: watch::Sender<()>,
     pub(super) listing: watch::Sender<Listing>,
     pub(super) offers: Offers,
+    readers: [Readers; Instance::COUNT],
     way: watch::Sender<Option<Way>>,
+}
+
+impl RelayState {
+    #[expect(clippy::indexing_slicing, reason = "one for each instance, indexed by the instance")]
+    pub(super) fn readers(&self, instance: Instance) -> &Readers {
+        &self.readers[instance.index()]
+    }
 }
 
 impl Relay {
@@ -73,6 +82,7 @@ impl Relay {
             attached: watch::Sender::default(),
             listing: watch::Sender::default(),
             offers: Offers::default(),
+            readers: Default::default(),
             way: watch::Sender::default(),
         });
         let task = run(shared.clone(), zones.clone(), state.clone());

@@ -13,7 +13,7 @@ use bellwether_protocol::control;
 use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::MemberState;
-use bellwether_protocol::zone_stream::{PatternReceiver, ZoneSender};
+use bellwether_protocol::zone_stream::{PatternReceiver, Positions, ZoneSender};
 use bellwether_protocol::zones::{LineState, Listed, ListedState, Listing, ZONE_REQUEST, ZoneRequest};
 use bytes::BytesMut;
 use quinn::{RecvStream, SendStream, VarInt};
@@ -134,7 +134,7 @@ async fn serve_own(shared: &Arc<Shared>, zones: &Zones, reader: &ZoneName, reque
             std::future::pending().await
         };
         return tokio::select! {
-            () = send_feeds(shared, instance, &tap, pipe, on_slow) => {}
+            () = send_feeds(shared, instance, &tap, pipe, on_slow, drop) => {}
             () = ending => {}
         };
     }
@@ -162,8 +162,18 @@ async fn serve_own(shared: &Arc<Shared>, zones: &Zones, reader: &ZoneName, reque
 /// Sends the members or the feeds of a relay's zone to a member of this zone, or to this node itself.
 pub(super) async fn serve_relayed(shared: Arc<Shared>, relay: Arc<Relay>, request: ZoneRequest, mut pipe: Pipe) {
     if let Some(instance) = instance_of(&request) {
+        // Dropped after the tap: a relay without readers has no patterns.
+        let mut reader = relay.state.readers(instance).add();
         let tap = relay.state.broker.tap(instance, Scope::Mesh);
-        return send_feeds(&shared, instance, &tap, pipe, || {}).await;
+        return send_feeds(
+            &shared,
+            instance,
+            &tap,
+            pipe,
+            || {},
+            |positions| reader.on_read(positions),
+        )
+        .await;
     }
     let sending = async {
         let (mut listings, mut sent) = (relay.state.listing.subscribe(), Listing::default());
@@ -251,7 +261,14 @@ fn own_listing(shared: &Shared, zones: &Zones, reader: &ZoneName) -> Listing {
 
 /// Serves a zone stream until it ends, or its tap overflows. The reader then opens another one, and requests what it
 /// lacks from the origins.
-async fn send_feeds(shared: &Shared, instance: Instance, tap: &Tap, mut pipe: Pipe, on_slow: impl Fn()) {
+async fn send_feeds(
+    shared: &Shared,
+    instance: Instance,
+    tap: &Tap,
+    mut pipe: Pipe,
+    on_slow: impl Fn(),
+    mut on_read: impl FnMut(Positions),
+) {
     let receiving = async {
         let (mut receiver, mut chunk) = (PatternReceiver::default(), BytesMut::new());
         loop {
@@ -259,8 +276,9 @@ async fn send_feeds(shared: &Shared, instance: Instance, tap: &Tap, mut pipe: Pi
             let Ok(1..) = pipe.reader.read_buf(&mut chunk).await else {
                 return;
             };
-            if let Err(err) = receiver.take(chunk.split().freeze(), tap) {
-                return tracing::warn!(%instance, %err, "cannot pass messages on between zones");
+            match receiver.take(chunk.split().freeze(), tap) {
+                Ok(positions) => on_read(positions),
+                Err(err) => return tracing::warn!(%instance, %err, "cannot pass messages on between zones"),
             }
         }
     };

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bellwether_broker::{SubscribeError, Tap, Tapped};
-use bellwether_message::{Pattern, Sealer};
+use bellwether_message::{Pattern, Sealer, Source};
 use bytes::{Bytes, BytesMut};
 
-use super::{FromSender, ToSender, decode, put};
+use super::{FromSender, Positions, ToSender, decode, put};
 use crate::frame::{Frame, FrameError, FrameParser, put_message};
 use crate::zones::crosses_zones;
 
@@ -78,11 +78,12 @@ pub struct PatternReceiver {
 }
 
 impl PatternReceiver {
-    /// Takes the next bytes of the stream.
+    /// Takes the next bytes of the stream. Returns the positions in them.
     ///
     /// # Errors
     /// [`TapError`]; the stream must be given up.
-    pub fn take(&mut self, chunk: Bytes, tap: &Tap) -> Result<(), TapError> {
+    pub fn take(&mut self, chunk: Bytes, tap: &Tap) -> Result<Positions, TapError> {
+        let mut positions = Positions::default();
         self.parser.push(chunk);
         while let Some(frame) = self.parser.next_frame()? {
             let Frame::Mark { body } = frame else {
@@ -99,10 +100,13 @@ impl PatternReceiver {
                 Some(ToSender::Remove(added)) => tap.remove(added),
                 Some(ToSender::Commit(version)) => tap.commit(version),
                 Some(ToSender::Credit(until, is_filling)) => tap.set_credit(until, is_filling),
+                Some(ToSender::Position(node, epoch, next)) => {
+                    positions.add(Source::new(node, epoch).map_err(|_| FrameError::Malformed)?, next);
+                }
                 None => {}
             }
         }
-        Ok(())
+        Ok(positions)
     }
 }
 

@@ -30,6 +30,29 @@ struct Stream {
     reader: ZoneReader<()>,
 }
 
+impl Stream {
+    fn on(tap: Tap) -> Self {
+        Self {
+            tap,
+            sender: ZoneSender::default(),
+            patterns: PatternReceiver::default(),
+            reader: ZoneReader::new(EVENTS),
+        }
+    }
+
+    /// Carries the frames of both directions. Returns the number of bytes from the sender.
+    fn carry(&mut self, from: &Broker, to: &ReadContext<'_, ()>) -> usize {
+        let (mut out, mut items) = (BytesMut::new(), Vec::new());
+        self.reader.announce(to.broker, &mut out);
+        self.patterns.take(out.split().freeze(), &self.tap).unwrap();
+        let _ = self.tap.poll_take(&mut Context::from_waker(Waker::noop()), &mut items);
+        self.sender.put(items, &from.sealer(EVENTS), &mut out);
+        let bytes = out.len();
+        self.reader.take(out.freeze(), to).unwrap();
+        bytes
+    }
+}
+
 impl Ends {
     fn new() -> Self {
         let keyring = keyring(&[SECRET]);
@@ -57,28 +80,13 @@ impl Ends {
     }
 
     fn open(&self) -> Stream {
-        let mut stream = Stream {
-            tap: self.origin.tap(EVENTS, Scope::Zone),
-            sender: ZoneSender::default(),
-            patterns: PatternReceiver::default(),
-            reader: ZoneReader::new(EVENTS),
-        };
+        let mut stream = Stream::on(self.origin.tap(EVENTS, Scope::Zone));
         self.carry(&mut stream);
         stream
     }
 
-    /// Carries the frames of both directions. Returns the number of bytes from the sender.
     fn carry(&self, stream: &mut Stream) -> usize {
-        let (mut out, mut items) = (BytesMut::new(), Vec::new());
-        stream.reader.announce(&self.broker, &mut out);
-        stream.patterns.take(out.split().freeze(), &stream.tap).unwrap();
-        let _ = stream
-            .tap
-            .poll_take(&mut Context::from_waker(Waker::noop()), &mut items);
-        stream.sender.put(items, &self.origin.sealer(EVENTS), &mut out);
-        let bytes = out.len();
-        stream.reader.take(out.freeze(), &self.context()).unwrap();
-        bytes
+        stream.carry(&self.origin, &self.context())
     }
 
     fn publish(&self, topic: &str) {
@@ -159,4 +167,37 @@ fn a_hole_whose_origin_stays_away_becomes_an_exact_gap() {
         stream.reader.on_request_over(&hole, &ends.context(), now).unwrap();
     }
     assert_eq!(ends.delivered(), ["2-2 unreachable", "3"]);
+}
+
+#[test]
+fn a_new_relay_begins_where_its_member_is_so_that_the_member_has_no_hole() {
+    let (mut ends, _) = Ends::with_a_hole();
+    let relay = broker("r", &ends.keyring);
+    let sources = Upstreams::<()>::of_zones(relay.clone());
+    sources.accept_relayed(ends.origin.source(), false).unwrap();
+    let mut stream = Stream::on(relay.tap(EVENTS, Scope::Mesh));
+    let (mut out, nodes) = (BytesMut::new(), [ends.origin.source().node.clone()]);
+    Positions::of(&ends.broker, &ends.sources, EVENTS, &nodes).announce(&mut out);
+    stream.reader.announce(&ends.broker, &mut out);
+    let positions = stream.patterns.take(out.freeze(), &stream.tap).unwrap();
+    positions.begin_there(&relay, &sources, EVENTS);
+
+    let keyring = ends.keyring.clone();
+    let at_relay = ReadContext {
+        broker: &relay,
+        sources: &sources,
+        cluster: "c",
+        keyring: &keyring,
+    };
+    let mut line = Stream::on(ends.origin.tap(EVENTS, Scope::Zone));
+    line.carry(&ends.origin, &at_relay);
+    let hole = line.reader.next_hole(&at_relay, Duration::ZERO).unwrap();
+    assert_eq!((hole.request.start, hole.request.through), (ReplayStart::Seq(2), 3));
+    let mut kept = Vec::new();
+    ends.origin.read_feed(EVENTS, 2, 2, &mut kept);
+    let replayed = kept.into_iter().map(Delivery::Message).collect();
+    line.reader.on_replayed(&hole, (replayed, 3), &at_relay).unwrap();
+    stream.carry(&relay, &ends.context());
+    assert!(!stream.reader.has_holes());
+    assert_eq!(ends.delivered(), ["2", "3"]);
 }
