@@ -1,12 +1,13 @@
 //! Zones: the tasks and connections around [`bellwether_protocol::zones`].
 //!
-//! `view` keeps the members of the other zones, and chooses a relay for each (`remote`). A `relay` keeps a `line` to a
-//! node of its zone. It reads the feeds there into a broker of its own, from which the members of this zone read them
-//! in the same way (`reading`, `serving`). Requests for single nodes are passed on by both ends of the line (`way`).
-//! `directory` finds the zones, `offers` has lines into zones that can only dial out, and
-//! `leaving` lets a node stop without loss.
+//! `view` keeps the members of the other zones, and chooses a relay for each (`remote`). A `relay` has a `line` to a
+//! node of its zone, which its `keeper` dials, or which that zone `offers`. It reads the feeds there into a broker of
+//! its own, from which its `readers` in this zone read them in the same way (`reading`, `serving`). Requests for single
+//! nodes are passed on by both ends of the line (`way`). `directory` finds the zones, and `leaving` lets a node stop
+//! without loss.
 
 mod directory;
+mod keeper;
 mod leaving;
 mod line;
 mod offers;

@@ -9,6 +9,8 @@ use tokio::time::timeout;
 /// A relay waits for further positions until none has come for the first of these times, and at most for the second.
 /// Members notice the end of the previous relay within about a second of each other.
 const COLLECT_FOR: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(1));
+/// Time for which a relay goes on without readers. One whose stream has overflowed is back sooner.
+const GONE_AFTER: Duration = Duration::from_secs(5);
 
 /// The readers of one instance.
 #[derive(Default)]
@@ -34,14 +36,20 @@ impl Readers {
         }
     }
 
-    /// Waits until there are readers, or until there are none.
-    pub(super) async fn wait_until(&self, are_there: bool) {
+    /// Waits until there are readers.
+    pub(super) async fn arrived(&self) {
         // The sender is `self`.
-        let _ = self
-            .0
-            .subscribe()
-            .wait_for(|known| (known.count > 0) == are_there)
-            .await;
+        let _ = self.0.subscribe().wait_for(|known| known.count > 0).await;
+    }
+
+    /// Waits until there have been no readers for a while.
+    pub(super) async fn gone(&self) {
+        loop {
+            let _ = self.0.subscribe().wait_for(|known| known.count == 0).await;
+            if timeout(GONE_AFTER, self.arrived()).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Takes the positions. If there are any, those of other members are about to follow, and are waited for.

@@ -1,11 +1,11 @@
 //! Reads the feeds of another zone: one zone stream for each instance that is wanted, and replays for its holes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::{Broker, Delivery, Gap, GapCause};
-use bellwether_message::{Instance, KeyRing, ZoneName};
+use bellwether_message::{Instance, KeyRing, NodeId, ZoneName};
 use bellwether_protocol::backoff::Backoff;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::frame::STREAM_DATA;
@@ -121,10 +121,10 @@ impl Reading {
         };
         let readers = relay.readers(self.instance);
         loop {
-            readers.wait_until(true).await;
+            readers.arrived().await;
             tokio::select! {
                 () = self.follow(&mut ways) => return,
-                () = readers.wait_until(false) => {}
+                () = readers.gone() => {}
             }
         }
     }
@@ -141,7 +141,16 @@ impl Reading {
                     let positions = relay.readers(self.instance).take_positions().await;
                     positions.begin_there(&relay.broker, &relay.sources, self.instance);
                 }
-                self.read_streams(&way).await;
+                let Way::Halves(halves) = &way else {
+                    return self.read_streams(&way, (&BTreeSet::new(), false)).await;
+                };
+                // In one task, so that both have ended before the nodes are divided in another way.
+                let [first, second] = [&halves.first, &halves.second].map(|line| Way::Line(line.clone()));
+                let nodes = &halves.of_second;
+                tokio::join!(
+                    self.read_streams(&first, (nodes, false)),
+                    self.read_streams(&second, (nodes, true))
+                );
             };
             tokio::select! {
                 () = reading => {}
@@ -152,12 +161,16 @@ impl Reading {
         }
     }
 
-    /// Reads one stream after the other. Each continues the feeds where they are. Never returns.
-    async fn read_streams(&self, way: &Way) {
+    /// Reads one stream after the other. Each continues the feeds where they are: `only` those of `nodes`, or else all
+    /// others. Never returns.
+    async fn read_streams(&self, way: &Way, (nodes, only): (&BTreeSet<NodeId>, bool)) {
         let mut backoff = Backoff::default();
+        // Only the first stream has positions. A later one follows an overflow, which the same messages would repeat.
+        let mut has_positions = matches!(self.inbox, Inbox::Node);
         loop {
             let began = Instant::now();
-            if let Err(err) = self.read(way).await {
+            let reader = ZoneReader::new(self.instance).limited(nodes.clone(), only);
+            if let Err(err) = self.read(way, reader, &mut has_positions).await {
                 let (zone, instance, err) = (&self.zone, self.instance, &err as &dyn std::error::Error);
                 match backoff.is_first() {
                     true => tracing::warn!(%zone, %instance, err, "gave up a stream of another zone; trying again"),
@@ -172,7 +185,12 @@ impl Reading {
     }
 
     /// Reads a stream until it ends, or cannot be opened.
-    async fn read(&self, way: &Way) -> Result<(), ReceiveError> {
+    async fn read(
+        &self,
+        way: &Way,
+        mut reader: ZoneReader<SourceConnections>,
+        has_positions: &mut bool,
+    ) -> Result<(), ReceiveError> {
         let (shared, broker, instance) = (&self.shared, self.broker(), self.instance);
         let request = ZoneRequest::Feeds {
             zone: self.zone.to_string(),
@@ -188,9 +206,8 @@ impl Reading {
         let (mut interest, mut keyrings) = (broker.interest_version(), shared.keyring.subscribe());
         interest.mark_changed();
         let mut keyring = keyrings.borrow_and_update().clone();
-        let mut reader = ZoneReader::new(instance);
         let (mut chunk, mut patterns, mut out) = (BytesMut::new(), BytesMut::new(), BytesMut::new());
-        if matches!(self.inbox, Inbox::Node) {
+        if std::mem::take(has_positions) {
             Positions::of(broker, &shared.sources, instance, &self.zones.nodes_of(&self.zone)).announce(&mut out);
         }
         let ((answers, mut parts), mut requests) = (mpsc::channel::<Part>(PARTS), JoinSet::new());

@@ -1,9 +1,10 @@
 //! Ways to another zone: how requests get there, and how relays pass them on.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
-use bellwether_message::{Source, ZoneName};
+use bellwether_message::{NodeId, Source, ZoneName};
 use bellwether_protocol::control::{self, MAX_FRAME};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::zones::{Listing, ZONE_REQUEST, ZoneRequest};
@@ -34,6 +35,16 @@ pub(super) enum Way {
     Here(Arc<Relay>),
     /// The line of that relay.
     Line(Arc<ZoneLine>),
+    /// Its lines to both halves of a zone that is cut in two.
+    Halves(Arc<Halves>),
+}
+
+/// The lines to a zone that is cut in two.
+pub(super) struct Halves {
+    pub(super) first: Arc<ZoneLine>,
+    pub(super) second: Arc<ZoneLine>,
+    /// The nodes that only the second line reaches.
+    pub(super) of_second: BTreeSet<NodeId>,
 }
 
 /// Both directions of a stream, to another node or within this node.
@@ -115,14 +126,26 @@ impl Way {
                 let session = session.filter(|session| session.peer == *member && session.shares_zone)?;
                 session.lane(shared, lane).await.ok()?
             }
-            Self::Here(relay) => match relay.way()? {
-                Self::Line(line) => line.lane(shared, lane).await?,
-                _ => return None,
-            },
-            Self::Line(line) => line.lane(shared, lane).await?,
+            _ => self.line_for(request)?.lane(shared, lane).await?,
         };
         let (send, recv) = request_on(&connection, request).await?;
         Some((connection, send, recv))
+    }
+
+    /// The line on which a request leaves this zone from this node.
+    fn line_for(&self, request: &ZoneRequest) -> Option<Arc<ZoneLine>> {
+        match self {
+            Self::Member(_) => None,
+            Self::Here(relay) => relay.way()?.line_for(request),
+            Self::Line(line) => Some(line.clone()),
+            Self::Halves(halves) => {
+                let is_of_second = |to: &str| halves.of_second.iter().any(|node| node.as_str() == to);
+                match request {
+                    ZoneRequest::Forward { to: (to, _), .. } if is_of_second(to) => Some(halves.second.clone()),
+                    _ => Some(halves.first.clone()),
+                }
+            }
+        }
     }
 }
 

@@ -1,13 +1,13 @@
 //! The reading side of a zone stream: announces patterns and capacity, verifies messages, and names the holes to
 //! request.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::{Broker, Delivery, GapCause, InterestUpdate, MAX_PATTERNS};
-use bellwether_message::{BatchBuilder, Instance, KeyId, KeyRing, Opener, Pattern, Source, StreamHeader};
+use bellwether_message::{BatchBuilder, Instance, KeyId, KeyRing, NodeId, Opener, Pattern, Source, StreamHeader};
 use bytes::{Bytes, BytesMut};
 
 use super::relayed_feed::{Destination, Item, RelayedFeed};
@@ -67,6 +67,8 @@ pub struct ZoneReader<C> {
 /// The parts of a [`ZoneReader`] that process frames, without the parser that splits the stream.
 struct Frames<C> {
     instance: Instance,
+    /// Some nodes, and whether only their feeds are read, or all others.
+    limit: (BTreeSet<NodeId>, bool),
     announced: BTreeMap<u64, Pattern>,
     feeds: BTreeMap<u32, Feed<C>>,
     /// The feeds with a hole.
@@ -106,6 +108,7 @@ impl<C: Carrier> ZoneReader<C> {
             parser: FrameParser::default(),
             frames: Frames {
                 instance,
+                limit: (BTreeSet::new(), false),
                 announced: BTreeMap::new(),
                 feeds: BTreeMap::new(),
                 holes: BTreeMap::new(),
@@ -120,6 +123,14 @@ impl<C: Carrier> ZoneReader<C> {
             committed: 0,
             credit: None,
         }
+    }
+
+    /// Reads `only` the feeds of these nodes, or else all others. Two streams must never continue a feed at the same
+    /// time: one may not have a pattern yet, and skip what the other has promised.
+    #[must_use]
+    pub fn limited(mut self, nodes: BTreeSet<NodeId>, only: bool) -> Self {
+        self.frames.limit = (nodes, only);
+        self
     }
 
     /// Appends the frames that announce the changes of the interest since the last call; at first, all of it.
@@ -345,8 +356,9 @@ impl<C: Carrier> Frames<C> {
                 let header = StreamHeader::decode(header);
                 let header = header.filter(|header| header.instance == self.instance && number <= MAX_FEED);
                 let header = header.ok_or(ReceiveError::Header)?;
+                let is_read = self.limit.0.contains(&header.source.node) == self.limit.1;
                 let feed = Feed {
-                    relayed: RelayedFeed::new(Arc::new(header.source.clone())),
+                    relayed: RelayedFeed::new(Arc::new(header.source.clone()), is_read),
                     header,
                     opening: None,
                 };

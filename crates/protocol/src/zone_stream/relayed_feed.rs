@@ -50,6 +50,8 @@ pub(super) struct Destination<'a, C> {
 /// A feed in one zone stream.
 pub(super) struct RelayedFeed<C> {
     pub(super) source: Arc<Source>,
+    /// Whether the stream may continue the feed.
+    is_read: bool,
     /// `None` until the stream can continue the feed. Until then items are dropped, and only move `begin`.
     upstream: Option<Arc<Upstream<C>>>,
     /// The version of the interest that is live, and the seq from which the stream has everything.
@@ -66,9 +68,10 @@ pub(super) struct RelayedFeed<C> {
 }
 
 impl<C: Carrier> RelayedFeed<C> {
-    pub(super) fn new(source: Arc<Source>) -> Self {
+    pub(super) fn new(source: Arc<Source>, is_read: bool) -> Self {
         Self {
             source,
+            is_read,
             upstream: None,
             begin: None,
             end: None,
@@ -103,7 +106,7 @@ impl<C: Carrier> RelayedFeed<C> {
     /// Continues the feed with this stream, if the source is a member, and the stream has all patterns that are live
     /// here already.
     pub(super) fn try_to_continue(&mut self, to: &mut Destination<'_, C>) -> Result<(), OrderError> {
-        let Some((version, from)) = self.begin.filter(|_| self.upstream.is_none()) else {
+        let Some((version, from)) = self.begin.filter(|_| self.upstream.is_none() && self.is_read) else {
             return Ok(());
         };
         let upstream = to.sources.of(&self.source.node);

@@ -1,6 +1,6 @@
 //! The members of a zone as a relay reports them: all at first, then their changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use bellwether_message::codec::{Decode, Encode};
@@ -163,6 +163,22 @@ impl Listing {
                 true
             }
         }
+    }
+
+    /// Adds what a node in the other half of a zone that is cut in two knows better. Returns the nodes that live only
+    /// there.
+    pub fn add_half(&mut self, other: &Self) -> BTreeSet<NodeId> {
+        let mut only_there = BTreeSet::new();
+        for (node, listed) in &other.nodes {
+            let is_better = self.nodes.get(node).is_none_or(|known| {
+                known.epoch < listed.epoch || (known.epoch == listed.epoch && known.state == ListedState::Down)
+            });
+            if is_better && listed.state != ListedState::Down {
+                self.nodes.insert(node.clone(), listed.clone());
+                only_there.extend(listed.is_living().then(|| node.clone()));
+            }
+        }
+        only_there
     }
 
     /// Address of a listed node.

@@ -97,6 +97,37 @@ fn the_changes_of_a_listing_turn_the_earlier_one_into_it() {
 }
 
 #[test]
+fn the_other_half_of_a_zone_adds_only_the_nodes_that_it_knows_better() {
+    use ListedState::{Alive, Down, Left};
+    let mut one = listing(&[
+        ("a", 1, Alive),
+        ("b", 1, Down),
+        ("c", 2, Down),
+        ("d", 1, Left),
+        ("e", 1, Down),
+    ]);
+    let other = listing(&[
+        ("a", 1, Down),
+        ("b", 1, Alive),
+        ("c", 1, Alive),
+        ("d", 1, Alive),
+        ("e", 1, Left),
+        ("f", 1, Alive),
+    ]);
+    assert_eq!(one.add_half(&other), BTreeSet::from([node("b"), node("f")]));
+    let joined = listing(&[
+        ("a", 1, Alive),
+        ("b", 1, Alive),
+        ("c", 2, Down),
+        ("d", 1, Left),
+        ("e", 1, Left),
+        ("f", 1, Alive),
+    ]);
+    assert_eq!(one, joined);
+    assert!(one.add_half(&other).is_empty());
+}
+
+#[test]
 fn a_member_that_no_listing_names_is_suspect_then_down_then_forgotten() {
     let mut members = RemoteMembers::default();
     members.on_listing(&listing(&[("a", 1, ListedState::Alive)]), at(0));
