@@ -4,7 +4,8 @@
 //! simulated. The events at publishers and subscribers are recorded as a history and checked by `bellwether-history`.
 //! The same seed gives the same history, byte for byte.
 //!
-//! Start reading at [`Run`], then `world.rs`. Work groups have a simulation of their own, [`WorkRun`].
+//! Start reading at [`Run`], then `world.rs`. Work groups have a simulation of their own, [`WorkRun`], and so
+//! have many zones, [`ZoneCounts`].
 
 mod plan;
 mod random;
@@ -40,8 +41,10 @@ mod marker;
 mod tally;
 
 mod work;
+mod zones;
 
 pub use self::marker::{Marker, Markers};
 pub use self::run::{ClusterKeys, Failure, Run, cluster_keys};
 pub use self::tally::Tally;
 pub use self::work::WorkRun;
+pub use self::zones::ZoneCounts;

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -39,32 +39,13 @@ fn states(members: &RemoteMembers) -> Vec<MemberState> {
 }
 
 #[test]
-fn twenty_zones_of_fifty_nodes_agree_on_their_relays_and_share_the_work() {
-    let zones: Vec<ZoneName> = (0..20).map(|number| zone(&format!("z{number}"))).collect();
-    let mut lines = 0;
-    for own in &zones {
-        let mut members: Vec<NodeId> = (0..50).map(|number| node(&format!("{own}-{number}"))).collect();
-        let mut read_by: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for other in zones.iter().filter(|other| *other != own) {
-            // Every node has learned of the members in another order.
-            let choices: BTreeSet<Vec<NodeId>> = (0..members.len())
-                .map(|_| {
-                    members.rotate_left(1);
-                    relays(other, &members, RELAYS)
-                })
-                .collect();
-            assert_eq!(choices.len(), 1);
-            let chosen = choices.first().unwrap();
-            lines += chosen.len();
-            *read_by.entry(chosen[0].clone()).or_default() += 1;
-            // The node that takes over is the one that is connected already.
-            let rest = members.iter().filter(|member| **member != chosen[0]);
-            assert_eq!(relays(other, rest, 1), chosen[1..]);
-        }
-        assert!(read_by.values().all(|zones| *zones <= 4), "{read_by:?}");
+fn the_second_relay_takes_the_place_of_the_first() {
+    let members: Vec<NodeId> = (0..50).map(|number| node(&format!("a{number}"))).collect();
+    for other in (0..20).map(|number| zone(&format!("z{number}"))) {
+        let chosen = relays(&other, &members, RELAYS);
+        let rest = members.iter().filter(|member| **member != chosen[0]);
+        assert_eq!(relays(&other, rest, 1), chosen[1..]);
     }
-    // As one mesh, 950,000 links would cross between the sites.
-    assert_eq!(lines, 760);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use bellwether_history::{Event, Report};
-use bellwether_simulation::{Failure, Run, WorkRun, cluster_keys};
+use bellwether_simulation::{Failure, Run, WorkRun, ZoneCounts, cluster_keys};
 use clap::Parser;
 
 use self::batch::Batch;
@@ -34,6 +34,9 @@ struct Arguments {
     /// Plant one bug after the other, and fail if one is not found
     #[arg(long, conflicts_with = "seed")]
     planted: bool,
+    /// Run 20 zones of 50 nodes without faults, and count their connections, frames and bytes
+    #[arg(long, exclusive = true)]
+    zones: bool,
     /// Run only this seed, and print what happened
     #[arg(long)]
     seed: Option<u64>,
@@ -51,6 +54,10 @@ fn main() -> anyhow::Result<ExitCode> {
     match arguments.seed {
         Some(seed) if arguments.work => run_one_of_work(seed, events),
         Some(seed) => run_one(seed, events),
+        None if arguments.zones => {
+            print!("{}", ZoneCounts::run(20, 50, &cluster_keys()[0])?);
+            Ok(ExitCode::SUCCESS)
+        }
         None if arguments.planted => planted::find_all(seeds.unwrap_or(2_000)),
         None => run_many(arguments.from, seeds.unwrap_or(20_000), arguments.threads.max(1)),
     }
