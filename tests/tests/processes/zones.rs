@@ -1,8 +1,8 @@
 //! Goal: zones survive the loss of their relays, and an operator sees what is wrong. Method: two zones of processes.
 
 use bellwether_tests::deadline::{eventually, patiently};
-use bellwether_tests::{Lab, Process, wait_until_linked};
-use serde_json::Value;
+use bellwether_tests::{Item, Lab, Process, wait_until_linked};
+use serde_json::{Value, json};
 
 /// Starts nodes, each in the zone that the first letter of its name stands for.
 async fn zones(lab: &Lab, names: &[&str]) -> Vec<Process> {
@@ -82,4 +82,49 @@ async fn a_zone_that_is_away_raises_one_alert_and_catches_up() {
         !alerts().await.contains("zone_unreachable:a:b")
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_stream_resumes_in_another_zone_unless_it_is_limited_to_its_own() {
+    let lab = Lab::default();
+    let nodes = zones(&lab, &["a1", "b1", "b2", "c1"]).await;
+    let publish = async |at: usize, text: &'static str| nodes[at].client().await.publish("events", "t", text).await;
+    let mut all = nodes[1].client().await.subscribe_from(&["events/t"], "live").await;
+    let mut near = nodes[1]
+        .client()
+        .await
+        .subscribe_from(&["events/t"], "live&scope=zone")
+        .await;
+    assert_eq!([all.live(), near.live()], [(4, 4), (2, 2)]);
+    for (at, text) in [(0, "far"), (2, "near")] {
+        publish(at, text).await;
+        assert_eq!(all.message().await.text(), text);
+    }
+    assert_eq!(near.message().await.text(), "near");
+    publish(0, "missed").await;
+    let mut resumed = nodes[3].client().await.resume(&["events/t"], all.resume_token()).await;
+    assert_eq!(resumed.message().await.text(), "missed");
+
+    let from = format!("id:{}&scope=zone", near.resume_token());
+    for (at, incomplete) in [(2, json!([])), (3, json!(["b2"]))] {
+        let mut resumed = nodes[at].client().await.subscribe_from(&["events/t"], &from).await;
+        let first = resumed.next().await;
+        assert!(
+            matches!(&first, Some(Item::Live(live)) if live["incomplete"] == incomplete),
+            "{first:?}"
+        );
+    }
+    let printed = nodes[1]
+        .run("sub events t --scope zone --from earliest --count 1")
+        .await;
+    assert!(
+        printed.stdout.contains("near") && printed.stderr.contains("2 of 2"),
+        "{printed:?}"
+    );
+    let refused = nodes[1]
+        .client()
+        .await
+        .get("/v1/subscribe?pattern=events/t&scope=b")
+        .await;
+    assert!(refused.body.contains("`scope` is `b`: use `mesh`"), "{}", refused.body);
 }

@@ -1,0 +1,253 @@
+//! Nodes at several sites: far apart, behind NAT, on narrow lines, and cut off.
+
+#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether::{Delivery, Draft, Host, Instance, MemberState, Node, NodeId, Pattern, Subscription, Topic};
+use bellwether_full_stack::clock;
+use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep, timeout};
+
+const SECRET: &str = "the secret of a simulated cluster, long enough";
+/// Time within which the links are up, in simulated time.
+const LINKED_WITHIN: Duration = Duration::from_secs(30);
+/// Time for which they must stay up.
+const STAYS_FOR: Duration = Duration::from_secs(60);
+
+/// A network whose hosts count from 1. Host 1 is the seed of all others.
+struct Sites {
+    net: SimNet,
+    folder: TempDir,
+}
+
+impl Sites {
+    fn new(delay_ms: u64, jitter_ms: u64) -> Self {
+        clock::begin();
+        let mtu = 1452;
+        let net = SimNet::new(
+            1,
+            net::Path {
+                delay_ms,
+                jitter_ms,
+                mtu,
+            },
+            false,
+        );
+        tokio::spawn(net.clone().run());
+        let folder = tempfile::tempdir().unwrap();
+        Self { net, folder }
+    }
+
+    /// Starts a node, without a zone if the name is empty.
+    async fn start_one(&self, host: usize, zone: &str) -> Node {
+        let mut builder = Node::builder(NodeId::new(&format!("n{host}")).unwrap())
+            .secrets([SECRET])
+            .unwrap()
+            .listen(address_of(host))
+            .data_dir(self.folder.path().join(host.to_string()))
+            .host(Host {
+                sockets: Arc::new(HostSockets::new(&self.net)),
+                clock: clock::of(host),
+            });
+        if host > 1 {
+            builder = builder.seed(address_of(1).to_string());
+        }
+        if !zone.is_empty() {
+            builder = builder.zone(zone);
+        }
+        builder.start().await.unwrap()
+    }
+
+    /// Starts a node in each of these zones, and waits until all are linked.
+    async fn start<const N: usize>(&self, zones: [&str; N]) -> [Node; N] {
+        let mut nodes = Vec::new();
+        for (host, zone) in (1..).zip(zones) {
+            nodes.push(self.start_one(host, zone).await);
+        }
+        let linked = async {
+            while !are_linked(&nodes) {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(LINKED_WITHIN, linked).await.expect("all nodes are linked");
+        nodes.try_into().unwrap()
+    }
+
+    fn impose(&self, one: &[usize], other: &[usize], impairment: Impairment) -> u64 {
+        let [one, other] = [one, other].map(|hosts| Hosts::of(hosts.iter().copied()));
+        self.net.impose(Condition::both_ways(one, other, impairment))
+    }
+}
+
+async fn subscribe(node: &Node, instance: Instance) -> Subscription {
+    let (subscription, report) = node.subscribe(instance, [Pattern::new("t").unwrap()]).await.unwrap();
+    assert!(report.is_complete(), "{report:?}");
+    subscription
+}
+
+fn publish(node: &Node, instance: Instance, text: &str) {
+    let draft = Draft::new(Topic::new("t").unwrap(), "e").text(text.to_owned());
+    node.publish(instance, &draft).unwrap();
+}
+
+/// The payload of the next message. Ends of epochs are skipped.
+async fn next_text(subscription: &mut Subscription) -> String {
+    loop {
+        match timeout(LINKED_WITHIN, subscription.next()).await.unwrap() {
+            Some(Delivery::Message(message)) => return String::from_utf8(message.payload().to_vec()).unwrap(),
+            other => assert!(matches!(other, Some(Delivery::EpochEnded(_))), "{other:?}"),
+        }
+    }
+}
+
+/// The place among `nodes` of the relay through which `reader` reads the first other zone.
+fn relay_of(reader: &Node, nodes: &[Node]) -> usize {
+    let relay = reader.other_zones().remove(0).relay.unwrap();
+    nodes.iter().position(|node| *node.id() == relay).unwrap()
+}
+
+fn are_linked(nodes: &[Node]) -> bool {
+    nodes.iter().all(|node| {
+        let members = node.members();
+        let is_linked = |state, inbound, outbound| state != MemberState::Down && inbound && outbound;
+        members.len() == nodes.len() && members.iter().all(|m| is_linked(m.state, m.inbound, m.outbound))
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_more_than_a_second_apart_are_linked_and_stay_so() {
+    let sites = Sites::new(700, 100);
+    let nodes = sites.start([""; 3]).await;
+
+    let (mut subscription, report) = nodes[2]
+        .subscribe(Instance::Alerts, [Pattern::new("*").unwrap()])
+        .await
+        .unwrap();
+    assert_eq!((report.nodes, report.joined), (3, true));
+    publish(&nodes[1], Instance::Alerts, "far");
+    assert_eq!(next_text(&mut subscription).await, "far");
+    // The lane of `events` is dialed only now.
+    let events = nodes[2]
+        .subscribe_at_once(Instance::Events, [Pattern::new("*").unwrap()])
+        .unwrap();
+    let report = timeout(LINKED_WITHIN, nodes[2].became_live(&events)).await.unwrap();
+    assert!(report.is_complete(), "{report:?}");
+
+    let until = Instant::now() + STAYS_FOR;
+    while Instant::now() < until {
+        assert!(are_linked(&nodes), "{:#?}", nodes[0].members());
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_only_seed_is_in_another_zone_has_all_members_when_it_has_joined() {
+    let sites = Sites::new(10, 2);
+    let _running = sites.start(["a", "b"]).await;
+    let late = sites.start_one(3, "b").await;
+    let (_, report) = late
+        .subscribe(Instance::Events, [Pattern::new("t").unwrap()])
+        .await
+        .unwrap();
+    assert_eq!((report.live, report.joined), (3, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_zone_behind_nat_is_read_on_all_lanes_whichever_of_its_nodes_are_left() {
+    let sites = Sites::new(10, 2);
+    sites.net.put_behind_nat(Hosts::of([3, 4, 5]));
+    let [a1, a2, inside @ ..] = sites.start(["a", "a", "b", "b", "b"]).await;
+    let mut subscriptions = Vec::new();
+    for instance in [Instance::Alerts, Instance::Events, Instance::Logging] {
+        subscriptions.extend([subscribe(&a1, instance).await, subscribe(&a2, instance).await]);
+    }
+    let mut inside = Vec::from(inside);
+    while let Some(first) = inside.first() {
+        let relay = inside.remove(relay_of(first, &inside));
+        for pair in subscriptions.chunks_mut(2) {
+            publish(&relay, pair[0].instance(), relay.id().as_str());
+            for subscription in pair {
+                assert_eq!(next_text(subscription).await, relay.id().as_str());
+            }
+        }
+        relay.shutdown().await;
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_halves_of_a_zone_that_is_cut_in_two_exchange_messages_with_other_zones() {
+    let sites = Sites::new(10, 2);
+    let [outside, halves @ ..] = sites.start(["a", "b", "b", "b", "b"]).await;
+    let mut subscription = subscribe(&outside, Instance::Events).await;
+    let mut inside = [
+        subscribe(&halves[0], Instance::Alerts).await,
+        subscribe(&halves[3], Instance::Alerts).await,
+    ];
+    let mut exchange = async |text: &str| {
+        for node in &halves {
+            publish(node, Instance::Events, text);
+            assert_eq!(next_text(&mut subscription).await, text, "{}", node.id());
+        }
+        publish(&outside, Instance::Alerts, text);
+        for subscription in &mut inside {
+            assert_eq!(next_text(subscription).await, text);
+        }
+        assert_eq!(outside.other_zones()[0].nodes_up, 4);
+    };
+    let cut = sites.impose(&[2, 3], &[4, 5], Impairment::Cut);
+    exchange("at once").await;
+    // The halves have forgotten each other.
+    sleep(Duration::from_secs(320)).await;
+    exchange("later").await;
+    sites.net.lift(cut);
+    sleep(LINKED_WITHIN).await;
+    exchange("healed").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_are_missing_after_a_change_of_relay_are_read_once_by_the_new_relay() {
+    const MESSAGES: usize = 100;
+    let sites = Sites::new(10, 2);
+    let [origin, readers @ ..] = sites.start(["a", "b", "b", "b", "b"]).await;
+    let mut subscriptions = Vec::new();
+    for node in &readers {
+        subscriptions.push(subscribe(node, Instance::Events).await);
+    }
+    let first = relay_of(&readers[0], &readers);
+    sites.impose(&[first + 2], &[1, 2, 3, 4, 5], Impairment::Cut);
+    subscriptions.remove(first);
+    let text = "x".repeat(1_000);
+    (0..MESSAGES).for_each(|_| publish(&origin, Instance::Events, &text));
+    for subscription in &mut subscriptions {
+        for _ in 0..MESSAGES {
+            assert_eq!(next_text(subscription).await, text);
+        }
+    }
+    let second = &readers[relay_of(&readers[(first + 1) % readers.len()], &readers)];
+    let read = second.other_zones()[0].received_bytes[&Instance::Events] as usize;
+    assert_eq!(read / (MESSAGES * text.len()), 1, "{read} bytes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overloaded_line_of_50_kbit_stays_up_carries_alerts_and_is_reported_as_slow() {
+    let sites = Sites::new(10, 2);
+    let [here, there] = sites.start(["a", "b"]).await;
+    let _logs = subscribe(&there, Instance::Logging).await;
+    let mut alerts = subscribe(&there, Instance::Alerts).await;
+    sites.impose(&[1], &[2], Impairment::Narrow { bytes_per_ms: 6 });
+    let log = "x".repeat(1_000);
+    for second in 0..STAYS_FOR.as_secs() {
+        (0..200).for_each(|_| publish(&here, Instance::Logging, &log));
+        publish(&here, Instance::Alerts, &second.to_string());
+        assert_eq!(next_text(&mut alerts).await, second.to_string());
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(there.other_zones()[0].state, "up", "after {second} s");
+    }
+    let zone = there.other_zones().remove(0);
+    assert_eq!(zone.slow, [Instance::Logging]);
+    assert!(zone.problem.contains("widen the line"), "{}", zone.problem);
+}
