@@ -1,7 +1,7 @@
 // The rules that find problems of the mesh, most severe first. Pure functions.
 
 import { clock, count, list, plural } from './format.js';
-import { SILENT_MS, groupTotals, instanceTotals } from './mesh.js';
+import { SILENT_MS, groupTotals, instanceTotals, otherZones } from './mesh.js';
 
 /** Buffers are reported above the first fill level, and as severe above the second. */
 const BUFFER_FULLER = 0.5;
@@ -56,6 +56,9 @@ const ALERT_CAUSES = {
   endpoint_failing: 'endpoint',
   endpoint_disabled: 'endpoint',
   process_stuck: 'process',
+  zone_unreachable: 'zone',
+  zone_slow: 'zone',
+  zone_duplicate_names: 'zone',
 };
 
 /**
@@ -65,7 +68,7 @@ const ALERT_CAUSES = {
 export function findings(mesh, { alerts, unhealthy, breakers, endpoints, deadLetters, processes }) {
   // Of several findings with the same cause the first one is listed.
   const rules = [
-    members(mesh), links(mesh), versions(mesh), storage(mesh), drops(mesh), buffers(mesh), subscriptions(unhealthy),
+    members(mesh), zones(mesh), links(mesh), versions(mesh), storage(mesh), drops(mesh), buffers(mesh), subscriptions(unhealthy),
     openBreakers(breakers, mesh.viewer), held(endpoints), groups(mesh), unfinished(deadLetters), stuck(processes),
   ];
   const causes = new Causes();
@@ -115,6 +118,19 @@ function* members(mesh) {
     else if (node.snapshot && !node.snapshot.ready) yield finding('warn', `${node.name} has not joined the mesh yet.`);
     else if (others.length > 0) yield finding('warn', `${node.name} is alive, but other members disagree: ${list(others)}.`);
   }
+}
+
+/** Unreachable zones are one finding: if the uplink of this zone is cut, all others are. */
+function* zones(mesh) {
+  const own = mesh.nodes.get(mesh.viewer)?.snapshot?.zone;
+  const troubled = otherZones(mesh).filter(({ problem }) => problem !== '');
+  const away = troubled.filter(({ state }) => state === 'unreachable');
+  const finding = (level, these, words) => ({ id: `zone ${these[0].zone}`, level, words, since: null, section: 'members', causes: these.map(({ zone }) => `zone:${own}:${zone}`) });
+  if (away.length > 0) {
+    const names = away.length === 1 ? `Zone ${away[0].zone} is` : `The zones ${list(away.map(({ zone }) => zone))} are`;
+    yield { ...finding('bad', away, `${names} unreachable: ${away[0].problem}`), explains: ['unreached'] };
+  }
+  for (const zone of troubled.filter((zone) => !away.includes(zone))) yield finding('warn', [zone], `Zone ${zone.zone}: ${zone.problem}.`);
 }
 
 function* links(mesh) {

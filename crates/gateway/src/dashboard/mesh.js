@@ -346,3 +346,8 @@ export function instanceTotals(nodes, instance) {
   }
   return sum;
 }
+
+/** The other zones, as the node that serves this page sees them. */
+export function otherZones(mesh) {
+  return mesh.nodes.get(mesh.viewer)?.snapshot?.other_zones ?? [];
+}

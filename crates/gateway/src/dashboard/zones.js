@@ -3,14 +3,10 @@
 import { Children, byId, setText, tableRow } from './dom.js';
 import { count, duration, roundTrip } from './format.js';
 import { createBadge } from './members.js';
+import { otherZones } from './mesh.js';
 
 /** For each state of a zone: the state of a member with the same colour, and the symbol. */
 const STATES = { up: ['alive', '●'], connecting: ['suspect', '▲'], unreachable: ['down', '✕'], stopped: ['unknown', '–'] };
-
-/** The other zones, as the node that serves this page sees them. */
-export function otherZones(mesh) {
-  return mesh.nodes.get(mesh.viewer)?.snapshot?.other_zones ?? [];
-}
 
 export class Zones {
   #rows = new Children(byId('zones-table').tBodies[0], createZone);

@@ -1,0 +1,21 @@
+// The only node of another zone is killed: dashboard_zones.mjs A B C, each in the zone of its name
+import assert from 'node:assert/strict';
+import { member, memberIs, open, order, screenshot, text, until } from './dashboard_page.mjs';
+
+const { browser, page, watch } = await open(process.argv[2]);
+try {
+  const rows = page.locator('#zones-table tbody tr');
+  await memberIs(page, 'a', 'self');
+  await until('both other zones are up', async () => (await rows.filter({ hasText: '1 of 1' }).count()) === 2);
+  assert.equal(await member(page, 'b').count(), 0, 'nodes of other zones have no row of their own');
+
+  await order('kill b');
+  const remedy = /no answer from .* do firewalls let UDP pass/;
+  await until('the row of the zone has the remedy', async () => remedy.test(await rows.first().innerText()));
+  await until('so has a finding', async () => /Zone b is unreachable: no answer from/.test(await text(page, '#findings')));
+  await until('the verdict names a problem', async () => /problem/.test(await text(page, '#verdict-words')));
+  await screenshot(page, 'zone-b-is-unreachable');
+  watch.expectClean();
+} finally {
+  await browser.close();
+}
