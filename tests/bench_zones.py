@@ -1,13 +1,16 @@
-"""Bytes between three sites of seven servers: as zones, as one mesh, and as NATS clusters with gateways.
+"""Three sites of seven servers: as zones, as one mesh, and as NATS clusters with gateways.
 
 Run by `scripts/bench zones`, in a network namespace of its own. Each site is a further namespace behind a bridge, whose
 ports count the bytes, with all headers. Every server has a NATS client that publishes, and subscribes to all messages.
+At the end, the uplink of the first site is narrowed, and alerts cross it: alone, then beside a flood of logs.
 """
 
 import argparse
 import ctypes
 import json
+import multiprocessing
 import os
+import re
 import select
 import shutil
 import socket
@@ -24,7 +27,31 @@ PAYLOAD = b"x" * 128
 MESSAGE = b"PUB events.t %d\r\n%s\r\n" % (len(PAYLOAD), PAYLOAD)
 # Messages per second of each client.
 RATE = 10
-FIGURES = ["idle_bytes_per_second", "bytes_per_message", "idle_cores", "loaded_cores"]
+ALERTS_PER_SECOND = 100
+# The narrow uplink with the buffer of a router, and a flood of twice its rate.
+UPLINK = "tbf rate 10mbit burst 4kb latency 50ms"
+LOG = b"PUB logging.t 1000\r\n%s\r\n" % (b"x" * 1000)
+LOGS_PER_SECOND = 2500
+# Congestion control finds the rate of the uplink by filling its buffer. That time is reported separately.
+FLOOD_BEGINS_SECONDS = 2
+FIGURES = {
+    "idle_bytes_per_second": "{:,.0f}",
+    "bytes_per_message": "{:,.0f}",
+    "idle_cores": "{:.3f}",
+    "loaded_cores": "{:.3f}",
+    "alert_p99_ms": "{:,.1f}",
+    "as_flood_begins_ms": "{:,.1f}",
+    "beside_flood_ms": "{:,.1f}",
+    "flood_mbit": "{:.1f}",
+}
+# A figure of zones, the system and figure that it is divided by, and the highest ratio.
+GOALS = [
+    ("idle_bytes_per_second", "mesh", "idle_bytes_per_second", 0.05),
+    ("bytes_per_message", "mesh", "bytes_per_message", 0.16),
+    ("bytes_per_message", "nats", "bytes_per_message", 1.3),
+    ("loaded_cores", "nats", "loaded_cores", 1.0),
+    ("beside_flood_ms", "zones", "alert_p99_ms", 5.0),
+]
 
 
 def run(line: str) -> None:
@@ -91,8 +118,20 @@ def counters(processes: list[int]) -> tuple[int, float]:
     """Bytes that have left a site, and CPU seconds of the processes."""
     rows = [line.split(":") for line in Path("/proc/self/net/dev").read_text().splitlines()[2:]]
     sent = sum(int(numbers.split()[0]) for name, numbers in rows if name.strip().startswith("site"))
-    ticks = sum(int(n) for process in processes for n in Path(f"/proc/{process}/stat").read_text().split()[13:15])
-    return sent, ticks / os.sysconf("SC_CLK_TCK")
+    clock, seconds = ctypes.c_int(), 0.0
+    for process in processes:
+        if ctypes.CDLL(None).clock_getcpuclockid(process, ctypes.byref(clock)) != 0:
+            raise OSError("a server has ended")
+        seconds += time.clock_gettime(clock.value)
+    return sent, seconds
+
+
+def connect(stack: ExitStack, site: int, server: int, subject: str | None) -> socket.socket:
+    with inside(site):
+        client = stack.enter_context(socket.create_connection(("127.0.0.1", 4200 + server)))
+    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    client.sendall(b'CONNECT {"verbose":false}\r\n' + (f"SUB {subject} 1\r\n".encode() if subject else b""))
+    return client
 
 
 def read(clients: list[socket.socket], until: float) -> int:
@@ -107,20 +146,65 @@ def read(clients: list[socket.socket], until: float) -> int:
     return received
 
 
+def flood(publisher: socket.socket, subscriber: socket.socket) -> None:
+    begin = time.monotonic()
+    for step in range(1 << 30):
+        publisher.sendall(LOG * (LOGS_PER_SECOND // 100))
+        read([subscriber], begin + step / 100)
+
+
+def alert_p99(publisher: socket.socket, subscriber: socket.socket, seconds: int) -> float:
+    """In milliseconds. An alert that is 30 s overdue at the end counts with the time that it has had."""
+    count, begin, unread = seconds * ALERTS_PER_SECOND, time.monotonic(), b""
+    sent: list[float] = []
+    arrived: dict[int, float] = {}
+    tag = b"%d" % time.monotonic_ns()
+    while len(arrived) < count and (now := time.monotonic()) < begin + seconds + 30:
+        due = begin + len(sent) / ALERTS_PER_SECOND if len(sent) < count else now + 1
+        if now >= due:
+            text = b"%s-%d." % (tag, len(sent))
+            sent.append(now)
+            publisher.sendall(b"PUB alerts.t %d\r\n%s\r\n" % (len(text), text))
+        elif select.select([subscriber], [], [], due - now)[0]:
+            lines, _, unread = (unread + subscriber.recv(1 << 20)).rpartition(b"\n")
+            arrived.update((int(number), time.monotonic()) for number in re.findall(tag + rb"-(\d+)\.", lines))
+            if b"PING" in lines:
+                subscriber.sendall(b"PONG\r\n")
+    took = [arrived.get(number, time.monotonic()) - at for number, at in enumerate(sent)]
+    return statistics.quantiles(took, n=100)[-1] * 1000
+
+
+def measure_alerts(stack: ExitStack, sites: list[int], seconds: int) -> list[float]:
+    """The 99th percentile of alerts alone, as the flood begins, and after that; and the Mbit/s on the uplink then."""
+    alerts = connect(stack, sites[0], 1, None), connect(stack, sites[1], 2, "alerts.t")
+    logs = connect(stack, sites[0], 3, None), connect(stack, sites[1], 4, "logging.t")
+    with inside(sites[0]):
+        run(f"tc qdisc add dev uplink root {UPLINK}")
+    try:
+        time.sleep(2)
+        alone = alert_p99(*alerts, seconds)
+        flooding = multiprocessing.get_context("fork").Process(target=flood, args=logs)
+        flooding.start()
+        stack.callback(flooding.kill)
+        beginning = alert_p99(*alerts, FLOOD_BEGINS_SECONDS)
+        before, begin = counters([])[0], time.monotonic()
+        beside = alert_p99(*alerts, seconds)
+        return [alone, beginning, beside, (counters([])[0] - before) * 8e-6 / (time.monotonic() - begin)]
+    finally:
+        with inside(sites[0]):
+            run("tc qdisc delete dev uplink root")
+
+
 def measure(system: str, program: str, sites: list[int], seconds: int) -> list[float]:
+    """Returns the FIGURES."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         processes: list[int] = []
-        clients: list[socket.socket] = []
         for number, site in enumerate(sites):
             with inside(site):
                 processes += [start(stack, command(system, program, folder, number, server)) for server in SERVERS]
         time.sleep(seconds)
-        for site in sites:
-            with inside(site):
-                clients += [stack.enter_context(socket.create_connection(("127.0.0.1", 4200 + n))) for n in SERVERS]
-        for client in clients:
-            client.sendall(b'CONNECT {"verbose":false}\r\nSUB events.t 1\r\n')
+        clients = [connect(stack, site, server, "events.t") for site in sites for server in SERVERS]
         read(clients, time.monotonic() + seconds)
         before = counters(processes)
         read(clients, time.monotonic() + seconds)
@@ -137,14 +221,15 @@ def measure(system: str, program: str, sites: list[int], seconds: int) -> list[f
             raise SystemExit(f"{system}: {received} of {expected} bytes were delivered")
         idle_rate = (idle[0] - before[0]) / seconds
         per_message = (loaded[0] - idle[0] - idle_rate * took) / messages
-        return [idle_rate, per_message, (idle[1] - before[1]) / seconds, (loaded[1] - idle[1]) / took]
+        cores = [(idle[1] - before[1]) / seconds, (loaded[1] - idle[1]) / took]
+        return [idle_rate, per_message, *cores, *measure_alerts(stack, sites, seconds)]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program")
     parser.add_argument("--passes", type=int, default=3)
-    parser.add_argument("--seconds", type=int, default=10, help="length of each of the four phases of a pass")
+    parser.add_argument("--seconds", type=int, default=10, help="length of each of the six phases of a pass")
     parser.add_argument("--only", default="zones,mesh,nats" if shutil.which("nats-server") else "zones,mesh")
     arguments = parser.parse_args()
     passes: dict[str, list[list[float]]] = {system: [] for system in arguments.only.split(",")}
@@ -153,17 +238,17 @@ def main() -> None:
         for _ in range(arguments.passes):
             for system, results in passes.items():
                 results.append(measure(system, arguments.program, sites, arguments.seconds))
-    medians = {system: [statistics.median(figure) for figure in zip(*results)] for system, results in passes.items()}
-    print("| |", " | ".join(figure.replace("_", " ") for figure in FIGURES), "|\n|" + " --- |" * 5)
+    medians = {system: dict(zip(FIGURES, map(statistics.median, zip(*results)))) for system, results in passes.items()}
+    print("| |", " | ".join(figure.replace("_", " ") for figure in FIGURES), "|\n|" + " --- |" * (len(FIGURES) + 1))
     for system, figures in medians.items():
-        print(f"| {system} |", "{:,.0f} | {:,.0f} | {:.2f} | {:.2f} |".format(*figures))
+        print(f"| {system} |", " | ".join(FIGURES[name].format(value) for name, value in figures.items()), "|")
     print()
-    for other, index, goal in [("mesh", 0, 0.05), ("mesh", 1, 0.16), ("nats", 1, 1.3), ("nats", 3, 1.0)]:
+    for figure, other, divisor, goal in GOALS:
         if "zones" in medians and other in medians:
-            ratio = medians["zones"][index] / medians[other][index]
-            print(f"- {FIGURES[index]}: {ratio:.3f} of {other}; goal {goal}: {'met' if ratio <= goal else 'missed'}")
+            ratio = medians["zones"][figure] / medians[other][divisor]
+            print(f"- {figure}: {ratio:.3f} of {other}'s {divisor}; goal {goal}: {'met' if ratio <= goal else 'missed'}")
     for system, figures in medians.items():
-        print(json.dumps({"benchmark": "zones", "system": system, **dict(zip(FIGURES, figures))}))
+        print(json.dumps({"benchmark": "zones", "system": system, **figures}))
 
 
 if __name__ == "__main__":
