@@ -58,23 +58,27 @@ async fn ask_until_drained(shared: Arc<Shared>, zones: Arc<Zones>, node: NodeId)
     zones.drained.lock().insert(node);
 }
 
-/// Answers a node that stops, once its feeds have ended here.
+/// Answers a node that stops, once its feeds have ended here. It gets no answer while its epoch is not read here.
 pub(super) async fn answer(shared: &Shared, leaving: &Source, mut send: SendStream) -> Result<(), AnswerError> {
-    if let Some(other) = shared.in_other_zone(&leaving.node) {
-        other.remote.members.lock().on_leaving(leaving);
-    }
-    let upstream = shared
-        .sources
-        .of(&leaving.node)
-        .filter(|known| *known.source == *leaving);
+    let upstream = shared.sources.of(&leaving.node);
+    let Some(upstream) = upstream.filter(|known| *known.source == *leaving) else {
+        return Ok(());
+    };
     let arrived = async {
-        while upstream.as_ref().is_some_and(|upstream| is_awaited(shared, upstream)) {
+        while is_awaited(shared, &upstream) {
             sleep(POLL).await;
         }
     };
     tokio::select! {
         () = arrived => {}
         _ = send.stopped() => return Ok(()),
+    }
+    if !upstream.takes_relayed() {
+        return Ok(());
+    }
+    // Not earlier: from now on, a short loss of the line ends its epoch here.
+    if let Some(other) = shared.in_other_zone(&leaving.node) {
+        other.remote.members.lock().on_leaving(leaving);
     }
     send.write_all(&[1]).await?;
     finish(&mut send).await;
