@@ -56,6 +56,8 @@ struct Inner {
     removed: BTreeMap<u64, (&'static str, bool)>,
     /// Whether clients leave the stream where it is.
     stays: bool,
+    /// Whether the call that creates the stream has returned.
+    is_created: bool,
 }
 
 /// The outcome of a message.
@@ -110,6 +112,7 @@ impl Client {
             while streams.set(&name(), settings.clone()).await.is_err() {
                 sleep(PAUSE).await;
             }
+            self.known.0.lock().is_created = true;
         }
         while streams.find(&name()).await.is_err() {
             sleep(PAUSE).await;
@@ -143,7 +146,9 @@ impl Client {
         // Without an answer, nothing is known of it.
         self.known.set(&text, Sent::Unknown);
         if self.rng.in_thousand(300) {
-            if self.node.publish(self.plan.instance, &draft).is_ok() {
+            // Another zone may know the stream seconds before its home reads that zone.
+            let is_due = self.known.0.lock().is_created || self.node.zone_of(node).is_none();
+            if self.node.publish(self.plan.instance, &draft).is_ok() && is_due {
                 self.known.set(&text, Sent::Published(format!("{node}/{epoch}")));
             }
             return;
