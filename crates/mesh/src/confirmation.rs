@@ -121,7 +121,10 @@ fn current_outcome(shared: &Shared, instance: Instance, seq: u64, peer: &Source)
     let feed = session.feed(instance).filter(|_| session.peer == *peer)?;
     match feed.is_received(seq) {
         Some(true) => Some(Outcome::Confirmed),
-        Some(false) => None,
+        Some(false) => {
+            session.await_acks(shared.started.elapsed());
+            None
+        }
         None => Some(Outcome::Lost),
     }
 }

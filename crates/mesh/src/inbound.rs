@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bellwether_broker::Scope;
 use bellwether_message::{KeyId, Source, ZoneName};
-use bellwether_protocol::acks::Acks;
+use bellwether_protocol::acks::{AWAITED_FOR, Acks};
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
 use bellwether_protocol::copies::COPY_REQUEST;
@@ -313,7 +313,11 @@ impl Inbound<'_> {
                     FromDialer::Ping(nonce) => control_stream::write(&mut send, &FromAcceptor::Pong(nonce)).await?,
                     FromDialer::Leaving => {
                         self.shared.update(|roster, _| roster.on_leaving(&self.hello.source));
+                        if self.upstream.scope == Scope::Zone {
+                            ack_at = self.on_awaited(&mut send, &mut acks, Duration::MAX).await?;
+                        }
                     }
+                    FromDialer::AwaitsAcks => ack_at = self.on_awaited(&mut send, &mut acks, AWAITED_FOR).await?,
                     FromDialer::Keys(keys) if self.upstream.is_current(self.hello.link) => {
                         *self.upstream.carrier.keys.lock() = Some(keys.into_iter().map(KeyId).collect());
                     }
@@ -337,6 +341,18 @@ impl Inbound<'_> {
                 }
             }
         }
+    }
+
+    /// Acknowledges now, and without the long delay for this time. Returns when to look again.
+    async fn on_awaited(
+        &self,
+        send: &mut SendStream,
+        acks: &mut Acks,
+        time: Duration,
+    ) -> Result<Option<Instant>, ControlError> {
+        acks.await_until(self.shared.started.elapsed().saturating_add(time));
+        self.send_acks(send, acks).await?;
+        Ok(acks.recheck_after().map(|later| Instant::now() + later))
     }
 
     async fn send_acks(&self, send: &mut SendStream, acks: &mut Acks) -> Result<(), ControlError> {

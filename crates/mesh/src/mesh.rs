@@ -257,8 +257,13 @@ impl Mesh {
     pub fn has_capacity(&self, instance: Instance) -> bool {
         let (broker, now) = (&self.shared.broker, self.uptime());
         let sessions = self.shared.links.sessions();
-        let mut feeds = sessions.iter().filter_map(|session| session.feed(instance));
-        feeds.all(|feed| feed.has_capacity(broker, now))
+        let is_full = |session: &&Arc<Session>| {
+            session
+                .feed(instance)
+                .is_some_and(|feed| !feed.has_capacity(broker, now))
+        };
+        let full = sessions.iter().find(is_full);
+        full.inspect(|session| session.await_acks(now)).is_none()
     }
 
     /// The optional features of a node; `None` while the link to it is down.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern, Source};
+use bellwether_protocol::acks::AWAITED_FOR;
 use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
 use quinn::Connection;
@@ -19,7 +20,7 @@ pub(crate) use self::control_loop::ControlLoop;
 use crate::close::Close;
 use crate::dial::{Dialed, LinkError, dial};
 use crate::identity::certified_features;
-use crate::links::Link;
+use crate::links::{Command, Link};
 use crate::metrics::{LaneFigures, LinkFigures};
 use crate::questions::MAX_QUESTIONS;
 use crate::replay::MAX_REPLAYS;
@@ -56,6 +57,8 @@ pub(crate) struct Session {
     leaving: AtomicBool,
     /// Whether the peer's whole interest has arrived.
     interest_known: AtomicBool,
+    /// When the peer was last told that its acknowledgements are awaited.
+    awaited_at: Mutex<Option<Duration>>,
 }
 
 impl Session {
@@ -79,6 +82,20 @@ impl Session {
             question_turns: std::array::from_fn(|_| Semaphore::new(MAX_QUESTIONS)),
             leaving: AtomicBool::new(false),
             interest_known: AtomicBool::new(false),
+            awaited_at: Mutex::default(),
+        }
+    }
+
+    /// To be called whenever a publisher waits for the peer. One in this zone otherwise acknowledges rarely.
+    pub(crate) fn await_acks(&self, now: Duration) {
+        if !self.shares_zone {
+            return;
+        }
+        let mut awaited_at = self.awaited_at.lock();
+        let is_due = awaited_at.is_none_or(|at| now.saturating_sub(at) >= AWAITED_FOR / 2);
+        // If the queue is full, the next call tries again.
+        if is_due && self.link.commands.try_send(Command::AwaitAcks).is_ok() {
+            *awaited_at = Some(now);
         }
     }
 

@@ -16,6 +16,11 @@ const DELAY: Duration = Duration::from_millis(20);
 /// [`DELAY`], publishers that wait for capacity would wait for the timer: 20 ms and a capacity of 12,288 messages, half
 /// of the free capacity of a subscription's buffer, allow 614,000 messages a second.
 const DELAY_BUSY: Duration = Duration::from_millis(5);
+/// Minimum time between acknowledgements within a zone while no publisher waits for them. At low rates, one for each
+/// message would double the packets of a link.
+const DELAY_UNAWAITED: Duration = Duration::from_secs(1);
+/// Time for which acknowledgements count as awaited after the source has said so.
+pub const AWAITED_FOR: Duration = Duration::from_secs(10);
 /// Capacity is announced again once it has grown by this many messages, or by the feed's whole share if that is less.
 const CAPACITY_STEP: u64 = 512;
 
@@ -25,6 +30,8 @@ pub struct Acks {
     feeds: [LastAck; Instance::COUNT],
     is_bounded: bool,
     is_busy: bool,
+    is_awaited: bool,
+    awaited_until: Duration,
 }
 
 /// The last acknowledgement of one feed.
@@ -47,7 +54,14 @@ impl Acks {
             feeds: Instance::ALL.map(unsent),
             is_bounded: false,
             is_busy: false,
+            is_awaited: true,
+            awaited_until: Duration::ZERO,
         }
+    }
+
+    /// Records that the source waits for acknowledgements until this time.
+    pub fn await_until(&mut self, until: Duration) {
+        self.awaited_until = self.awaited_until.max(until);
     }
 
     /// Returns the acknowledgements that contain news. `sources` is the number of sources that may fill the same
@@ -60,6 +74,7 @@ impl Acks {
         self.is_bounded = false;
         self.is_busy = false;
         let is_in_zone = upstream.scope == Scope::Zone;
+        self.is_awaited = !is_in_zone || now < self.awaited_until;
         for (instance, last) in Instance::ALL.into_iter().zip(&mut self.feeds) {
             let seq = upstream.feed(instance).acknowledged();
             if seq == 0 && !(is_in_zone && broker.interest_in(Scope::Zone).has_instance(instance)) {
@@ -90,6 +105,7 @@ impl Acks {
     /// Minimum time from the last call of [`due`](Self::due) to the next.
     pub fn delay(&self) -> Duration {
         match self.is_busy {
+            _ if !self.is_awaited => DELAY_UNAWAITED,
             true => DELAY_BUSY,
             false => DELAY,
         }
@@ -167,6 +183,13 @@ mod tests {
         tap.set_credit(100, false);
         assert_eq!(announced(0), (Some(100), None));
         assert_eq!(announced(5), (None, None), "an idle reader is not stuck");
+
+        assert_eq!(acks.delay(), DELAY_UNAWAITED);
+        acks.await_until(Duration::from_secs(7));
+        for (seconds, delay) in [(6, DELAY), (7, DELAY_UNAWAITED)] {
+            acks.due(&broker, &upstream, 1, Duration::from_secs(seconds));
+            assert_eq!(acks.delay(), delay);
+        }
     }
 
     #[test]

@@ -51,6 +51,8 @@ pub enum FromDialer {
     /// Ids of the keys in the dialer's keyring, the signing key first. Sent on every link, and again when the keyring
     /// is replaced.
     Keys(Vec<[u8; 8]>),
+    /// A publisher waits for acknowledgements. Sent only within a zone, where they are otherwise rare.
+    AwaitsAcks,
 }
 
 /// Control frames that the acceptor sends.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{Delivery, Draft, Host, Instance, MemberState, Node, NodeId, Pattern, Subscription, Topic};
+use bellwether::{Confirm, Delivery, Draft, Host, Instance, MemberState, Node, NodeId, Pattern, Subscription, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use tempfile::TempDir;
@@ -250,4 +250,19 @@ async fn an_overloaded_line_of_50_kbit_stays_up_carries_alerts_and_is_reported_a
     let zone = there.other_zones().remove(0);
     assert_eq!(zone.slow, [Instance::Logging]);
     assert!(zone.problem.contains("widen the line"), "{}", zone.problem);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_confirmation_within_a_zone_does_not_wait_for_the_rare_acknowledgements() {
+    let sites = Sites::new(1, 0);
+    let [here, there] = sites.start(["a", "a"]).await;
+    let _subscription = subscribe(&there, Instance::Events).await;
+    let draft = Draft::new(Topic::new("t").unwrap(), "e");
+    for pause in [0, 3, 4, 20].map(Duration::from_secs) {
+        sleep(pause).await;
+        publish(&here, Instance::Events, "acknowledged at once, after the pause");
+        sleep(Duration::from_millis(50)).await;
+        let confirmed = here.publish_confirmed(Instance::Events, &draft, Confirm::All, Duration::from_millis(100));
+        assert_eq!(confirmed.await.unwrap().confirmed(), 1, "after {pause:?}");
+    }
 }

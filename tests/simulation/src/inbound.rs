@@ -77,7 +77,7 @@ impl World {
                             self.update(process, |roster, _| roster.on_leaving(&source));
                         }
                         // All nodes have the same keys, and no test reads the reported ones.
-                        Some(FromDialer::Keys(_)) => {}
+                        Some(FromDialer::Keys(_) | FromDialer::AwaitsAcks) => {}
                         None => self.on_protocol_error(id, Side::Acceptor, "an invalid control frame"),
                     }
                 }

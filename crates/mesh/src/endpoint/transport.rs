@@ -31,6 +31,8 @@ const COARSE_PRECISION: u16 = (MAX_URGENT_PACKET - SMALLEST_PACKET) / 2 + 1;
 /// missing (draft-ietf-quic-ack-frequency). The bulk lane keeps QUIC's default of one: BBR estimates the path from
 /// acknowledgements (beside a flood of logs on 100 Mbit/s, the p99 of alerts was 230 ms instead of 3).
 const UNACKED_PACKETS: u32 = 20;
+/// The same number on a line between zones: fewer than the ten with which a connection starts.
+const UNACKED_LINE_PACKETS: u32 = 8;
 /// On the urgent lane, each packet is acknowledged when it arrives. Gossip sends single packets, and by default an idle
 /// peer would wake up again 25 ms after each of them, only to acknowledge it.
 const UNACKED_URGENT_PACKETS: u32 = 0;
@@ -91,10 +93,10 @@ pub(super) fn of_line_acceptor(lane: Lane) -> TransportConfig {
     transport
         .keep_alive_interval(None)
         .max_concurrent_bidi_streams(VarInt::from_u32(1));
-    if lane == Lane::Urgent {
-        // There is no gossip on a line, and its bytes may be paid for.
-        transport.ack_frequency_config(None);
-    }
+    // There is no gossip on a line, and its bytes may be paid for. So acknowledgements take QUIC's 25 ms.
+    let mut rare = AckFrequencyConfig::default();
+    rare.ack_eliciting_threshold(VarInt::from_u32(UNACKED_LINE_PACKETS));
+    transport.ack_frequency_config((lane == Lane::Events).then_some(rare));
     transport
 }
 

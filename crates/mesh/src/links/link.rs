@@ -58,6 +58,8 @@ pub(crate) enum Command {
     Ping(Source, oneshot::Sender<()>),
     /// Announces to the peer that this node is about to stop.
     Leave,
+    /// Tells the peer that a publisher waits for its acknowledgements.
+    AwaitAcks,
 }
 
 impl Link {

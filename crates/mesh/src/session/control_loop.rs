@@ -193,6 +193,7 @@ impl<'a> ControlLoop<'a> {
                 }
             }
             Command::Leave => control_stream::write(send, &FromDialer::Leaving).await?,
+            Command::AwaitAcks => control_stream::write(send, &FromDialer::AwaitsAcks).await?,
         }
         Ok(())
     }
