@@ -292,12 +292,13 @@ impl State {
             return None;
         }
         let pair = (host_of(from), host_of(to));
-        let mut more_jitter_ms = 0;
+        let (mut delay_ms, mut more_jitter_ms) = (self.path.delay_ms, 0);
         let (mut lost, mut copies, mut bytes_per_ms) = (false, 1, None);
         for condition in self.conditions.values().flatten().filter(|each| each.is_on(from, to)) {
             match condition.impairment {
                 Impairment::Cut => lost = true,
                 Impairment::Held => {}
+                Impairment::Distant { delay_ms: more } => delay_ms += more,
                 Impairment::Rough {
                     loss,
                     duplicates,
@@ -323,7 +324,7 @@ impl State {
             sent_at = free_at + Duration::from_micros(len as u64 * 1000 / rate.max(1));
             self.free_at.insert(pair, sent_at);
         }
-        let usual = Duration::from_millis(self.path.delay_ms + self.rng.within(0, self.path.jitter_ms));
+        let usual = Duration::from_millis(delay_ms + self.rng.within(0, self.path.jitter_ms));
         let last_due = self.last_due.entry(pair).or_insert(now);
         let due = (sent_at + usual).max(*last_due);
         *last_due = due;

@@ -2,10 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{Confirm, Delivery, Draft, Host, Instance, MemberState, Node, NodeId, Pattern, Subscription, Topic};
+use bellwether::{
+    Confirm, Delivery, Draft, Host, Instance, Member, MemberState, Node, NodeId, Pattern, Subscription, Topic,
+};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use tempfile::TempDir;
@@ -34,7 +37,7 @@ impl Sites {
                 jitter_ms,
                 mtu,
             },
-            false,
+            true,
         );
         tokio::spawn(net.clone().run());
         let folder = tempfile::tempdir().unwrap();
@@ -50,7 +53,7 @@ impl Sites {
             .data_dir(self.folder.path().join(host.to_string()))
             .host(Host {
                 sockets: Arc::new(HostSockets::new(&self.net)),
-                clock: clock::of(host),
+                clock: clock::of(1),
             });
         if host > 1 {
             builder = builder.seed(address_of(1).to_string());
@@ -74,6 +77,17 @@ impl Sites {
         };
         timeout(LINKED_WITHIN, linked).await.expect("all nodes are linked");
         nodes.try_into().unwrap()
+    }
+
+    /// Bytes so far between the hosts up to `last` and all others.
+    fn bytes_across(&self, last: usize) -> usize {
+        let across = |line: &str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            let [from, to] = [words[1], words[2]].map(|address| address.parse::<SocketAddr>().unwrap().ip());
+            let is_across = (from <= address_of(last).ip()) != (to <= address_of(last).ip());
+            is_across.then(|| words[3].parse::<usize>().unwrap())
+        };
+        self.net.packets().lines().lines().filter_map(across).sum()
     }
 
     fn impose(&self, one: &[usize], other: &[usize], impairment: Impairment) -> u64 {
@@ -141,6 +155,38 @@ async fn nodes_more_than_a_second_apart_are_linked_and_stay_so() {
         assert!(are_linked(&nodes), "{:#?}", nodes[0].members());
         sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// Prints its figures, with `--no-capture`.
+#[tokio::test(start_paused = true)]
+async fn one_mesh_gossips_less_between_distant_sites_and_still_notices_a_dead_node() {
+    let (hosts, mut idle): (Vec<usize>, _) = ((1..=24).collect(), Vec::new());
+    for delay_ms in [0, 20] {
+        let sites = Sites::new(1, 0);
+        sites.impose(&hosts[..12], &hosts[12..], Impairment::Distant { delay_ms });
+        let nodes = sites.start([""; 24]).await;
+        sleep(Duration::from_secs(10)).await;
+        let before = sites.bytes_across(12);
+        for _ in 0..300 {
+            sleep(Duration::from_millis(100)).await;
+            let mut members = nodes.iter().flat_map(Node::members);
+            assert!(members.all(|member| matches!(member.state, MemberState::Own | MemberState::Alive)));
+        }
+        idle.push((sites.bytes_across(12) - before) / 30);
+
+        sites.impose(&[24], &hosts, Impairment::Cut);
+        let (cut_at, (dead, others)) = (Instant::now(), nodes.split_last().unwrap());
+        let is_missed = |member: Member| member.node == *dead.id() && member.state == MemberState::Down;
+        while !others.iter().all(|node| node.members().into_iter().any(is_missed)) {
+            assert!(cut_at.elapsed() < Duration::from_secs(5), "in simulated time");
+            sleep(Duration::from_millis(50)).await;
+        }
+        println!(
+            "{delay_ms} ms apart: {idle:?} bytes/s; down at all nodes after {:?}",
+            cut_at.elapsed()
+        );
+    }
+    assert!(idle[1] < idle[0] / 2, "{idle:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -58,6 +58,11 @@ pub enum Impairment {
         /// Longest additional delay in milliseconds. It is drawn for each datagram, and so reorders them.
         jitter_ms: u64,
     },
+    /// Datagrams take longer.
+    Distant {
+        /// Additional delay in milliseconds.
+        delay_ms: u64,
+    },
     /// The bandwidth is limited.
     Narrow {
         /// Bytes per millisecond.
