@@ -120,6 +120,7 @@ impl Top {
                 node,
                 summary: String::new(),
                 error: Some("waiting for the first snapshot".to_owned()),
+                zone_problem: None,
             },
             state,
             mesh: Mesh::default(),
@@ -227,6 +228,7 @@ impl LiveView {
             }
         };
         self.header.summary = summary(&self.mesh, now);
+        self.header.zone_problem = self.mesh.zone_problem(now);
         let rows = self.state.view.rows(&self.mesh, self.state.per_node, now);
         let rows = self.state.arrange(rows);
         let (header, state, with_colours) = (&self.header, &self.state, output::colours_allowed());

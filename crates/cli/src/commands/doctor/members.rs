@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bellwether_client::{Member, Snapshot};
 use bellwether_message::NodeId;
 
-use super::finding::{Finding, Verdict};
+use super::finding::{Finding, Verdict, shortened};
 
 const MEMBERS: &str = "members";
 const LINKS: &str = "links";
@@ -47,7 +47,7 @@ pub(super) fn members(
         (&silent, "no status from"),
     ] {
         if !nodes.is_empty() {
-            found.push(format!("{label}: {}", nodes.join(" ")));
+            found.push(format!("{label}: {}", shortened(nodes.iter().copied(), " ")));
         }
     }
     match found.len() {

@@ -53,3 +53,35 @@ pub(super) fn check(queried: &Snapshot) -> Option<Finding> {
     };
     Some(finding)
 }
+
+#[cfg(test)]
+mod tests {
+    use bellwether_client::OtherZone;
+    use serde_json::json;
+
+    use super::*;
+    use crate::commands::doctor::tests::snapshots;
+
+    #[test]
+    fn of_twenty_zones_of_fifty_nodes_only_those_with_a_problem_are_spelled_out() {
+        let mut queried = snapshots(&[("a", json!({"zone": "z0"}))]).pop_first().unwrap().1;
+        for number in 1..20 {
+            let mut zone = OtherZone::new(format!("z{number}").parse().unwrap());
+            (zone.state, zone.nodes, zone.nodes_up) = ("up".to_owned(), 50, 50);
+            queried.other_zones.push(zone);
+        }
+        let healthy = check(&queried).unwrap();
+        assert!(
+            healthy.found.ends_with("z10 (50 of 50 up), and 9 more"),
+            "{}",
+            healthy.found
+        );
+        queried.other_zones[2].problem = "widen the line".to_owned();
+        assert_eq!(
+            check(&queried).unwrap().result(),
+            (Verdict::Warning, "z3: widen the line")
+        );
+        queried.other_zones[2].state = "unreachable".to_owned();
+        assert_eq!(check(&queried).unwrap().verdict, Verdict::Critical);
+    }
+}

@@ -31,7 +31,7 @@ const HELP: [&str; 12] = [
     "Red: a node or link is down, or messages are being lost. Yellow: that may happen soon; see PROBLEMS.",
 ];
 
-/// The contents of the line above the table.
+/// The contents of the lines above the table.
 #[derive(Debug)]
 pub(super) struct Header {
     /// The queried node.
@@ -40,6 +40,8 @@ pub(super) struct Header {
     pub(super) summary: String,
     /// Why no data arrives; none while it does.
     pub(super) error: Option<String>,
+    /// Gets a line of its own: the rows of zones are the last ones, and too narrow for a remedy.
+    pub(super) zone_problem: Option<String>,
 }
 
 /// Draws these rows, which are filtered and sorted already.
@@ -48,8 +50,9 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
         true => Style::new().fg(colour),
         false => Style::new(),
     };
-    let [top, tabs, table, bottom] = Layout::vertical([
+    let [top, zones, tabs, table, bottom] = Layout::vertical([
         Constraint::Length(1),
+        Constraint::Length(header.zone_problem.is_some().into()),
         Constraint::Length(1),
         Constraint::Min(1),
         Constraint::Length(1),
@@ -73,6 +76,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
         ));
     }
     frame.render_widget(Line::from(title), top);
+    let problem = header.zone_problem.as_deref().unwrap_or_default();
+    frame.render_widget(Span::styled(problem, paint(Color::Red)), zones);
     let grid = Grid::of(state, rows, table.width.into());
     frame.render_widget(views(state, grid.hidden), tabs);
     frame.render_widget(grid.table(state, rows, &paint), table);
@@ -231,6 +236,7 @@ mod tests {
             node: "http://127.0.0.1:7480".to_owned(),
             summary: summary(&mesh, now),
             error: error.map(str::to_owned),
+            zone_problem: mesh.zone_problem(now),
         };
         let rows_of = state.view.rows(&mesh, state.per_node, now);
         let shown = state.arrange(rows_of);

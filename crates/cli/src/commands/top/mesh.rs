@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether_client::{InstanceSnapshot, Member, Snapshot};
+use bellwether_client::{InstanceSnapshot, Member, OtherZone, Snapshot};
 use bellwether_message::{Instance, NodeId};
 use tokio::time::Instant;
+
+use crate::output::printable;
 
 /// Time without a snapshot after which a node counts as silent. Nodes send one every second.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
@@ -57,6 +59,22 @@ impl Mesh {
     /// The nodes that are not silent, by name. The last counters of silent ones are out of date.
     pub(super) fn reporting(&self, now: Instant) -> impl Iterator<Item = &NodeSnapshots> {
         self.nodes.values().filter(move |known| !known.is_silent(now))
+    }
+
+    /// The other zones, as the first node that knows any sees them.
+    pub(super) fn other_zones(&self, now: Instant) -> &[OtherZone] {
+        let mut known = self.reporting(now).map(|known| known.latest.other_zones.as_slice());
+        known.find(|zones| !zones.is_empty()).unwrap_or_default()
+    }
+
+    /// The worst problem with another zone, with its remedy.
+    pub(super) fn zone_problem(&self, now: Instant) -> Option<String> {
+        let troubled = || self.other_zones(now).iter().filter(|zone| !zone.problem.is_empty());
+        let OtherZone { zone, problem, .. } = troubled().min_by_key(|zone| !zone.is_unreachable())?;
+        Some(match troubled().count() - 1 {
+            0 => format!("zone {zone}: {}", printable(problem)),
+            more => format!("zone {zone} (+{more}): {}", printable(problem)),
+        })
     }
 
     /// Members that have sent no snapshot, each as the first node that knows it sees it.
@@ -190,6 +208,22 @@ pub(super) mod tests {
             mesh.update(snapshot(node, 1, 2_000, 150), now);
         }
         mesh
+    }
+
+    #[test]
+    fn of_twenty_zones_the_one_that_is_unreachable_is_named_with_its_remedy() {
+        let (now, mut mesh, mut viewer) = (Instant::now(), Mesh::default(), snapshot("a", 1, 1, 0));
+        viewer.other_zones = (1..20)
+            .map(|number| OtherZone::new(format!("z{number}").parse().unwrap()))
+            .collect();
+        mesh.update(viewer.clone(), now);
+        assert_eq!(mesh.zone_problem(now), None);
+        viewer.other_zones[2].problem = "widen the line".to_owned();
+        let cut = &mut viewer.other_zones[6];
+        (cut.state, cut.problem) = ("unreachable".to_owned(), "let UDP pass".to_owned());
+        viewer.uptime_ms += 1;
+        mesh.update(viewer, now);
+        assert_eq!(mesh.zone_problem(now).unwrap(), "zone z7 (+1): let UDP pass");
     }
 
     fn published(snapshot: &Snapshot) -> u64 {

@@ -27,8 +27,7 @@ pub(in crate::commands::top) fn rows(mesh: &Mesh, now: Instant) -> Vec<Row> {
             health: Health::Bad,
         }
     });
-    let viewer = mesh.reporting(now).find(|known| !known.latest.other_zones.is_empty());
-    let zones = viewer.into_iter().flat_map(|viewer| &viewer.latest.other_zones);
+    let zones = mesh.other_zones(now).iter();
     reported.chain(unreported).chain(zones.map(zone)).collect()
 }
 
