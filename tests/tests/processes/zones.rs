@@ -128,3 +128,29 @@ async fn a_stream_resumes_in_another_zone_unless_it_is_limited_to_its_own() {
         .await;
     assert!(refused.body.contains("`scope` is `b`: use `mesh`"), "{}", refused.body);
 }
+
+#[tokio::test]
+async fn a_zone_that_is_cut_off_from_several_others_is_one_alert_on_each_side() {
+    let lab = Lab::default();
+    let nodes = zones(&lab, &["a1", "b1", "c1"]).await;
+    let open = async |node: &Process| {
+        let alerts = node.client().await.list::<Value>("/v1/alerts").await;
+        let open = alerts.iter().filter(|alert| alert["state"] == "open");
+        let keys = open.filter_map(|alert| alert["key"].as_str().filter(|key| key.starts_with("zone_")));
+        keys.map(str::to_owned).collect::<Vec<_>>()
+    };
+    nodes[2].pause();
+    patiently("the first zone reports it", async || !open(&nodes[1]).await.is_empty()).await;
+    patiently("the second would have, too", async || {
+        let zones = nodes[1].client().await.list::<Value>("/v1/zones").await;
+        zones[1]["away_ms"].as_u64() > Some(19_000)
+    })
+    .await;
+    assert_eq!(open(&nodes[1]).await, ["zone_unreachable:a:c"]);
+    nodes[0].pause();
+    patiently("the zone that is left reports itself", async || {
+        open(&nodes[1]).await.iter().any(|key| key == "zone_unreachable:b")
+    })
+    .await;
+    assert_eq!(open(&nodes[1]).await.len(), 2);
+}

@@ -128,7 +128,7 @@ function* zones(mesh) {
   const finding = (level, these, words) => ({ id: `zone ${these[0].zone}`, level, words, since: null, section: 'members', causes: these.map(({ zone }) => `zone:${own}:${zone}`) });
   if (away.length > 0) {
     const names = away.length === 1 ? `Zone ${away[0].zone} is` : `The zones ${list(away.map(({ zone }) => zone))} are`;
-    yield { ...finding('bad', away, `${names} unreachable: ${away[0].problem}`), explains: ['unreached'] };
+    yield { ...finding('bad', away, `${names} unreachable: ${away[0].problem}`), explains: ['unreached', `zone:${own}`] };
   }
   for (const zone of troubled.filter((zone) => !away.includes(zone))) yield finding('warn', [zone], `Zone ${zone.zone}: ${zone.problem}.`);
 }

@@ -1,4 +1,5 @@
 //! Reports problems with other zones: one alert for the zone, and none for its nodes, which that zone reports itself.
+//! A zone that is unreachable is reported by one of the others, not by each.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,6 +16,9 @@ use crate::node::ReportingNode;
 const PERIOD: Duration = Duration::from_secs(2);
 /// Time for which a zone is away before that raises an alert, in milliseconds: longer than a change of both relays.
 const AWAY_MS: u64 = 10_000;
+/// Further time for which zones leave that alert to the first of them, in milliseconds.
+const LEFT_TO_FIRST_MS: u64 = 6_000;
+const UNREACHABLE: &str = "zone_unreachable";
 
 /// Follows the other zones. The first living node of each zone raises the alerts.
 pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
@@ -30,6 +34,29 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
         let first = living.find(|member| mesh.zone_of(&member.node).is_some());
         let is_first = first.is_some_and(|first| first.node == *node.id());
         let mut zones = mesh.other_zones();
+        // Otherwise a zone whose own uplink is cut would raise an alert for every other one.
+        let running = || zones.iter().filter(|zone| zone.state != "stopped");
+        let is_isolated = running().count() > 1 && running().all(OtherZone::is_unreachable);
+        let longest_away = running().max_by_key(|zone| zone.away_ms).filter(|_| is_isolated);
+        let lasts = longest_away.is_some_and(|zone| zone.away_ms >= AWAY_MS);
+        if (lasts && is_first) || running().count() <= 1 || running().any(|zone| zone.state == "up") {
+            let problem = longest_away.map_or("", |zone| &zone.problem);
+            let alert = OwnAlert {
+                alert_type: UNREACHABLE.to_owned(),
+                subject: own.to_string(),
+                severity: Severity::Critical,
+                message: format!("zone {own} reaches no other zone: {problem}"),
+                context: json!({"zone": own, "from": own}),
+            };
+            alert.follow(
+                &node,
+                lasts,
+                &mut raised,
+                &format!("zone {own} reaches other zones again"),
+            );
+        }
+        let is_first_zone = !zones.iter().any(|zone| zone.state == "up" && zone.zone < own);
+        let away_ms = AWAY_MS + if is_first_zone { 0 } else { LEFT_TO_FIRST_MS };
         let before = std::mem::replace(&mut known, zones.iter().map(|zone| zone.zone.clone()).collect());
         // The alerts about a zone that is forgotten end.
         zones.extend(before.difference(&known).cloned().map(OtherZone::new));
@@ -39,9 +66,11 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
             if zone.state == "connecting" && known.contains(name) {
                 continue;
             }
-            let is_away = zone.is_unreachable() && zone.away_ms >= AWAY_MS;
+            let is_reported = |by: &ZoneName| node.alerts().is_raised(&format!("{UNREACHABLE}:{by}:{name}"));
+            let is_away =
+                zone.is_unreachable() && zone.away_ms >= away_ms && !is_isolated && !known.iter().any(is_reported);
             for (alert_type, severity, lasts, what) in [
-                ("zone_unreachable", Severity::Critical, is_away, "is unreachable"),
+                (UNREACHABLE, Severity::Critical, is_away, "is unreachable"),
                 ("zone_slow", Severity::Warning, !zone.slow.is_empty(), "is behind"),
                 (
                     "zone_duplicate_names",
@@ -51,7 +80,7 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
                 ),
             ] {
                 // A node that has just started does not know for how long the zone has been away.
-                if !lasts && zone.is_unreachable() && alert_type == "zone_unreachable" {
+                if !lasts && zone.is_unreachable() && alert_type == UNREACHABLE {
                     continue;
                 }
                 let alert = OwnAlert {
