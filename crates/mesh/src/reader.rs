@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_broker::Broker;
+use bellwether_broker::{Broker, Scope};
 use bellwether_message::{Instance, StreamHeader};
 use bellwether_protocol::feed_reader::{FeedReader, ReceiveError};
 use bellwether_protocol::frame::{FrameError, MAX_STREAM_HEADER};
@@ -54,7 +54,7 @@ pub(crate) async fn receive(
     let mut chunks = vec![Bytes::new(); CHUNKS.0];
     while let Some(read) = stream.read_chunks(&mut chunks).await? {
         let next = chunks_at_once(&chunks, read);
-        wait_for_capacity(&shared.broker, header.instance, &mut hold_budget).await;
+        wait_for_capacity(&shared.broker, header.instance, upstream.scope, &mut hold_budget).await;
         if keyring.has_changed().unwrap_or(false) {
             reader.replace_keyring(keyring.borrow_and_update().clone())?;
         }
@@ -100,12 +100,12 @@ fn chunks_at_once(chunks: &[Bytes], read: usize) -> usize {
 /// After a cut, a whole backlog arrives at the speed of the link. The backlog would overflow the buffers of
 /// subscriptions that keep up with new messages. The total time is limited, and counts only while they read fast: once
 /// one turns out to be slow, the stream is never held back again, and only that subscription loses messages.
-pub(crate) async fn wait_for_capacity(broker: &Broker, instance: Instance, hold_budget: &mut Duration) {
+pub(crate) async fn wait_for_capacity(broker: &Broker, instance: Instance, sources: Scope, hold_budget: &mut Duration) {
     let (messages, within) = SLOW_BELOW;
     let (mut begin, mut waited) = (None, Duration::ZERO);
     // Check first whether any time is left: looking at the buffers takes the instance's lock, for every chunk.
     while !hold_budget.is_zero()
-        && let Some(at) = broker.crowded_at(instance)
+        && let Some(at) = broker.crowded_at(instance, sources)
     {
         let from = *begin.get_or_insert(at);
         if waited >= within {

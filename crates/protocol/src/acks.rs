@@ -81,7 +81,7 @@ impl Acks {
                 continue;
             }
             let flood_ended = last.flood.record(seq, now);
-            let capacity = broker.free_capacity(instance, now);
+            let capacity = broker.free_capacity(instance, upstream.scope, now);
             self.is_bounded |= !capacity.is_all;
             let share = last.flood.share(capacity.messages, sources);
             let share = share.max(usize::from(capacity.is_all)) as u64;

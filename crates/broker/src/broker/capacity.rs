@@ -5,6 +5,7 @@ use std::time::Duration;
 use bellwether_message::Instance;
 
 use super::Broker;
+use crate::gates::Scope;
 use crate::ring::usable_capacity;
 
 /// Free capacity in the buffers of an instance's subscriptions.
@@ -35,8 +36,11 @@ impl Broker {
         groups.all(|group| group.lock().ring.free_capacity(now) != Some(0)) && !route.taps.iter().any(tap_is_full)
     }
 
-    /// Returns how many more messages fit into the buffer of every local subscription of the instance that reads.
-    pub fn free_capacity(&self, instance: Instance, now: Duration) -> FreeCapacity {
+    /// Returns how many more messages fit into the buffer of every local subscription of the instance that reads, and
+    /// into the taps on the sources of a scope.
+    ///
+    /// Other taps must not count: two zones would each grant the other a share of what that has granted, down to nothing.
+    pub fn free_capacity(&self, instance: Instance, sources: Scope, now: Duration) -> FreeCapacity {
         let mut state = self.exchange(instance).lock();
         let by_bytes = usable_capacity(state.settings.queue_bytes) / state.newest_cost.max(1);
         let all = usable_capacity(state.settings.queue_messages).min(by_bytes);
@@ -49,7 +53,7 @@ impl Broker {
             is_all: filling.is_none(),
         };
         let settings = state.settings;
-        let taps = state.taps.values_mut();
+        let taps = state.taps.values_mut().filter(|tap| tap.scope == sources);
         for (free, is_filling) in taps.filter_map(|tap| tap.buffer.free_capacity(&settings, now)) {
             capacity.messages = capacity.messages.min(free);
             capacity.is_all &= !is_filling;
@@ -57,15 +61,16 @@ impl Broker {
         capacity
     }
 
-    /// Position of the slowest local subscription that reads, if it has left half of its buffer unread. The number
-    /// rises while it reads.
-    pub fn crowded_at(&self, instance: Instance) -> Option<u64> {
+    /// Position of the slowest local subscription that reads, or tap on the sources of a scope, if it has left half of
+    /// its buffer unread. The number rises while it reads.
+    pub fn crowded_at(&self, instance: Instance, sources: Scope) -> Option<u64> {
         let mut state = self.exchange(instance).lock();
         let filling = state.filling_groups();
         let of_groups = filling.filter_map(|group| group.lock().ring.crowded_at()).min();
         let of_taps = state
             .taps
             .values()
+            .filter(|tap| tap.scope == sources)
             .filter_map(|tap| tap.buffer.crowded_at(&state.settings));
         of_groups.or_else(|| of_taps.min())
     }

@@ -146,7 +146,7 @@ impl Drop for Tap {
 /// A tap, under the lock of its instance.
 #[derive(Debug, Default)]
 pub(super) struct TapState {
-    scope: Scope,
+    pub(super) scope: Scope,
     /// By the version that has added each.
     patterns: BTreeMap<u64, Pattern>,
     /// Patterns of queue groups, with the version that has added each.

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Broker, Delivery, Gap, GapCause};
+use bellwether_broker::{Broker, Delivery, Gap, GapCause, Scope};
 use bellwether_message::{Instance, KeyRing, NodeId, ZoneName};
 use bellwether_protocol::backoff::Backoff;
 use bellwether_protocol::feed_reader::ReceiveError;
@@ -219,12 +219,12 @@ impl Reading {
                 read = limited.read_buf(&mut chunk), if reader.has_room() => {
                     let Ok(bytes @ 1..) = read else { return Ok(()) };
                     received.iter().for_each(|received| received.add(instance, bytes));
-                    wait_for_capacity(broker, instance, &mut hold_budget).await;
+                    wait_for_capacity(broker, instance, Scope::Mesh, &mut hold_budget).await;
                     reader.take(chunk.split().freeze(), &self.context(&keyring))?;
                 }
                 Some((hole, part)) = parts.recv() => match part {
                     Some(part) => {
-                        wait_for_capacity(broker, instance, &mut hold_budget).await;
+                        wait_for_capacity(broker, instance, Scope::Mesh, &mut hold_budget).await;
                         reader.on_replayed(&hole, part, &self.context(&keyring))?;
                     }
                     None => reader.on_request_over(&hole, &self.context(&keyring), shared.started.elapsed())?,

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Broker, Delivery, GapCause, InterestUpdate, MAX_PATTERNS};
+use bellwether_broker::{Broker, Delivery, GapCause, InterestUpdate, MAX_PATTERNS, Scope};
 use bellwether_message::{BatchBuilder, Instance, KeyId, KeyRing, NodeId, Opener, Pattern, Source, StreamHeader};
 use bytes::{Bytes, BytesMut};
 
@@ -185,7 +185,7 @@ impl<C: Carrier> ZoneReader<C> {
     /// Appends the credit of the sender if it has changed much. The stream gets one in `shares` parts of the capacity.
     /// Returns whether buffers are filling up: then the credit may grow without any further message.
     pub fn announce_credit(&mut self, broker: &Broker, shares: usize, now: Duration, out: &mut BytesMut) -> bool {
-        let capacity = broker.free_capacity(self.frames.instance, now);
+        let capacity = broker.free_capacity(self.frames.instance, Scope::Mesh, now);
         let share = (capacity.messages / shares.max(1)).max(usize::from(capacity.is_all)) as u64;
         let (until, is_filling) = (self.frames.taken + share, !capacity.is_all);
         let is_known =

@@ -214,3 +214,17 @@ fn a_stream_to_one_half_of_a_zone_leaves_the_feeds_of_the_other_half_alone() {
         assert_eq!(ends.delivered(), expected);
     }
 }
+
+#[test]
+fn the_credit_for_another_zone_does_not_depend_on_the_credit_from_it() {
+    let ends = Ends::new();
+    let credit = || {
+        let mut out = BytesMut::new();
+        ZoneReader::<()>::new(EVENTS).announce_credit(&ends.broker, 2, Duration::ZERO, &mut out);
+        out
+    };
+    let before = credit();
+    let outwards = ends.broker.tap(EVENTS, Scope::Zone);
+    outwards.set_credit(10, false);
+    assert_eq!(credit(), before);
+}
