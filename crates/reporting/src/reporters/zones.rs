@@ -34,27 +34,7 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
         let first = living.find(|member| mesh.zone_of(&member.node).is_some());
         let is_first = first.is_some_and(|first| first.node == *node.id());
         let mut zones = mesh.other_zones();
-        // Otherwise a zone whose own uplink is cut would raise an alert for every other one.
-        let running = || zones.iter().filter(|zone| zone.state != "stopped");
-        let is_isolated = running().count() > 1 && running().all(OtherZone::is_unreachable);
-        let longest_away = running().max_by_key(|zone| zone.away_ms).filter(|_| is_isolated);
-        let lasts = longest_away.is_some_and(|zone| zone.away_ms >= AWAY_MS);
-        if (lasts && is_first) || running().count() <= 1 || running().any(|zone| zone.state == "up") {
-            let problem = longest_away.map_or("", |zone| &zone.problem);
-            let alert = OwnAlert {
-                alert_type: UNREACHABLE.to_owned(),
-                subject: own.to_string(),
-                severity: Severity::Critical,
-                message: format!("zone {own} reaches no other zone: {problem}"),
-                context: json!({"zone": own, "from": own}),
-            };
-            alert.follow(
-                &node,
-                lasts,
-                &mut raised,
-                &format!("zone {own} reaches other zones again"),
-            );
-        }
+        let is_isolated = follow_isolation(&node, (&own, is_first), &zones, &mut raised);
         let is_first_zone = !zones.iter().any(|zone| zone.state == "up" && zone.zone < own);
         let away_ms = AWAY_MS + if is_first_zone { 0 } else { LEFT_TO_FIRST_MS };
         let before = std::mem::replace(&mut known, zones.iter().map(|zone| zone.zone.clone()).collect());
@@ -102,4 +82,30 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
             }
         }
     }
+}
+
+/// Follows the alert that this zone reaches no other, in place of one alert for each of them. Returns whether that is so.
+/// `is_first`: whether this node raises the alerts of its zone.
+fn follow_isolation(
+    node: &ReportingNode,
+    (own, is_first): (&ZoneName, bool),
+    zones: &[OtherZone],
+    raised: &mut Followed,
+) -> bool {
+    let running = || zones.iter().filter(|zone| zone.state != "stopped");
+    let is_isolated = running().count() > 1 && running().all(OtherZone::is_unreachable);
+    let longest_away = running().max_by_key(|zone| zone.away_ms).filter(|_| is_isolated);
+    let lasts = longest_away.is_some_and(|zone| zone.away_ms >= AWAY_MS);
+    if (lasts && is_first) || running().count() <= 1 || running().any(|zone| zone.state == "up") {
+        let problem = longest_away.map_or("", |zone| &zone.problem);
+        let alert = OwnAlert {
+            alert_type: UNREACHABLE.to_owned(),
+            subject: own.to_string(),
+            severity: Severity::Critical,
+            message: format!("zone {own} reaches no other zone: {problem}"),
+            context: json!({"zone": own, "from": own}),
+        };
+        alert.follow(node, lasts, raised, &format!("zone {own} reaches other zones again"));
+    }
+    is_isolated
 }
