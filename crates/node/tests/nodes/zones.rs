@@ -263,10 +263,8 @@ async fn a_waiting_publisher_loses_nothing_to_a_slow_subscriber_in_another_zone(
     tokio::join!(publish, read);
 }
 
-#[tokio::test]
-async fn a_worker_does_the_jobs_of_another_zone() {
-    let lab = Lab::default();
-    let nodes = zones(&lab, ["a1", "a2", "b1", "b2"]).await;
+/// Creates a work group for `t` at the first node, and waits until all know it.
+async fn create_group(nodes: &[Node]) -> GroupName {
     let group = GroupName::new("billing").unwrap();
     let created = nodes[0].set_group(&group, GroupSettings::new(EVENTS, [pattern("t")]));
     assert_eq!(created, Ok(true));
@@ -274,6 +272,14 @@ async fn a_worker_does_the_jobs_of_another_zone() {
         nodes.iter().all(|node| node.groups().contains_key(&group))
     })
     .await;
+    group
+}
+
+#[tokio::test]
+async fn a_worker_does_the_jobs_of_another_zone() {
+    let lab = Lab::default();
+    let nodes = zones(&lab, ["a1", "a2", "b1", "b2"]).await;
+    let group = create_group(&nodes).await;
     for at in &nodes[2..] {
         let mut worker = at.work(&group).unwrap();
         for from in &nodes[..2] {
@@ -289,13 +295,7 @@ async fn a_worker_does_the_jobs_of_another_zone() {
 async fn a_worker_in_another_zone_gets_only_the_jobs_that_those_of_the_own_zone_leave() {
     let lab = Lab::default();
     let nodes = zones(&lab, ["a1", "a2", "b1"]).await;
-    let group = GroupName::new("billing").unwrap();
-    let created = nodes[0].set_group(&group, GroupSettings::new(EVENTS, [pattern("t")]));
-    assert_eq!(created, Ok(true));
-    until("all know the group", || {
-        nodes.iter().all(|node| node.groups().contains_key(&group))
-    })
-    .await;
+    let group = create_group(&nodes).await;
     let [a1, a2, b1] = &nodes;
     let publish = || a1.publish(EVENTS, &draft("t", "x")).unwrap();
     let mut far = b1.work(&group).unwrap();
