@@ -62,7 +62,7 @@ impl SharedInterest {
         });
     }
 
-    /// Notifies those waiting for a newer version, although there is none.
+    /// Wakes the watchers of the version without changing it.
     pub(crate) fn wake(&self) {
         self.version.send_modify(|_| {});
     }

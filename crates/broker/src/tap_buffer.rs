@@ -129,7 +129,7 @@ impl TapBuffer {
         true
     }
 
-    /// Returns whether the reader has less capacity than senders may have been told, and they do not expect that.
+    /// Returns whether the sources have to be told: the credit is new, or has shrunk while buffers were not filling up.
     pub(crate) fn set_credit(&mut self, until: u64, is_filling: bool) -> bool {
         if !is_filling {
             self.usual_credit = usize::try_from(until.saturating_sub(self.taken())).ok();

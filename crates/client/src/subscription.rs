@@ -93,7 +93,7 @@ impl Subscribe {
         self
     }
 
-    /// Sets the nodes whose messages it receives. Default: those of all zones. An older node refuses any other scope.
+    /// Sets the nodes whose messages it receives. Default: the whole mesh. An older node refuses any other scope.
     pub fn scope(mut self, scope: SubscriptionScope) -> Self {
         self.scope = scope;
         self

@@ -170,7 +170,7 @@ impl LineKeeper<'_> {
         recent.first().copied()
     }
 
-    /// The addresses of the zone: of its last known members by their rank, and those that other nodes know.
+    /// The addresses of the zone: its last known members by their rank, and the addresses in the directory.
     fn addresses(&self) -> Vec<SocketAddr> {
         let listing = self.state.listing.borrow().clone();
         let ranked = relays(&self.zones.own, listing.living(), usize::MAX);
@@ -296,8 +296,8 @@ impl LineKeeper<'_> {
         }
     }
 
-    /// The addresses of the nodes that a listing has as down, and of those that it has lacked for a while although they
-    /// were heard of. `unlisted` keeps since when it lacks them.
+    /// The addresses of nodes that are listed as down, and addresses in the directory that the listing has lacked for a
+    /// while. `unlisted` keeps since when each is lacking.
     fn unreached(&self, listing: &Listing, unlisted: &mut BTreeMap<SocketAddr, Duration>) -> Vec<SocketAddr> {
         let (zone, now) = (&self.state.zone, self.shared.started.elapsed());
         let mut heard_of = self.zones.directory.lock().addresses(zone, directory::RECENTLY, now);
