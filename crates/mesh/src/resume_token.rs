@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bellwether_message::{Instance, NodeId, Source};
+use bellwether_message::{Epoch, Instance, NodeId, Source};
 
 use crate::subscription::FeedPosition;
 
@@ -29,6 +29,8 @@ const MAX_BYTES: usize = 3_000;
 /// A feed whose position is unknown, but which is read live, has the seq [`FeedPosition::LIVE`]. A feed that is missing
 /// is read from its first message, so the token names every feed that the stream knows. Where feeds are kept on disk,
 /// it also names feeds of which nothing was delivered, so that older feeds of their nodes are not read from the disk.
+/// There, a feed that was read to its end is named together with seq 0 of the epoch that is one higher. Its own seq
+/// is for a node that has not learned of the end yet.
 #[derive(Debug, Default)]
 pub struct ResumeToken {
     /// Sorted by epoch and node.
@@ -86,8 +88,9 @@ impl ResumeToken {
     pub fn raise(&mut self, instance: Instance, source: &Arc<Source>, seq: u64) {
         match self.seq(instance, source) {
             Some(known) if known != FeedPosition::LIVE && known >= seq => {}
+            Some(_) => self.set(instance, source, seq),
             None if seq == 0 => {}
-            _ => self.set(instance, source, seq),
+            None => self.add(instance, source, seq),
         }
     }
 
@@ -95,7 +98,23 @@ impl ResumeToken {
     pub fn name(&mut self, instance: Instance, source: &Arc<Source>, seq: u64) {
         match self.contains(instance, source) {
             true => self.raise(instance, source, seq),
-            false => self.set(instance, source, seq),
+            false => self.add(instance, source, seq),
+        }
+    }
+
+    /// Names a further feed, in such a way that none counts as [complete](Self::complete) by mistake.
+    fn add(&mut self, instance: Instance, source: &Arc<Source>, seq: u64) {
+        let next = next_epoch(source);
+        if self.seq(instance, &next) == Some(0) {
+            self.remove_where(instance, |known| *known == next);
+        }
+        let previous = source.epoch.0.checked_sub(1).map(|epoch| Source {
+            node: source.node.clone(),
+            epoch: Epoch(epoch),
+        });
+        // A resume reads it after the previous one anyway.
+        if seq > 0 || previous.is_none_or(|previous| self.seq(instance, &previous).is_none()) {
+            self.set(instance, source, seq);
         }
     }
 
@@ -105,6 +124,26 @@ impl ResumeToken {
         of_node
             .filter_map(|known| known.seqs.get(instance.index()))
             .any(Option::is_some)
+    }
+
+    /// Whether the token has left a feed behind: it names a later one of its node instead. The start of the very next
+    /// epoch does not count, since that also names a node that is away, and may return in the same epoch.
+    pub(crate) fn has_passed(&self, instance: Instance, source: &Source) -> bool {
+        if self.seq(instance, source).is_some() {
+            return false;
+        }
+        let newest_first = self.sources.iter().rev();
+        let later = newest_first.take_while(|known| known.source.epoch > source.epoch);
+        later
+            .filter(|known| known.source.node == source.node)
+            .flat_map(SourcePosition::feeds)
+            .any(|feed| feed.instance == instance && !feed.is_start_after(source))
+    }
+
+    /// Records that a feed on disk was read to its end, and that the next epoch of its node follows.
+    pub(crate) fn complete(&mut self, instance: Instance, source: &Arc<Source>, last: u64) {
+        self.advance(instance, source, last);
+        self.set(instance, &Arc::new(next_epoch(source)), 0);
     }
 
     /// Records that everything up to `seq` of the feed was delivered or lost, and removes older epochs of its node.
@@ -217,6 +256,14 @@ impl SourcePosition {
                 seq: seq?,
             })
         })
+    }
+}
+
+/// The earliest epoch that can follow that of a source.
+pub(crate) fn next_epoch(source: &Source) -> Source {
+    Source {
+        node: source.node.clone(),
+        epoch: Epoch(source.epoch.0.saturating_add(1)),
     }
 }
 

@@ -45,7 +45,7 @@ pub async fn subscribe(
     instance: Instance,
     patterns: Vec<Pattern>,
     selection: Option<Arc<dyn MessageSelection>>,
-    from: ReplayFrom,
+    mut from: ReplayFrom,
 ) -> Result<Subscription, SubscribeError> {
     let mut subscription = broker.subscribe(instance, patterns)?;
     if from != ReplayFrom::Live && subscription.patterns().iter().any(|pattern| pattern.queue().is_some()) {
@@ -57,6 +57,7 @@ pub async fn subscribe(
         let _ = timeout(JOIN_TIMEOUT, mesh.joined()).await;
         let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
     }
+    let complete = from.take_complete(instance);
     let from = from.in_present_epoch(broker);
     if from == ReplayFrom::Live {
         return Ok(Subscription::from(subscription).selected_by(selection));
@@ -67,10 +68,10 @@ pub async fn subscribe(
     };
     subscription.stop_reading();
     let (items, inbox) = mpsc::channel(replay::READ_AHEAD);
-    let delivered = Delivered::from(from.delivered(instance));
+    let delivered = Delivered::new(from.delivered(instance), complete.clone());
     let patterns = subscription.patterns().into();
     let anchor = (subscription, selection.clone());
-    let task = replay::run(broker.clone(), mesh, anchor, (from, absent.clone()), items);
+    let task = replay::run(broker.clone(), mesh, anchor, (from, complete, absent.clone()), items);
     supervisor.spawn("replay", task);
     Ok(Subscription {
         delivered,

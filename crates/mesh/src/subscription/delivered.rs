@@ -12,23 +12,19 @@ use super::replay::Handover;
 pub(super) struct Delivered {
     /// Feeds whose source could not be asked for a replay, or whose replay went further than the link.
     feeds: Vec<(Arc<Source>, u64)>,
-    /// Feeds that were read from copies, and whose writers may come back.
-    copied: Vec<(Arc<Source>, u64)>,
-}
-
-impl From<Vec<(Arc<Source>, u64)>> for Delivered {
-    /// The messages that an earlier subscription has delivered.
-    fn from(feeds: Vec<(Arc<Source>, u64)>) -> Self {
-        Self {
-            feeds,
-            copied: Vec::new(),
-        }
-    }
+    /// Feeds whose end was reported, and whose messages may arrive nevertheless: they were read from copies and their
+    /// writers come back, or they were read at a node that learned of the end sooner.
+    ended: Vec<(Arc<Source>, u64)>,
 }
 
 impl Delivered {
+    /// The messages that an earlier subscription has delivered.
+    pub(super) fn new(feeds: Vec<(Arc<Source>, u64)>, ended: Vec<(Arc<Source>, u64)>) -> Self {
+        Self { feeds, ended }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.feeds.is_empty() && self.copied.is_empty()
+        self.feeds.is_empty() && self.ended.is_empty()
     }
 
     pub(super) fn forget(&mut self, source: &Arc<Source>) {
@@ -39,7 +35,7 @@ impl Delivered {
     pub(super) fn go_live(&mut self, handover: &Handover) {
         self.feeds.retain(|(source, _)| !handover.read.contains(&source.node));
         self.feeds.extend_from_slice(&handover.ahead);
-        self.copied.extend_from_slice(&handover.cut);
+        self.ended.extend_from_slice(&handover.cut);
     }
 
     /// Returns the part of a live delivery that was not delivered before. The first message of a newer epoch is put
@@ -56,7 +52,7 @@ impl Delivered {
         match delivery {
             Delivery::Message(envelope) => {
                 let source = envelope.source();
-                if last_seq(&self.copied, source).is_some_and(|copied| envelope.seq() <= copied) {
+                if last_seq(&self.ended, source).is_some_and(|last| envelope.seq() <= last) {
                     return None;
                 }
                 if let Some(delivered) = last_seq(&self.feeds, source) {
@@ -81,8 +77,8 @@ impl Delivered {
                 Some(Delivery::EpochEnded(ended))
             }
             Delivery::Gap(mut gap) => {
-                let copied = last_seq(&self.copied, &gap.source);
-                let delivered = last_seq(&self.feeds, &gap.source).max(copied).unwrap_or(0);
+                let ended = last_seq(&self.ended, &gap.source);
+                let delivered = last_seq(&self.feeds, &gap.source).max(ended).unwrap_or(0);
                 if gap.last <= delivered {
                     return None;
                 }
@@ -125,10 +121,7 @@ mod tests {
     #[test]
     fn what_a_copy_has_delivered_is_not_reported_as_missing_once_its_writer_is_back() {
         let source = source("b", 1);
-        let mut delivered = Delivered {
-            feeds: Vec::new(),
-            copied: vec![(source.clone(), 5)],
-        };
+        let mut delivered = Delivered::new(Vec::new(), vec![(source.clone(), 5)]);
         let mut missing = |first, last| {
             let gap = Gap::up_to(source.clone(), Instance::Events, first, last, GapCause::BacklogOverrun);
             match delivered.new_part(Delivery::Gap(gap), &mut None) {

@@ -8,7 +8,7 @@ use bellwether_message::{Epoch, Instance, Source};
 use bellwether_protocol::member::Member;
 
 use super::{FeedPosition, ReplayFrom, Subscription};
-use crate::resume_token::ResumeToken;
+use crate::resume_token::{ResumeToken, next_epoch};
 
 /// How far one stream has come in every feed it knows: the last message delivered, or reported as lost.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl StreamPosition {
             return;
         }
         let absent = subscription.absent_writers().iter();
-        let absent = absent.map(|source| (source.node.clone(), Epoch(source.epoch.0.saturating_add(1))));
+        let absent = absent.map(next_epoch).map(|next| (next.node, next.epoch));
         let members = members().into_iter().map(|member| (member.node, member.epoch));
         for (node, epoch) in absent.chain(members) {
             if !self.token.names_node(instance, &node) {
@@ -98,6 +98,8 @@ impl StreamPosition {
         let is_live = self.states.get(&instance) == Some(&InstanceState::Live);
         for Position { source, live_from } in positions {
             match live_from {
+                // The broker still lists a feed after its end, with the seq at which the subscription began.
+                _ if self.token.has_passed(instance, source) => {}
                 Some(seq) if self.on_disk.contains(&instance) => self.token.name(instance, source, seq - 1),
                 Some(seq) => self.token.raise(instance, source, seq - 1),
                 None if is_live && !self.token.contains(instance, source) => {
@@ -139,17 +141,11 @@ impl StreamPosition {
             Delivery::EpochEnded(ended) if ended.tail_unknown => {
                 self.token.advance(ended.instance, &ended.source, ended.last_seq);
             }
-            Delivery::EpochEnded(ended) => {
-                self.token.remove(ended.instance, &ended.source);
-                if self.on_disk.contains(&ended.instance) {
-                    // A resume reads the messages that the node has published since.
-                    let next = Source {
-                        node: ended.source.node.clone(),
-                        epoch: Epoch(ended.source.epoch.0.saturating_add(1)),
-                    };
-                    self.token.set(ended.instance, &Arc::new(next), 0);
-                }
+            // A resume reads the messages that the node has published since.
+            Delivery::EpochEnded(ended) if self.on_disk.contains(&ended.instance) => {
+                self.token.complete(ended.instance, &ended.source, ended.last_seq);
             }
+            Delivery::EpochEnded(ended) => self.token.remove(ended.instance, &ended.source),
             _ => {}
         }
     }
@@ -267,18 +263,42 @@ mod tests {
         expect(&mut live, &[("a", 12)]);
     }
 
-    #[test]
-    fn on_disk_the_next_epoch_follows_a_complete_one() {
+    /// A live stream on disk, and the function that lists its feeds: node, epoch and seq.
+    fn on_disk() -> (StreamPosition, fn(&mut StreamPosition) -> String) {
         let mut live = stream(InstanceState::Live);
         live.on_disk.push(INSTANCE);
-        live.update(INSTANCE, &[position("a", Some(8)), position("b", Some(1))]);
-        expect(&mut live, &[("a", 7), ("b", 0)]);
+        (live, |live| {
+            let feeds = live.token.feeds().map(|feed| format!("{}/{}", feed.source, feed.seq));
+            feeds.collect::<Vec<_>>().join(" ")
+        })
+    }
+
+    #[test]
+    fn on_disk_the_next_epoch_follows_a_complete_one() {
+        let (mut live, feeds) = on_disk();
+        let known = [position("a", Some(8)), position("b", Some(1))];
+        live.update(INSTANCE, &known);
+        assert_eq!(feeds(&mut live), "a/1/7 b/1/0");
         live.record(&ended("a", 12, false));
-        let mut text = Vec::new();
-        live.token().unwrap().write(&mut text);
-        let feeds = ResumeToken::parse(std::str::from_utf8(&text).unwrap()).unwrap();
-        let a = feeds.iter().find(|feed| feed.source.node.as_str() == "a").unwrap();
-        assert_eq!((a.source.epoch, a.seq), (Epoch(2), 0));
+        assert_eq!(feeds(&mut live), "a/1/12 b/1/0 a/2/0");
+        live.update(INSTANCE, &known);
+        assert_eq!(feeds(&mut live), "a/1/12 b/1/0 a/2/0");
+        live.token.advance(INSTANCE, &source("a", 9), 1);
+        live.on_live(INSTANCE, &known);
+        assert_eq!(feeds(&mut live), "b/1/0 a/9/1");
+    }
+
+    #[test]
+    fn only_its_end_makes_a_feed_complete() {
+        let (mut live, feeds) = on_disk();
+        // `a` was away when the stream began, and returns.
+        live.token.set(INSTANCE, &source("a", 2), 0);
+        live.update(INSTANCE, &[position("a", Some(8))]);
+        assert_eq!(feeds(&mut live), "a/1/7");
+        // It is started again with a clock that was set back, while its messages are still unread.
+        let (source, live_from) = (source("a", 2), Some(1));
+        live.update(INSTANCE, &[Position { source, live_from }]);
+        assert_eq!(feeds(&mut live), "a/1/7");
     }
 
     #[test]

@@ -99,12 +99,13 @@ pub(super) async fn run(
     broker: Broker,
     mesh: Option<Mesh>,
     (anchor, selection): (Subscription, Option<Arc<dyn MessageSelection>>),
-    (from, absent): (ReplayFrom, Vec<Source>),
+    (from, complete, absent): (ReplayFrom, Vec<(Arc<Source>, u64)>, Vec<Source>),
     items: mpsc::Sender<Item>,
 ) {
     let subscribed = (anchor.instance(), anchor.patterns().to_vec());
     let task = ReplayTask {
         selection,
+        positions: Positions::after(complete),
         absent: absent.into_iter().map(Absent::from).collect(),
         ..ReplayTask::new(&broker, mesh.as_ref(), subscribed, &items)
     };

@@ -1,10 +1,13 @@
 //! The point from which a subscription receives messages, and the position of an earlier one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bellwether_broker::Broker;
 use bellwether_message::{Instance, MessageId, Source, Timestamp};
 use bellwether_protocol::replay;
+
+use crate::resume_token::next_epoch;
 
 /// The point from which a subscription receives messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,6 +55,23 @@ impl ReplayFrom {
         self
     }
 
+    /// Takes out the feeds that an earlier subscription has read to their end, each with its last seq.
+    pub(super) fn take_complete(&mut self, instance: Instance) -> Vec<(Arc<Source>, u64)> {
+        let Self::Resume(positions) = self else {
+            return Vec::new();
+        };
+        let unread = positions
+            .iter()
+            .filter(|next| next.instance == instance && next.seq == 0);
+        let unread: BTreeSet<_> = unread.map(|next| next.source.clone()).collect();
+        let is_complete = |feed: &mut FeedPosition| {
+            let is_read = feed.instance == instance && ![0, FeedPosition::LIVE].contains(&feed.seq);
+            is_read && unread.contains(&next_epoch(&feed.source))
+        };
+        let complete = positions.extract_if(.., is_complete);
+        complete.map(|feed| (feed.source, feed.seq)).collect()
+    }
+
     /// The feeds of an instance that an earlier subscription has read, each with the seq up to which it did.
     pub(super) fn delivered(&self, instance: Instance) -> Vec<(Arc<Source>, u64)> {
         let Self::Resume(positions) = self else {
@@ -79,4 +99,9 @@ pub struct FeedPosition {
 impl FeedPosition {
     /// The value of [`seq`](Self::seq) for an unknown position: the feed is read from its next new message.
     pub const LIVE: u64 = u64::MAX;
+
+    /// Whether this is the place right after the end of a feed.
+    pub(crate) fn is_start_after(&self, source: &Source) -> bool {
+        self.seq == 0 && *self.source == next_epoch(source)
+    }
 }

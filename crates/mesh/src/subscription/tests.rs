@@ -8,7 +8,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::live_on_some::LeftOut;
 use super::replay::{Handover, Item};
-use super::{State, Subscription};
+use super::{Delivered, FeedPosition, ReplayFrom, State, Subscription, subscribe};
+use crate::supervisor::Supervisor;
 use crate::testing::{broker, source};
 
 const INSTANCE: Instance = Instance::Events;
@@ -40,7 +41,7 @@ async fn after_handover(
     let (broker, patterns) = (broker(&source("a", epoch), None), [Pattern::new("t").unwrap()]);
     let (items, inbox) = mpsc::channel(2);
     let mut subscription = Subscription {
-        delivered: delivered.into(),
+        delivered: Delivered::new(delivered, Vec::new()),
         ..Subscription::new(
             (INSTANCE, SubscriptionScope::Mesh),
             patterns.clone().into(),
@@ -135,6 +136,29 @@ async fn the_end_of_the_old_epoch_precedes_messages_of_a_newer_one() {
     assert_eq!(deliveries, ["live", "ended 1 7", "1", "2", "3", "4", "5"]);
     let deliveries = after_handover(2, Some(source("a", 1)), delivered, Vec::new()).await;
     assert_eq!(deliveries, ["ended 1 9", "live", "1", "2", "3", "4", "5"], "once");
+}
+
+/// The node itself stands for one whose end is known where the position was taken, and not yet here.
+#[tokio::test]
+async fn a_feed_that_was_read_to_its_end_is_not_repeated_where_the_end_is_not_known_yet() {
+    let broker = broker(&source("a", 1), None);
+    for _ in 0..5 {
+        let draft = Draft::new(Topic::new("t").unwrap(), "e").text("x");
+        broker.publish(INSTANCE, &draft).unwrap();
+    }
+    let position = |(epoch, seq)| FeedPosition {
+        instance: INSTANCE,
+        source: source("a", epoch),
+        seq,
+    };
+    let from = ReplayFrom::Resume([(1, 5), (2, 0)].map(position).into());
+    let (supervisor, patterns) = (Supervisor::default(), vec![Pattern::new("t").unwrap()]);
+    let subscribed = subscribe(&broker, None, &supervisor, INSTANCE, patterns, None, from);
+    let first = subscribed.await.unwrap().next().await;
+    assert!(
+        matches!(&first, Some(Delivery::Live(live)) if live.replayed == 0 && live.incomplete.is_empty()),
+        "{first:?}"
+    );
 }
 
 #[test]
