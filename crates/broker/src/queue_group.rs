@@ -52,9 +52,13 @@ pub(crate) fn marker_of(group: &Pattern) -> Option<Pattern> {
 }
 
 /// Chooses the receiver of the next message of this node's own feed. `None` if the group has only taps.
-pub(crate) fn choose<'a>(groups: &'a mut HashMap<Pattern, QueueGroup>, pattern: &Pattern) -> Option<Chosen<'a>> {
-    let marker = groups.get(pattern)?.marker.clone().filter(|marker| marker != pattern);
-    let (group, marked) = match marker {
+pub(crate) fn choose<'a>(
+    groups: &'a mut HashMap<Pattern, QueueGroup>,
+    pattern: &Pattern,
+    is_in_zone: bool,
+) -> Option<Chosen<'a>> {
+    let marker = is_in_zone.then(|| groups.get(pattern)?.marker.clone()).flatten();
+    let (group, marked) = match marker.filter(|marker| marker != pattern) {
         Some(marker) => groups.get_disjoint_mut([pattern, &marker]).into(),
         None => (groups.get_mut(pattern), None),
     };

@@ -12,6 +12,7 @@ use super::state::{State, list_if_filling};
 use super::{Broker, Exchange, NotPublished, StorageProblem};
 use crate::counters::DropReason;
 use crate::delivery::Delivery;
+use crate::gates::Scope;
 use crate::pattern_group::PatternGroup;
 use crate::queue_group::{self, Chosen, QueueGroup};
 use crate::signal::Signal;
@@ -178,7 +179,7 @@ impl Exchange {
         };
         route.groups.iter().for_each(&mut push);
         for pattern in &route.queue_groups {
-            match queue_group::choose(&mut state.queue_groups, pattern) {
+            match queue_group::choose(&mut state.queue_groups, pattern, state.scopes.contains(&Scope::Zone)) {
                 Some(Chosen::Local(worker)) => {
                     push(worker);
                     if worker.lock().on_chosen() {

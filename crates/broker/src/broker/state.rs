@@ -41,7 +41,7 @@ pub(super) struct State {
     /// From which seq on each source sends the messages of a pattern, for each scope.
     gates: [HashMap<Pattern, Gates>; 2],
     /// The scopes whose interest has the patterns of subscriptions.
-    scopes: &'static [Scope],
+    pub(super) scopes: &'static [Scope],
     /// By their ids.
     pub(super) taps: BTreeMap<usize, TapState>,
     /// Whether taps report the end of this node's feed.
