@@ -128,7 +128,9 @@ function* zones(mesh) {
   const finding = (level, these, words) => ({ id: `zone ${these[0].zone}`, level, words, since: null, section: 'members', causes: these.map(({ zone }) => `zone:${own}:${zone}`) });
   if (away.length > 0) {
     const names = away.length === 1 ? `Zone ${away[0].zone} is` : `The zones ${list(away.map(({ zone }) => zone))} are`;
-    yield { ...finding('bad', away, `${names} unreachable: ${away[0].problem}`), explains: ['unreached', `zone:${own}`] };
+    // Any zone that is still reachable may have raised the alert.
+    const alerts = otherZones(mesh).flatMap((raiser) => away.map(({ zone }) => `zone:${raiser.zone}:${zone}`));
+    yield { ...finding('bad', away, `${names} unreachable: ${away[0].problem}`), explains: ['unreached', `zone:${own}`, ...alerts] };
   }
   for (const zone of troubled.filter((zone) => !away.includes(zone))) yield finding('warn', [zone], `Zone ${zone.zone}: ${zone.problem}.`);
 }

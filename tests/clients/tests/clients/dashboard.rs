@@ -72,10 +72,10 @@ async fn the_dashboard_shows_restarts_and_reconnects_to_its_node() {
 #[tokio::test]
 async fn the_dashboard_names_a_zone_that_is_unreachable() {
     let lab = Lab::default();
-    let mut nodes = vec![lab.node("a").option("--zone", "a").start().await];
+    let node = |name| lab.node(name).option("--zone", name).with_integration();
+    let mut nodes = vec![node("a").start().await];
     for name in ["b", "c"] {
-        let command = lab.node(name).option("--zone", name).seed(nodes[0].mesh());
-        nodes.push(command.start().await);
+        nodes.push(node(name).seed(nodes[0].mesh()).start().await);
     }
     let controller = NodeController::new(lab, nodes);
     controller.run_program("dashboard_zones.mjs", &[]).await;
