@@ -1,10 +1,11 @@
 //! `GET /v1/subscribe`: parses the request and creates the subscriptions of the stream.
 
+use std::fmt::Display;
+use std::str::FromStr;
+
 use axum::Extension;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use bellwether::catalogue::severity::Severity;
-use bellwether::subscriptions::SubscriptionScope;
 use bellwether::{Instance, Node};
 use bellwether_delivery::{
     Beginning, BeginningError, ClientSubscription, Handover, Reason, Refusal, SubscriptionFilter,
@@ -93,8 +94,8 @@ impl SubscribeRequest {
                 "pattern" => patterns.add(value)?,
                 "format" => format = Some(value.as_str()),
                 "from" => from = Some(parse_from(value)?),
-                "severity" => filter.severity = Some(parse_severity(value)?),
-                "scope" => filter.scope = parse_scope(value)?,
+                "severity" => filter.severity = Some(parse_choice("severity", value)?),
+                "scope" => filter.scope = parse_choice("scope", value)?,
                 "session" => session = Some(parse_name("session", value)?),
                 "store" => store = Some(parse_name("store", value)?),
                 // Some libraries write `lastEventID`.
@@ -163,16 +164,11 @@ pub(crate) fn parse_from(text: &str) -> Result<Beginning, Refusal> {
     })
 }
 
-pub(crate) fn parse_severity(text: &str) -> Result<Severity, Refusal> {
+/// Reads the value of a parameter whose type names the valid values in its error.
+pub(crate) fn parse_choice<T: FromStr<Err: Display>>(name: &str, text: &str) -> Result<T, Refusal> {
     let given = text.escape_debug();
     text.parse()
-        .map_err(|err| Refusal::new(Reason::BadQuery, format!("`severity` is `{given}`: {err}")))
-}
-
-pub(crate) fn parse_scope(text: &str) -> Result<SubscriptionScope, Refusal> {
-    let given = text.escape_debug();
-    text.parse()
-        .map_err(|err| Refusal::new(Reason::BadQuery, format!("`scope` is `{given}`: {err}")))
+        .map_err(|err| Refusal::new(Reason::BadQuery, format!("`{name}` is `{given}`: {err}")))
 }
 
 /// The start after the event with this id. `None` if it is empty, as from clients that have received no event.

@@ -9,7 +9,7 @@ use crate::body::parse_json;
 use crate::job_answer::{ANSWERS, AnswerFields, JobAnswer};
 use crate::message_line::MessageLine;
 use crate::patterns::Patterns;
-use crate::subscribe::{parse_from, parse_scope, parse_severity};
+use crate::subscribe::{parse_choice, parse_from};
 
 /// Maximum length of a subscription's id and of `ref`.
 const MAX_ID_BYTES: usize = 128;
@@ -180,8 +180,8 @@ impl<'a> ClientFrame<'a> {
                 patterns: parse_patterns(&patterns)?,
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
                 filter: SubscriptionFilter {
-                    severity: severity.as_deref().map(parse_severity).transpose()?,
-                    scope: scope.as_deref().map(parse_scope).transpose()?.unwrap_or_default(),
+                    severity: severity.map(|text| parse_choice("severity", &text)).transpose()?,
+                    scope: parse_choice("scope", scope.as_deref().unwrap_or("mesh"))?,
                 },
                 credit,
             }),
@@ -293,5 +293,26 @@ fn check_capacity(jobs: u32) -> Result<u32, Refusal> {
             let words = format!("the capacity must be a number of jobs up to {MAX_CAPACITY}; 0 pauses");
             Err(Refusal::new(Reason::BadField, words))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bellwether::subscriptions::SubscriptionScope;
+
+    use super::*;
+
+    #[test]
+    fn a_subscription_has_the_scope_that_its_frame_names() {
+        let scope = |field: &str| {
+            let frame = format!(r#"{{"op":"subscribe","id":"s","patterns":["events/t"]{field}}}"#);
+            match ClientFrame::parse(&frame) {
+                Ok(ClientFrame::Subscribe(subscribe)) => Some(subscribe.filter.scope),
+                _ => None,
+            }
+        };
+        assert_eq!(scope(""), Some(SubscriptionScope::Mesh));
+        assert_eq!(scope(r#","scope":"zone""#), Some(SubscriptionScope::Zone));
+        assert_eq!(scope(r#","scope":"fra1""#), None);
     }
 }
