@@ -37,8 +37,9 @@ pub struct ResumeToken {
     sources: Vec<SourcePosition>,
     /// How exactly the last text has named the positions.
     precision: compact::Precision,
-    /// Number of sources for which the last text had no space, so that the next is not first written too long.
-    left_out: usize,
+    /// Number of sources for which there is space, if the last text had to leave some out. So the next is not first
+    /// written too long.
+    space: Option<usize>,
     /// Reused between writes to save allocations.
     bytes: Vec<u8>,
 }
@@ -193,7 +194,7 @@ impl ResumeToken {
     /// left out: their messages are repeated from the beginning.
     fn write_compact(&mut self) {
         let most = self.sources.len().min(compact::MAX_SOURCES);
-        let mut named = most.saturating_sub(self.left_out).max(1);
+        let mut named = most.min(self.space.unwrap_or(most));
         loop {
             self.bytes.clear();
             let sources = self.sources.get(..named).unwrap_or_default();
@@ -206,12 +207,12 @@ impl ResumeToken {
                 None => named -= named.div_ceil(8),
             }
         }
-        self.left_out = most.saturating_sub(named);
+        self.space = (named < most).then_some(named);
         // One more bit for each position adds up to a tenth.
         if self.bytes.len() < MAX_BYTES - MAX_BYTES / 8 {
-            match self.left_out {
-                0 => self.precision = self.precision.higher(),
-                left_out => self.left_out = left_out.saturating_sub(named.div_ceil(8)),
+            match &mut self.space {
+                None => self.precision = self.precision.higher(),
+                Some(space) => *space += named.div_ceil(8),
             }
         }
     }

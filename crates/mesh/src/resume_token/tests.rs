@@ -114,6 +114,14 @@ fn a_token_that_would_be_too_long_names_earlier_positions() {
 }
 
 #[test]
+fn a_token_names_all_sources_again_as_soon_as_they_fit() {
+    let mut token = mesh(1_500, 1, |node| format!("node-{node}"));
+    assert!(ResumeToken::parse(&text(&mut token)).unwrap().len() < 1_400);
+    token.sources.truncate(100);
+    assert_eq!(ResumeToken::parse(&text(&mut token)).unwrap().len(), 100);
+}
+
+#[test]
 fn every_position_is_read_as_it_was_written() {
     let mut token = ResumeToken::default();
     let longest = ["x".repeat(63), "y-0".repeat(20), "z".to_owned()].join(".");
