@@ -262,8 +262,8 @@ impl Mesh {
                 .feed(instance)
                 .is_some_and(|feed| !feed.has_capacity(broker, now))
         };
-        let full = sessions.iter().find(is_full);
-        full.inspect(|session| session.await_acks(now)).is_none()
+        let full = sessions.iter().filter(is_full);
+        full.inspect(|session| session.await_acks(now)).count() == 0
     }
 
     /// The optional features of a node; `None` while the link to it is down.
