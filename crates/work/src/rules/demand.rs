@@ -77,7 +77,7 @@ impl Demand {
 /// Decides when the workers of other zones get jobs: if this zone has no workers, or these have not caught up for a
 /// second.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub enum Overflow {
+pub enum OtherZones {
     /// No job waits, and this zone has workers.
     #[default]
     Closed,
@@ -87,7 +87,7 @@ pub enum Overflow {
     Open,
 }
 
-impl Overflow {
+impl OtherZones {
     /// Applies the rule after a change of the group.
     pub fn update(&mut self, has_near_workers: bool, has_waiting_jobs: bool, now: Duration) {
         *self = match *self {
@@ -114,10 +114,10 @@ mod tests {
 
     #[test]
     fn other_zones_get_jobs_while_the_own_one_has_no_workers_or_is_behind_for_a_second() {
-        let mut overflow = Overflow::default();
+        let mut other_zones = OtherZones::default();
         let mut is_open = |has_near_workers, has_waiting_jobs, ms| {
-            overflow.update(has_near_workers, has_waiting_jobs, Duration::from_millis(ms));
-            overflow == Overflow::Open
+            other_zones.update(has_near_workers, has_waiting_jobs, Duration::from_millis(ms));
+            other_zones == OtherZones::Open
         };
         assert!(is_open(false, false, 0));
         assert!(!is_open(true, false, 0));

@@ -23,7 +23,7 @@ pub(super) use self::takers::ToTaker;
 use super::disk::Disk;
 use super::origins::Origins;
 use super::streams::{StreamFeed, Streams};
-use crate::rules::demand::Overflow;
+use crate::rules::demand::OtherZones;
 use crate::rules::dispatcher::{Dispatcher, HandedOut, MessageOutcome, Start};
 use crate::rules::pool::Pool;
 use crate::rules::record::{Record, Restored};
@@ -104,7 +104,7 @@ pub(super) struct State {
     /// Nodes that take jobs.
     takers: Vec<TakerLink>,
     /// Whether those in other zones get any.
-    overflow: Overflow,
+    other_zones: OtherZones,
 }
 
 impl Group {
@@ -137,7 +137,7 @@ impl Group {
             logs_at: Duration::ZERO,
             reports_at: Duration::ZERO,
             takers: Vec::new(),
-            overflow: Overflow::default(),
+            other_zones: OtherZones::default(),
         };
         Self {
             name,

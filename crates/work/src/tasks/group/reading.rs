@@ -247,7 +247,7 @@ impl State {
         let due = [
             self.dispatcher.next_due(),
             self.pool.next_due(),
-            self.overflow.next_due(),
+            self.other_zones.next_due(),
         ];
         due.into_iter().flatten().min()
     }

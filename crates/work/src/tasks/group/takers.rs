@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Group, State};
-use crate::rules::demand::{Demand, Notice, Overflow};
+use crate::rules::demand::{Demand, Notice, OtherZones};
 use crate::rules::dispatcher::{HandedOut, JobRef, Outcome};
 use crate::rules::{Answer, Now};
 
@@ -86,7 +86,7 @@ impl Group {
     pub(crate) fn hand_out_to(&self, signal: &Arc<Notify>, max: usize) -> ToTaker {
         self.change(|state, now| {
             let mut out = ToTaker::default();
-            let is_open = state.overflow == Overflow::Open;
+            let is_open = state.other_zones == OtherZones::Open;
             let State { takers, dispatcher, .. } = state;
             if let Some(link) = takers.iter_mut().find(|link| Arc::ptr_eq(&link.signal, signal)) {
                 link.is_signalled = false;
@@ -124,14 +124,14 @@ impl State {
         if self.takers.iter().any(|taker| taker.is_in_other_zone) {
             let is_near = |taker: &TakerLink| taker.has_workers && !taker.is_in_other_zone;
             let has_near_workers = self.pool.has_workers() || self.takers.iter().any(is_near);
-            self.overflow
+            self.other_zones
                 .update(has_near_workers, self.dispatcher.has_waiting(), now.elapsed);
         } else {
-            self.overflow = Overflow::Closed;
+            self.other_zones = OtherZones::Closed;
         }
         if self.dispatcher.has_jobs() {
             for taker in &mut self.takers {
-                let may_take = !taker.is_in_other_zone || self.overflow == Overflow::Open;
+                let may_take = !taker.is_in_other_zone || self.other_zones == OtherZones::Open;
                 if may_take && !taker.is_signalled && taker.demand.is_waiting() {
                     taker.is_signalled = true;
                     taker.signal.notify_one();
