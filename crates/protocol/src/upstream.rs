@@ -278,7 +278,8 @@ impl<C: Carrier> Upstreams<C> {
         past
     }
 
-    fn find(&self, source: &Source) -> Option<Arc<Upstream<C>>> {
+    /// The upstream of a source, unless its node is known in another epoch.
+    pub fn find(&self, source: &Source) -> Option<Arc<Upstream<C>>> {
         self.of(&source.node).filter(|known| *known.source == *source)
     }
 

@@ -16,7 +16,7 @@ use bellwether_message::codec::{self, BorrowDecode, Encode};
 use bytes::BytesMut;
 
 pub use self::positions::Positions;
-pub use self::reader::{Hole, ReadContext, ZoneReader};
+pub use self::reader::{Hole, Origins, ReadContext, ZoneReader};
 pub use self::sender::{PatternReceiver, TapError, ZoneSender};
 use crate::frame::{FrameError, put_mark};
 

@@ -60,8 +60,7 @@ async fn ask_until_drained(shared: Arc<Shared>, zones: Arc<Zones>, node: NodeId)
 
 /// Answers a node that stops, once its feeds have ended here. It gets no answer while its epoch is not read here.
 pub(super) async fn answer(shared: &Shared, leaving: &Source, mut send: SendStream) -> Result<(), AnswerError> {
-    let upstream = shared.sources.of(&leaving.node);
-    let Some(upstream) = upstream.filter(|known| *known.source == *leaving) else {
+    let Some(upstream) = shared.sources.find(leaving) else {
         return Ok(());
     };
     let arrived = async {

@@ -1,17 +1,17 @@
 //! Reads the feeds of another zone: one zone stream for each instance that is wanted, and replays for its holes.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::{Broker, Delivery, Gap, GapCause, Scope};
-use bellwether_message::{Instance, KeyRing, NodeId, ZoneName};
+use bellwether_message::{Instance, KeyRing, ZoneName};
 use bellwether_protocol::backoff::Backoff;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::frame::STREAM_DATA;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::replay::{ReplayReader, ReplayStart};
-use bellwether_protocol::zone_stream::{Hole, Positions, ReadContext, ZoneReader};
+use bellwether_protocol::zone_stream::{Hole, Origins, Positions, ReadContext, ZoneReader};
 use bellwether_protocol::zones::ZoneRequest;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -142,14 +142,14 @@ impl Reading {
                     positions.begin_there(&relay.broker, &relay.sources, self.instance);
                 }
                 let Way::Halves(halves) = &way else {
-                    return self.read_streams(&way, (&BTreeSet::new(), false)).await;
+                    return self.read_streams(&way, Origins::ALL).await;
                 };
                 // In one task, so that both have ended before the nodes are divided in another way.
                 let [first, second] = [&halves.first, &halves.second].map(|line| Way::Line(line.clone()));
                 let nodes = &halves.of_second;
                 tokio::join!(
-                    self.read_streams(&first, (nodes, false)),
-                    self.read_streams(&second, (nodes, true))
+                    self.read_streams(&first, Origins::Except(nodes.clone())),
+                    self.read_streams(&second, Origins::Only(nodes.clone()))
                 );
             };
             tokio::select! {
@@ -161,15 +161,14 @@ impl Reading {
         }
     }
 
-    /// Reads one stream after the other. Each continues the feeds where they are: `only` those of `nodes`, or else all
-    /// others. Never returns.
-    async fn read_streams(&self, way: &Way, (nodes, only): (&BTreeSet<NodeId>, bool)) {
+    /// Reads one stream after the other. Each continues the feeds where they are. Never returns.
+    async fn read_streams(&self, way: &Way, origins: Origins) {
         let mut backoff = Backoff::default();
         // Only the first stream has positions. A later one follows an overflow, which the same messages would repeat.
         let mut has_positions = matches!(self.inbox, Inbox::Node);
         loop {
             let began = Instant::now();
-            let reader = ZoneReader::new(self.instance).limited(nodes.clone(), only);
+            let reader = ZoneReader::new(self.instance).limited(origins.clone());
             if let Err(err) = self.read(way, reader, &mut has_positions).await {
                 let (zone, instance, err) = (&self.zone, self.instance, &err as &dyn std::error::Error);
                 match backoff.is_first() {

@@ -63,8 +63,9 @@ impl Positions {
     /// instance meanwhile.
     pub fn begin_there<C: Carrier>(self, broker: &Broker, sources: &Upstreams<C>, instance: Instance) {
         for (source, next) in self.0 {
-            let upstream = sources.of(&source.node).filter(|known| *known.source == source);
-            let Some(upstream) = upstream else { continue };
+            let Some(upstream) = sources.find(&source) else {
+                continue;
+            };
             let (mut feed, mut moved) = (upstream.feed(instance), IncomingFeed::default());
             let may_move = upstream.takes_relayed() && !feed.has_ended() && moved.on_start(next).is_ok();
             if may_move && broker.begin_at(upstream.slot, instance, next) {

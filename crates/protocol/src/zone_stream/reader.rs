@@ -64,11 +64,31 @@ pub struct ZoneReader<C> {
     credit: Option<(u64, bool)>,
 }
 
+/// The nodes whose feeds a [`ZoneReader`] reads.
+#[derive(Debug, Clone)]
+pub enum Origins {
+    /// These nodes.
+    Only(BTreeSet<NodeId>),
+    /// All other nodes.
+    Except(BTreeSet<NodeId>),
+}
+
+impl Origins {
+    /// Every node.
+    pub const ALL: Self = Self::Except(BTreeSet::new());
+
+    fn contains(&self, node: &NodeId) -> bool {
+        match self {
+            Self::Only(nodes) => nodes.contains(node),
+            Self::Except(nodes) => !nodes.contains(node),
+        }
+    }
+}
+
 /// The parts of a [`ZoneReader`] that process frames, without the parser that splits the stream.
 struct Frames<C> {
     instance: Instance,
-    /// Some nodes, and whether only their feeds are read, or all others.
-    limit: (BTreeSet<NodeId>, bool),
+    origins: Origins,
     announced: BTreeMap<u64, Pattern>,
     feeds: BTreeMap<u32, Feed<C>>,
     /// The feeds with a hole.
@@ -108,7 +128,7 @@ impl<C: Carrier> ZoneReader<C> {
             parser: FrameParser::default(),
             frames: Frames {
                 instance,
-                limit: (BTreeSet::new(), false),
+                origins: Origins::ALL,
                 announced: BTreeMap::new(),
                 feeds: BTreeMap::new(),
                 holes: BTreeMap::new(),
@@ -125,11 +145,11 @@ impl<C: Carrier> ZoneReader<C> {
         }
     }
 
-    /// Reads `only` the feeds of these nodes, or else all others. Two streams must never continue a feed at the same
+    /// Reads only the feeds of these nodes. Two streams must never continue a feed at the same
     /// time: one may not have a pattern yet, and skip what the other has promised.
     #[must_use]
-    pub fn limited(mut self, nodes: BTreeSet<NodeId>, only: bool) -> Self {
-        self.frames.limit = (nodes, only);
+    pub fn limited(mut self, origins: Origins) -> Self {
+        self.frames.origins = origins;
         self
     }
 
@@ -356,7 +376,7 @@ impl<C: Carrier> Frames<C> {
                 let header = StreamHeader::decode(header);
                 let header = header.filter(|header| header.instance == self.instance && number <= MAX_FEED);
                 let header = header.ok_or(ReceiveError::Header)?;
-                let is_read = self.limit.0.contains(&header.source.node) == self.limit.1;
+                let is_read = self.origins.contains(&header.source.node);
                 let feed = Feed {
                     relayed: RelayedFeed::new(Arc::new(header.source.clone()), is_read),
                     header,

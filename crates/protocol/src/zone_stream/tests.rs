@@ -204,10 +204,12 @@ fn a_new_relay_begins_where_its_member_is_so_that_the_member_has_no_hole() {
 
 #[test]
 fn a_stream_to_one_half_of_a_zone_leaves_the_feeds_of_the_other_half_alone() {
-    for (only, expected) in [(true, &["1"][..]), (false, &[])] {
+    for (origins, expected) in [(Origins::Only as fn(_) -> _, &["1"][..]), (Origins::Except, &[])] {
         let mut ends = Ends::new();
         let mut stream = Stream::on(ends.origin.tap(EVENTS, Scope::Zone));
-        stream.reader = stream.reader.limited([ends.origin.source().node.clone()].into(), only);
+        stream.reader = stream
+            .reader
+            .limited(origins([ends.origin.source().node.clone()].into()));
         ends.carry(&mut stream);
         ends.publish("t");
         ends.carry(&mut stream);
