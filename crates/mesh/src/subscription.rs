@@ -27,6 +27,7 @@ use self::replay::{Handover, Item, Paused};
 pub use self::replay_from::{FeedPosition, ReplayFrom};
 use crate::mesh::Mesh;
 use crate::supervisor::Supervisor;
+use crate::zones::ZONES_WITHIN;
 
 /// Longest wait of a new subscription for the known nodes to confirm it.
 const LIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +35,7 @@ const LIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Subscribes on this node and, with a mesh, on all others, and waits up to 2 s for the known ones to confirm, after up
-/// to 5 s for this node's first join. Cancel safe: dropping the future unsubscribes.
+/// to 5 s for this node's first join (9 s with zones). Cancel safe: dropping the future unsubscribes.
 ///
 /// # Errors
 /// [`SubscribeError`]; a queue group cannot be replayed.
@@ -54,7 +55,8 @@ pub async fn subscribe(
     let scope = subscription.scope();
     let mesh = mesh.map(|mesh| mesh.in_scope(scope));
     if let Some(mesh) = &mesh {
-        let _ = timeout(JOIN_TIMEOUT, mesh.joined()).await;
+        let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
+        let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
         let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
     }
     let complete = from.take_complete(instance);
@@ -71,7 +73,7 @@ pub async fn subscribe(
     let delivered = Delivered::new(from.delivered(instance), complete.clone());
     let patterns = subscription.patterns().into();
     let anchor = (subscription, selection.clone());
-    let task = replay::run(broker.clone(), mesh, anchor, (from, complete, absent.clone()), items);
+    let task = replay::run(broker.clone(), mesh, anchor, (from, absent.clone()), complete, items);
     supervisor.spawn("replay", task);
     Ok(Subscription {
         delivered,

@@ -43,6 +43,7 @@ pub(crate) use self::line::serve_line;
 use self::relay::Relay;
 use self::remote::Remote;
 pub(crate) use self::serving::{answer, sender_if_addressed_here};
+pub(crate) use self::view::ZONES_WITHIN;
 pub(crate) use self::way::{LOST, NOT_PASSED_ON};
 use crate::identity::certified_zone;
 use crate::membership::Gossip;

@@ -95,11 +95,13 @@ pub(super) struct Handover {
 struct Unsubscribed;
 
 /// Runs a replay and hands over to the live subscription. `anchor` keeps the patterns announced to peers meanwhile.
+/// `complete`: see [`ReplayFrom::take_complete`].
 pub(super) async fn run(
     broker: Broker,
     mesh: Option<Mesh>,
     (anchor, selection): (Subscription, Option<Arc<dyn MessageSelection>>),
-    (from, complete, absent): (ReplayFrom, Vec<(Arc<Source>, u64)>, Vec<Source>),
+    (from, absent): (ReplayFrom, Vec<Source>),
+    complete: Vec<(Arc<Source>, u64)>,
     items: mpsc::Sender<Item>,
 ) {
     let subscribed = (anchor.instance(), anchor.patterns().to_vec());

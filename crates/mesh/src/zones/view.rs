@@ -28,7 +28,7 @@ const JOIN_TICK: Duration = Duration::from_millis(20);
 /// A node whose seeds are in other zones waits for this long for nodes of its own zone that those know.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
 /// Longest time for which the first join waits for the members of other zones.
-const ZONES_WITHIN: Duration = Duration::from_secs(4);
+pub(crate) const ZONES_WITHIN: Duration = Duration::from_secs(4);
 /// Time for which a node is told of its newer epoch, before that is tried again.
 const TELL_WITHIN: Duration = Duration::from_secs(2);
 

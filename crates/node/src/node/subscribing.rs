@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bellwether_broker::SubscribeError;
 use bellwether_catalogue::spelling::canonical_topic;
-use bellwether_mesh::{MemberState, Mesh, ReplayFrom, Subscription};
+use bellwether_mesh::{Mesh, ReplayFrom, Subscription, living};
 use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
@@ -20,7 +20,7 @@ impl Node {
     ///
     /// When it returns, the subscription is live: every later message of the nodes that the report counts as live is
     /// either delivered or reported as a [gap](crate::Gap). It waits up to 2 s for the known nodes to confirm, after up
-    /// to 5 s for this node's first join, and the report names the nodes that have not confirmed.
+    /// to 5 s for this node's first join (9 s with zones), and the report names the nodes that have not confirmed.
     ///
     /// Cancel safe: dropping the future unsubscribes.
     ///
@@ -223,11 +223,7 @@ fn live_report(mesh: Option<&Mesh>, instance: Instance, patterns: &[Pattern]) ->
         };
     };
     let not_yet = mesh.unconfirmed(instance, patterns);
-    let members = mesh.members();
-    let nodes = members
-        .iter()
-        .filter(|member| member.state != MemberState::Down)
-        .count();
+    let nodes = living(mesh.members()).len();
     LiveReport {
         live: nodes.saturating_sub(not_yet.len()),
         nodes,

@@ -9,7 +9,7 @@ use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, on_disk, subscri
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
 use bellwether_streams::KEY_WINDOW;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
 use crate::streams::queue::{Answered, Waiting};
@@ -20,8 +20,6 @@ use crate::streams::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STRE
 const TOGETHER: (usize, usize) = (1_000, 4 * 1024 * 1024);
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
-/// Time by which the first join takes longer with zones, at most. A subscription waits only for that of one mesh.
-const ZONES_JOIN_WITHIN: Duration = Duration::from_secs(4);
 
 impl Stream {
     /// Adds the messages that are published on the topics of the stream.
@@ -43,11 +41,6 @@ impl Stream {
             }
         }
         let node = &self.node;
-        let in_zone = node.mesh.as_ref().filter(|mesh| mesh.zone().is_some());
-        if let Some(mesh) = in_zone.filter(|_| from == ReplayFrom::Live) {
-            // Feeds that are found before the first join are read from their newest message only.
-            let _ = timeout(ZONES_JOIN_WITHIN, mesh.joined()).await;
-        }
         // Until the subscription is live, the patterns before a change, and its time: earlier messages on new topics are
         // not wanted.
         let mut earlier: Option<(Vec<Pattern>, Timestamp)> = None;
