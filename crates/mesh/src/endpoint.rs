@@ -1,5 +1,6 @@
 //! QUIC endpoints of a node: listening sockets, and one client socket per lane and address family.
 
+mod bulk_window;
 mod transport;
 
 use std::fmt;

@@ -12,7 +12,7 @@ use bellwether::{
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const SECRET: &str = "the secret of a simulated cluster, long enough";
 /// Time within which the links are up, in simulated time.
@@ -296,6 +296,73 @@ async fn an_overloaded_line_of_50_kbit_stays_up_carries_alerts_and_is_reported_a
     let zone = there.other_zones().remove(0);
     assert_eq!(zone.slow, [Instance::Logging]);
     assert!(zone.problem.contains("widen the line"), "{}", zone.problem);
+}
+
+/// Two nodes, of which the second receives the logs and alerts of the first over 10 Mbit/s, with a buffer of 200 ms.
+struct NarrowPath {
+    sites: Sites,
+    nodes: [Node; 2],
+    alerts: Subscription,
+}
+
+impl NarrowPath {
+    const BYTES_PER_MS: u64 = 1_250;
+    const STEP: Duration = Duration::from_millis(10);
+
+    async fn new(delay_ms: u64, zones: [&str; 2]) -> Self {
+        let sites = Sites::new(delay_ms, 1);
+        let nodes = sites.start(zones).await;
+        let mut logs = subscribe(&nodes[1], Instance::Logging).await;
+        tokio::spawn(async move { while logs.next().await.is_some() {} });
+        let alerts = subscribe(&nodes[1], Instance::Alerts).await;
+        let bytes_per_ms = Self::BYTES_PER_MS;
+        sites.impose(&[1], &[2], Impairment::Narrow { bytes_per_ms });
+        Self { sites, nodes, alerts }
+    }
+
+    /// Publishes logs for 4 s, at this percentage of the path's rate. Returns the longest time that an alert has taken
+    /// meanwhile in milliseconds, and the percentage of the rate that was used.
+    async fn carry(&mut self, percent: u64) -> (u128, u64) {
+        let (before, began, log) = (self.sites.bytes_across(1), Instant::now(), "x".repeat(1_250));
+        let steps = (0..400).map(|step| began + Self::STEP * step);
+        let sending = async {
+            for at in steps.clone() {
+                sleep_until(at).await;
+                (0..percent / 10).for_each(|_| publish(&self.nodes[0], Instance::Logging, &log));
+                publish(&self.nodes[0], Instance::Alerts, "alert");
+            }
+        };
+        let mut longest = 0;
+        let receiving = async {
+            for at in steps.clone() {
+                next_text(&mut self.alerts).await;
+                longest = at.elapsed().as_millis().max(longest);
+            }
+        };
+        tokio::join!(sending, receiving);
+        let bytes = (self.sites.bytes_across(1) - before) as u64;
+        (longest, 100 * bytes / (4_000 * Self::BYTES_PER_MS))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_logs_after_a_quiet_time_fills_the_path_but_not_its_buffer() {
+    for zones in [["", ""], ["a", "b"]] {
+        let mut path = NarrowPath::new(10, zones).await;
+        path.carry(10).await;
+        let (longest_ms, used) = path.carry(200).await;
+        assert!(longest_ms < 50 && used > 90, "{zones:?}: {longest_ms} ms, {used} %");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn logs_fill_a_path_again_that_has_become_longer() {
+    let mut path = NarrowPath::new(1, ["", ""]).await;
+    path.carry(200).await;
+    path.sites.impose(&[1], &[2], Impairment::Distant { delay_ms: 30 });
+    path.carry(200).await;
+    let (longest_ms, used) = path.carry(200).await;
+    assert!(longest_ms < 100 && used > 90, "{longest_ms} ms, {used} %");
 }
 
 #[tokio::test(start_paused = true)]

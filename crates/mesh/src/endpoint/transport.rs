@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_protocol::lane::Lane;
-use quinn::congestion::BbrConfig;
 use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
+
+use super::bulk_window::BulkWindows;
 
 /// Silence after which a connection counts as lost.
 const IDLE: Duration = Duration::from_secs(6);
@@ -28,8 +29,8 @@ const SMALLEST_PACKET: u16 = 1200;
 /// default of 20, each new link takes four probes in both directions.
 const COARSE_PRECISION: u16 = (MAX_URGENT_PACKET - SMALLEST_PACKET) / 2 + 1;
 /// Number of packets that a peer may receive on the events lane before it has to acknowledge them, unless one is
-/// missing (draft-ietf-quic-ack-frequency). The bulk lane keeps QUIC's default of one: BBR estimates the path from
-/// acknowledgements (beside a flood of logs on 100 Mbit/s, the p99 of alerts was 230 ms instead of 3).
+/// missing (draft-ietf-quic-ack-frequency). The bulk lane keeps QUIC's default of one: its window is measured by
+/// the acknowledgements, and may be small.
 const UNACKED_PACKETS: u32 = 20;
 /// The same number on a line between zones: fewer than the ten with which a connection starts.
 const UNACKED_LINE_PACKETS: u32 = 8;
@@ -66,10 +67,9 @@ pub(super) fn of_dialer(lane: Lane) -> TransportConfig {
             transport.ack_frequency_config(Some(acks));
         }
         // Cubic fills whatever buffer the path has, and alerts wait in the same buffer although they have their own
-        // connection: on 100 Mbit/s with a buffer of 50 ms, their p99 was 54–70 ms beside a flood of logs. BBR
-        // leaves it nearly empty.
+        // connection: on 100 Mbit/s with a buffer of 50 ms, their p99 was 54–70 ms beside a flood of logs.
         Lane::Bulk => {
-            transport.congestion_controller_factory(Arc::new(BbrConfig::default()));
+            transport.congestion_controller_factory(Arc::new(BulkWindows));
         }
     }
     transport
