@@ -32,15 +32,14 @@ ALERTS_PER_SECOND = 100
 UPLINK = "tbf rate 10mbit burst 4kb latency 50ms"
 LOG = b"PUB logging.t 1000\r\n%s\r\n" % (b"x" * 1000)
 LOGS_PER_SECOND = 2500
-# Congestion control finds the rate of the uplink by filling its buffer. That time is reported separately.
-FLOOD_BEGINS_SECONDS = 2
+# A flood comes after a quiet time, not on a new connection.
+QUIET_LOGS_PER_SECOND = 200
 FIGURES = {
     "idle_bytes_per_second": "{:,.0f}",
     "bytes_per_message": "{:,.0f}",
     "idle_cores": "{:.3f}",
     "loaded_cores": "{:.3f}",
     "alert_p99_ms": "{:,.1f}",
-    "as_flood_begins_ms": "{:,.1f}",
     "beside_flood_ms": "{:,.1f}",
     "flood_mbit": "{:.1f}",
 }
@@ -175,21 +174,22 @@ def alert_p99(publisher: socket.socket, subscriber: socket.socket, seconds: int)
 
 
 def measure_alerts(stack: ExitStack, sites: list[int], seconds: int) -> list[float]:
-    """The 99th percentile of alerts alone, as the flood begins, and after that; and the Mbit/s on the uplink then."""
+    """The 99th percentile of alerts alone, and beside the flood from its start; and the Mbit/s on the uplink then."""
     alerts = connect(stack, sites[0], 1, None), connect(stack, sites[1], 2, "alerts.t")
     logs = connect(stack, sites[0], 3, None), connect(stack, sites[1], 4, "logging.t")
     with inside(sites[0]):
         run(f"tc qdisc add dev uplink root {UPLINK}")
     try:
-        time.sleep(2)
+        for _ in range(2 * QUIET_LOGS_PER_SECOND):
+            logs[0].sendall(LOG)
+            read([logs[1]], time.monotonic() + 1 / QUIET_LOGS_PER_SECOND)
         alone = alert_p99(*alerts, seconds)
         flooding = multiprocessing.get_context("fork").Process(target=flood, args=logs)
         flooding.start()
         stack.callback(flooding.kill)
-        beginning = alert_p99(*alerts, FLOOD_BEGINS_SECONDS)
         before, begin = counters([])[0], time.monotonic()
         beside = alert_p99(*alerts, seconds)
-        return [alone, beginning, beside, (counters([])[0] - before) * 8e-6 / (time.monotonic() - begin)]
+        return [alone, beside, (counters([])[0] - before) * 8e-6 / (time.monotonic() - begin)]
     finally:
         with inside(sites[0]):
             run("tc qdisc delete dev uplink root")
