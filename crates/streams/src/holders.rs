@@ -72,9 +72,9 @@ impl Holders {
         self.0.entry(node.clone()).or_default().away_since.get_or_insert(now);
     }
 
-    /// Forgets a node that gets no more messages: it may delete its copy.
-    pub fn forget(&mut self, node: &NodeId) {
-        self.0.remove(node);
+    /// Forgets the nodes that get no more messages: they may delete their copies.
+    pub fn keep_only(&mut self, is_target: impl Fn(&NodeId) -> bool) {
+        self.0.retain(|node, _| is_target(node));
     }
 
     /// Whether a node has synced everything up to `written`.

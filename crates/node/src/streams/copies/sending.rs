@@ -108,6 +108,8 @@ impl Home {
         while !stream.stored.borrow().has_ended {
             let known = definition.borrow_and_update().clone();
             let (copies, written, now) = (known.copies(), *copying.written.borrow(), node.uptime());
+            // A sender that was cancelled may have reported once more.
+            copying.holders.lock().keep_only(|node| senders.contains_key(node));
             let next = copying.holders.lock().next_list(&known.holders, copies, written);
             let is_list_stale = next.is_some();
             if let Some(holders) = next
@@ -127,9 +129,8 @@ impl Home {
             let overdue_at = stream.check_wait();
 
             targets.extend(copying.successor.lock().clone().filter(|to| !targets.contains(to)));
-            for (gone, _) in senders.extract_if(.., |node, _| !targets.contains(node)) {
-                copying.holders.lock().forget(&gone);
-            }
+            senders.retain(|node, _| targets.contains(node));
+            copying.holders.lock().keep_only(|node| senders.contains_key(node));
             for target in &targets {
                 if !senders.contains_key(target) {
                     senders.insert(target.clone(), self.spawn_sender(&stream, target));
