@@ -11,6 +11,7 @@ use bellwether::{
 };
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
+use bellwether_store::recorded_disk::RecordedDisk;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -51,6 +52,8 @@ impl Sites {
             .unwrap()
             .listen(address_of(host))
             .data_dir(self.folder.path().join(host.to_string()))
+            // A real disk is used on other threads, whose timing differs from run to run.
+            .disk(Arc::new(RecordedDisk::default()))
             .host(Host {
                 sockets: Arc::new(HostSockets::new(&self.net)),
                 clock: clock::of(1),
