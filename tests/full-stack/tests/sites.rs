@@ -369,6 +369,47 @@ async fn logs_fill_a_path_again_that_has_become_longer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lasting_flood_of_logs_on_a_long_path_does_not_fill_the_buffer_again_and_again() {
+    let mut path = NarrowPath::new(40, ["", ""]).await;
+    path.carry(200).await;
+    let (longest_ms, used) = path.carry(200).await;
+    assert!(longest_ms < 100 && used > 90, "{longest_ms} ms, {used} %");
+}
+
+/// The lane of `events` stands for other programs: it uses Cubic, as TCP does on most hosts.
+#[tokio::test(start_paused = true)]
+async fn logs_get_their_share_of_a_path_whose_buffer_other_traffic_keeps_full() {
+    let sites = Sites::new(10, 1);
+    let [here, there] = sites.start([""; 2]).await;
+    let instances = [Instance::Events, Instance::Logging];
+    let mut subscriptions = [
+        subscribe(&there, instances[0]).await,
+        subscribe(&there, instances[1]).await,
+    ];
+    let bytes_per_ms = NarrowPath::BYTES_PER_MS;
+    sites.impose(&[1], &[2], Impairment::Narrow { bytes_per_ms });
+    let text = "x".repeat(1_250);
+    let mut flood = async |instances: &[Instance], seconds: u32| {
+        let mut received = [0; 2];
+        for _ in 0..100 * seconds {
+            sleep(NarrowPath::STEP).await;
+            for instance in instances {
+                (0..12).for_each(|_| publish(&here, *instance, &text));
+            }
+            for (subscription, received) in subscriptions.iter_mut().zip(&mut received) {
+                let deliveries = std::iter::from_fn(|| subscription.try_next());
+                *received += deliveries.filter(|each| matches!(each, Delivery::Message(_))).count();
+            }
+        }
+        received
+    };
+    flood(&instances[..1], 2).await;
+    flood(&instances, 6).await;
+    let [events, logs] = flood(&instances, 10).await;
+    assert!(3 * logs > events && 3 * events > logs, "{events} events, {logs} logs");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_confirmation_within_a_zone_does_not_wait_for_the_rare_acknowledgements() {
     let sites = Sites::new(1, 0);
     let [here, there] = sites.start(["a", "a"]).await;

@@ -34,7 +34,7 @@ impl ControllerFactory for BulkWindows {
     }
 }
 
-/// The number of bytes that one connection may have in flight.
+/// Limits the bytes that one connection has in flight.
 #[derive(Debug, Clone)]
 struct BulkWindow {
     mtu: u64,
@@ -44,7 +44,7 @@ struct BulkWindow {
     draining_since: Option<Instant>,
     /// The present round, which lasts for the shortest round trip and the [`SLACK`].
     round: Round,
-    /// The present period and the one before it.
+    /// The present period and the previous period.
     periods: [Period; 2],
 }
 
@@ -52,7 +52,7 @@ struct BulkWindow {
 struct Round {
     began: Instant,
     delivered: u64,
-    /// The shortest time that one of its packets has taken.
+    /// The shortest round trip of its packets.
     fastest: Option<Duration>,
 }
 
@@ -110,31 +110,6 @@ impl BulkWindow {
         }
     }
 
-    /// Records that a packet was acknowledged.
-    fn on_delivered(&mut self, now: Instant, sent: Instant, bytes: u64) {
-        let took = now.saturating_duration_since(sent);
-        let is_drained = self.draining_since.take_if(|since| sent >= *since).is_some();
-        let known = self.shortest.filter(|(shortest, _)| *shortest < took && !is_drained);
-        let (shortest, measured_at) = *self.shortest.insert(known.unwrap_or((took, now)));
-        if now.saturating_duration_since(measured_at) >= self.kept_for() {
-            // The route may have changed, or other programs fill the buffer.
-            self.draining_since.get_or_insert(now);
-        }
-
-        let [present, earlier] = &mut self.periods;
-        if now.saturating_duration_since(self.round.began) >= shortest + SLACK {
-            present.load = present.load.max(self.round.load(shortest, self.mtu));
-            present.rounds += 1;
-            if present.rounds >= PERIOD_ROUNDS {
-                *earlier = std::mem::take(present);
-            }
-            self.round = Round::new(now);
-        }
-        self.round.fastest = Some(self.round.fastest.map_or(took, |fastest| fastest.min(took)));
-        self.round.delivered += bytes;
-        present.delivered = present.delivered.max(self.round.delivered);
-    }
-
     fn kept_for(&self) -> Duration {
         let shortest = self.shortest.map(|(shortest, _)| shortest).unwrap_or_default();
         KEPT_FOR.max(shortest.saturating_mul(2 * PERIOD_ROUNDS))
@@ -149,7 +124,37 @@ impl Controller for BulkWindow {
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, _: bool, _: &RttEstimator) {
-        self.on_delivered(now, sent, bytes);
+        let took = now.saturating_duration_since(sent);
+        let is_drained = self.draining_since.take_if(|since| sent >= *since).is_some();
+        if is_drained && self.shortest.is_some_and(|(shortest, _)| took > shortest + LONG_WAIT) {
+            // The waits remain while this connection sends little, so it has not caused them.
+            self.periods
+                .iter_mut()
+                .for_each(|period| period.load = period.load.min(Load::Full));
+        }
+        let known = self.shortest.filter(|(shortest, _)| *shortest < took && !is_drained);
+        let (shortest, measured_at) = *self.shortest.insert(known.unwrap_or((took, now)));
+        if now.saturating_duration_since(measured_at) >= self.kept_for() {
+            // The route may have changed, or other programs fill the buffer.
+            self.draining_since.get_or_insert(now);
+        }
+
+        let [present, earlier] = &mut self.periods;
+        if now.saturating_duration_since(self.round.began) >= shortest + SLACK {
+            present.load = present.load.max(self.round.load(shortest, self.mtu));
+            present.rounds += 1;
+            if present.rounds >= PERIOD_ROUNDS {
+                let forgotten = std::mem::replace(earlier, std::mem::take(present));
+                // The buffer is empty now only because the window was small. Doubling would overfill it again.
+                if forgotten.load == Load::Overfull {
+                    present.load = Load::Full;
+                }
+            }
+            self.round = Round::new(now);
+        }
+        self.round.fastest = Some(self.round.fastest.map_or(took, |fastest| fastest.min(took)));
+        self.round.delivered += bytes;
+        present.delivered = present.delivered.max(self.round.delivered);
     }
 
     fn on_congestion_event(&mut self, _: Instant, _: Instant, is_persistent: bool, _: u64) {
