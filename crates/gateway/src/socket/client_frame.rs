@@ -181,7 +181,10 @@ impl<'a> ClientFrame<'a> {
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
                 filter: SubscriptionFilter {
                     severity: severity.map(|text| parse_choice("severity", &text)).transpose()?,
-                    scope: parse_choice("scope", scope.as_deref().unwrap_or("mesh"))?,
+                    scope: scope
+                        .map(|text| parse_choice("scope", &text))
+                        .transpose()?
+                        .unwrap_or_default(),
                 },
                 credit,
             }),
