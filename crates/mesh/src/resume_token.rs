@@ -29,8 +29,8 @@ const MAX_BYTES: usize = 3_000;
 /// A feed whose position is unknown, but which is read live, has the seq [`FeedPosition::LIVE`]. A feed that is missing
 /// is read from its first message, so the token names every feed that the stream knows. Where feeds are kept on disk,
 /// it also names feeds of which nothing was delivered, so that older feeds of their nodes are not read from the disk.
-/// There, a feed that was read to its end is named together with seq 0 of the epoch that is one higher. Its own seq
-/// is for a node that has not learned of the end yet.
+/// There, a feed that was read to its end is named together with seq 0 of the epoch that is one higher. A resume continues
+/// after its last seq, but does not report its end again.
 #[derive(Debug, Default)]
 pub struct ResumeToken {
     /// Sorted by epoch and node.
@@ -260,11 +260,11 @@ impl SourcePosition {
     }
 }
 
-/// The earliest epoch that can follow that of a source.
-pub(crate) fn next_epoch(source: &Source) -> Source {
+/// The same node in the earliest epoch that can follow.
+fn next_epoch(source: &Source) -> Source {
     Source {
         node: source.node.clone(),
-        epoch: Epoch(source.epoch.0.saturating_add(1)),
+        epoch: source.epoch.next(),
     }
 }
 

@@ -59,7 +59,7 @@ pub async fn subscribe(
         let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
         let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
     }
-    let complete = from.take_complete(instance);
+    let reported_ends = from.take_reported_ends(instance);
     let from = from.in_present_epoch(broker);
     if from == ReplayFrom::Live {
         return Ok(Subscription::from(subscription).selected_by(selection));
@@ -70,10 +70,19 @@ pub async fn subscribe(
     };
     subscription.stop_reading();
     let (items, inbox) = mpsc::channel(replay::READ_AHEAD);
-    let delivered = Delivered::new(from.delivered(instance), complete.clone());
+    let mut delivered = Delivered::from(from.delivered(instance));
+    // Otherwise their ends would be reported before the first messages of the next epochs.
+    reported_ends.iter().for_each(|(source, _)| delivered.forget(source));
     let patterns = subscription.patterns().into();
     let anchor = (subscription, selection.clone());
-    let task = replay::run(broker.clone(), mesh, anchor, (from, absent.clone()), complete, items);
+    let task = replay::run(
+        broker.clone(),
+        mesh,
+        anchor,
+        (from, absent.clone()),
+        reported_ends,
+        items,
+    );
     supervisor.spawn("replay", task);
     Ok(Subscription {
         delivered,

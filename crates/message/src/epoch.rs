@@ -17,6 +17,14 @@ use crate::node_id::{NodeId, NodeIdError};
 #[bincode(crate = "crate::codec::bincode")]
 pub struct Epoch(pub u64);
 
+impl Epoch {
+    /// The earliest epoch that can follow. A node's actual next epoch is usually far higher.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+}
+
 impl fmt::Display for Epoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -86,7 +94,7 @@ impl Place {
 
     /// The place after all messages of an epoch.
     pub const fn after_epoch(epoch: Epoch) -> Self {
-        Self::of_epoch(Epoch(epoch.0.saturating_add(1)))
+        Self::of_epoch(epoch.next())
     }
 }
 

@@ -255,7 +255,7 @@ fn recall_keys(log: &FeedLog, lost_at: Option<Epoch>, instance: Instance, broker
                 }
             }
         }
-        next = Some((Epoch(feed.source().epoch.0 + 1), 1));
+        next = Some((feed.source().epoch.next(), 1));
     }
     // Messages from shortly before the loss of the disk are not known here, although other nodes may have them. An
     // epoch is at least the time of its start in milliseconds.

@@ -12,19 +12,20 @@ use super::replay::Handover;
 pub(super) struct Delivered {
     /// Feeds whose source could not be asked for a replay, or whose replay went further than the link.
     feeds: Vec<(Arc<Source>, u64)>,
-    /// Feeds whose end was reported, and whose messages may arrive nevertheless: they were read from copies and their
-    /// writers come back, or they were read at a node that learned of the end sooner.
-    ended: Vec<(Arc<Source>, u64)>,
+    /// Feeds that were read from copies, and whose end was reported. Their writers may come back and continue them.
+    cut: Vec<(Arc<Source>, u64)>,
+}
+
+impl From<Vec<(Arc<Source>, u64)>> for Delivered {
+    /// The messages that an earlier subscription has delivered.
+    fn from(feeds: Vec<(Arc<Source>, u64)>) -> Self {
+        Self { feeds, cut: Vec::new() }
+    }
 }
 
 impl Delivered {
-    /// The messages that an earlier subscription has delivered.
-    pub(super) fn new(feeds: Vec<(Arc<Source>, u64)>, ended: Vec<(Arc<Source>, u64)>) -> Self {
-        Self { feeds, ended }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
-        self.feeds.is_empty() && self.ended.is_empty()
+        self.feeds.is_empty() && self.cut.is_empty()
     }
 
     pub(super) fn forget(&mut self, source: &Arc<Source>) {
@@ -35,7 +36,7 @@ impl Delivered {
     pub(super) fn go_live(&mut self, handover: &Handover) {
         self.feeds.retain(|(source, _)| !handover.read.contains(&source.node));
         self.feeds.extend_from_slice(&handover.ahead);
-        self.ended.extend_from_slice(&handover.cut);
+        self.cut.extend_from_slice(&handover.cut);
     }
 
     /// Returns the part of a live delivery that was not delivered before. The first message of a newer epoch is put
@@ -52,9 +53,12 @@ impl Delivered {
         match delivery {
             Delivery::Message(envelope) => {
                 let source = envelope.source();
-                if last_seq(&self.ended, source).is_some_and(|last| envelope.seq() <= last) {
+                if last_seq(&self.cut, source).is_some_and(|last| envelope.seq() <= last) {
                     return None;
                 }
+                // The writer is back, and past its copies.
+                self.cut
+                    .retain(|(known, _)| known.node != source.node || known.epoch > source.epoch);
                 if let Some(delivered) = last_seq(&self.feeds, source) {
                     if envelope.seq() <= delivered {
                         return None;
@@ -77,8 +81,8 @@ impl Delivered {
                 Some(Delivery::EpochEnded(ended))
             }
             Delivery::Gap(mut gap) => {
-                let ended = last_seq(&self.ended, &gap.source);
-                let delivered = last_seq(&self.feeds, &gap.source).max(ended).unwrap_or(0);
+                let cut = last_seq(&self.cut, &gap.source);
+                let delivered = last_seq(&self.feeds, &gap.source).max(cut).unwrap_or(0);
                 if gap.last <= delivered {
                     return None;
                 }
@@ -105,7 +109,8 @@ pub(super) fn last_of(delivery: &Delivery) -> Option<(&Arc<Source>, u64)> {
     }
 }
 
-fn last_seq(feeds: &[(Arc<Source>, u64)], source: &Arc<Source>) -> Option<u64> {
+/// The highest seq with which a feed is listed.
+pub(super) fn last_seq(feeds: &[(Arc<Source>, u64)], source: &Arc<Source>) -> Option<u64> {
     let entries = feeds.iter().filter(|(known, _)| known == source);
     entries.map(|(_, seq)| *seq).max()
 }
@@ -113,15 +118,18 @@ fn last_seq(feeds: &[(Arc<Source>, u64)], source: &Arc<Source>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use bellwether_broker::{Gap, GapCause};
-    use bellwether_message::Instance;
+    use bellwether_message::{Draft, Instance, Pattern, Topic};
 
     use super::*;
-    use crate::testing::source;
+    use crate::testing::{broker, source};
 
     #[test]
     fn what_a_copy_has_delivered_is_not_reported_as_missing_once_its_writer_is_back() {
         let source = source("b", 1);
-        let mut delivered = Delivered::new(Vec::new(), vec![(source.clone(), 5)]);
+        let mut delivered = Delivered {
+            cut: vec![(source.clone(), 5)],
+            ..Delivered::default()
+        };
         let mut missing = |first, last| {
             let gap = Gap::up_to(source.clone(), Instance::Events, first, last, GapCause::BacklogOverrun);
             match delivered.new_part(Delivery::Gap(gap), &mut None) {
@@ -131,5 +139,24 @@ mod tests {
         };
         assert_eq!(missing(2, 5), None);
         assert_eq!(missing(2, 9), Some((6, 9, 4)));
+    }
+
+    #[test]
+    fn a_copy_is_forgotten_once_its_writer_has_gone_further() {
+        let source = source("b", 1);
+        let mut delivered = Delivered {
+            cut: vec![(source.clone(), 1)],
+            ..Delivered::default()
+        };
+        let writer = broker(&source, None);
+        let mut live = writer
+            .subscribe(Instance::Events, [Pattern::new("t").unwrap()])
+            .unwrap();
+        for is_new in [false, true] {
+            let draft = Draft::new(Topic::new("t").unwrap(), "e");
+            writer.publish(Instance::Events, &draft).unwrap();
+            let passed = delivered.new_part(live.try_next().unwrap(), &mut None);
+            assert_eq!((passed.is_some(), delivered.is_empty()), (is_new, is_new));
+        }
     }
 }

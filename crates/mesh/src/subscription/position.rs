@@ -8,7 +8,7 @@ use bellwether_message::{Epoch, Instance, Source};
 use bellwether_protocol::member::Member;
 
 use super::{FeedPosition, ReplayFrom, Subscription};
-use crate::resume_token::{ResumeToken, next_epoch};
+use crate::resume_token::ResumeToken;
 
 /// How far one stream has come in every feed it knows: the last message delivered, or reported as lost.
 #[derive(Debug, Default)]
@@ -63,12 +63,8 @@ impl StreamPosition {
                 for position in positions {
                     self.token.set(instance, &position.source, position.seq);
                 }
-                let newest = positions.iter().map(|position| position.source.epoch.0).max();
-                self.name_others(
-                    subscription,
-                    members,
-                    Epoch(newest.unwrap_or(u64::MAX).saturating_add(1)),
-                );
+                let newest = positions.iter().map(|position| position.source.epoch).max();
+                self.name_others(subscription, members, newest.map_or(Epoch(u64::MAX), Epoch::next));
             }
             ReplayFrom::Earliest => self.name_others(subscription, members, Epoch(0)),
             _ => {}
@@ -83,7 +79,7 @@ impl StreamPosition {
             return;
         }
         let absent = subscription.absent_writers().iter();
-        let absent = absent.map(next_epoch).map(|next| (next.node, next.epoch));
+        let absent = absent.map(|source| (source.node.clone(), source.epoch.next()));
         let members = members().into_iter().map(|member| (member.node, member.epoch));
         for (node, epoch) in absent.chain(members) {
             if !self.token.names_node(instance, &node) {
@@ -204,18 +200,17 @@ mod tests {
         })
     }
 
-    /// The feeds that the resume token names: node and seq.
-    fn token_feeds(stream: &mut StreamPosition) -> Option<Vec<(String, u64)>> {
+    fn parsed_token(stream: &mut StreamPosition) -> Option<Vec<FeedPosition>> {
         let mut text = Vec::new();
         stream.token()?.write(&mut text);
-        let feeds = ResumeToken::parse(std::str::from_utf8(&text).unwrap()).unwrap();
-        let feed = |feed: FeedPosition| (feed.source.node.to_string(), feed.seq);
-        Some(feeds.into_iter().map(feed).collect())
+        Some(ResumeToken::parse(std::str::from_utf8(&text).unwrap()).unwrap())
     }
 
-    fn expect(stream: &mut StreamPosition, feeds: &[(&str, u64)]) {
-        let feeds: Vec<_> = feeds.iter().map(|(node, seq)| ((*node).to_owned(), *seq)).collect();
-        assert_eq!(token_feeds(stream), Some(feeds));
+    /// Checks the feeds that the resume token names: node and seq.
+    fn expect(stream: &mut StreamPosition, expected: &[(&str, u64)]) {
+        let feeds = parsed_token(stream).unwrap();
+        let feeds: Vec<_> = feeds.iter().map(|feed| (feed.source.node.as_str(), feed.seq)).collect();
+        assert_eq!(feeds, expected);
     }
 
     #[test]
@@ -249,7 +244,7 @@ mod tests {
     fn a_replay_of_the_last_messages_has_no_token_until_it_ends() {
         let mut last = stream(InstanceState::NotResumable);
         last.record(&gap("a", 3, GapCause::BacklogOverrun));
-        assert_eq!(token_feeds(&mut last), None);
+        assert_eq!(parsed_token(&mut last), None);
         last.on_live(INSTANCE, &[position("a", Some(8)), position("b", None)]);
         expect(&mut last, &[("a", 7), ("b", FeedPosition::LIVE)]);
     }
@@ -263,19 +258,23 @@ mod tests {
         expect(&mut live, &[("a", 12)]);
     }
 
-    /// A live stream on disk, and the function that lists its feeds: node, epoch and seq.
-    fn on_disk() -> (StreamPosition, fn(&mut StreamPosition) -> String) {
-        let mut live = stream(InstanceState::Live);
-        live.on_disk.push(INSTANCE);
-        (live, |live| {
-            let feeds = live.token.feeds().map(|feed| format!("{}/{}", feed.source, feed.seq));
-            feeds.collect::<Vec<_>>().join(" ")
-        })
+    fn live_on_disk() -> StreamPosition {
+        StreamPosition {
+            on_disk: vec![INSTANCE],
+            ..stream(InstanceState::Live)
+        }
+    }
+
+    /// The feeds that the resume token names: node, epoch and seq.
+    fn feeds(stream: &mut StreamPosition) -> String {
+        let feeds = parsed_token(stream).unwrap().into_iter();
+        let feeds = feeds.map(|feed| format!("{}/{}", feed.source, feed.seq));
+        feeds.collect::<Vec<_>>().join(" ")
     }
 
     #[test]
     fn on_disk_the_next_epoch_follows_a_complete_one() {
-        let (mut live, feeds) = on_disk();
+        let mut live = live_on_disk();
         let known = [position("a", Some(8)), position("b", Some(1))];
         live.update(INSTANCE, &known);
         assert_eq!(feeds(&mut live), "a/1/7 b/1/0");
@@ -290,7 +289,7 @@ mod tests {
 
     #[test]
     fn only_its_end_makes_a_feed_complete() {
-        let (mut live, feeds) = on_disk();
+        let mut live = live_on_disk();
         // `a` was away when the stream began, and returns.
         live.token.set(INSTANCE, &source("a", 2), 0);
         live.update(INSTANCE, &[position("a", Some(8))]);

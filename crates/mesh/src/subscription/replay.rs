@@ -26,6 +26,7 @@ use self::feed::Feed;
 use self::positions::{Positions, Start};
 use self::round::Sink;
 use self::sources::Absent;
+use super::delivered::last_seq;
 use super::live_on_some::LeftOut;
 use super::{MessageSelection, ReplayFrom};
 use crate::mesh::Mesh;
@@ -95,19 +96,18 @@ pub(super) struct Handover {
 struct Unsubscribed;
 
 /// Runs a replay and hands over to the live subscription. `anchor` keeps the patterns announced to peers meanwhile.
-/// `complete`: see [`ReplayFrom::take_complete`].
 pub(super) async fn run(
     broker: Broker,
     mesh: Option<Mesh>,
     (anchor, selection): (Subscription, Option<Arc<dyn MessageSelection>>),
     (from, absent): (ReplayFrom, Vec<Source>),
-    complete: Vec<(Arc<Source>, u64)>,
+    reported_ends: Vec<(Arc<Source>, u64)>,
     items: mpsc::Sender<Item>,
 ) {
     let subscribed = (anchor.instance(), anchor.patterns().to_vec());
     let task = ReplayTask {
         selection,
-        positions: Positions::after(complete),
+        reported_ends,
         absent: absent.into_iter().map(Absent::from).collect(),
         ..ReplayTask::new(&broker, mesh.as_ref(), subscribed, &items)
     };
@@ -130,6 +130,8 @@ struct ReplayTask<'a> {
     begun: Vec<Arc<Source>>,
     /// See [`Handover::cut`].
     cut: Vec<(Arc<Source>, u64)>,
+    /// Feeds whose end an earlier subscription has reported, each with its last seq.
+    reported_ends: Vec<(Arc<Source>, u64)>,
     replayed: u64,
     /// Nodes that have not answered completely.
     incomplete: BTreeSet<NodeId>,
@@ -162,6 +164,7 @@ impl<'a> ReplayTask<'a> {
             absent: Vec::new(),
             begun: Vec::new(),
             cut: Vec::new(),
+            reported_ends: Vec::new(),
             replayed: 0,
             incomplete: BTreeSet::new(),
             silent: BTreeSet::new(),
@@ -206,12 +209,8 @@ impl<'a> ReplayTask<'a> {
                     .filter(|position| position.instance == self.instance);
                 let positions: Vec<_> = of_instance.map(|position| (position.source, position.seq)).collect();
                 // A source that is not listed was not known then. Its earlier messages are not missing.
-                let newest = positions
-                    .iter()
-                    .map(|(source, _)| source.epoch.0)
-                    .max()
-                    .unwrap_or(u64::MAX);
-                self.positions.default = Some(Start::of_epoch(Epoch(newest.saturating_add(1))));
+                let newest = positions.iter().map(|(source, _)| source.epoch).max();
+                self.positions.default = Some(Start::of_epoch(newest.map_or(Epoch(u64::MAX), Epoch::next)));
                 self.resume(positions).await?;
             }
         }
@@ -331,6 +330,11 @@ impl<'a> ReplayTask<'a> {
     }
 
     async fn deliver(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
+        if let Delivery::EpochEnded(ended) = &delivery
+            && last_seq(&self.reported_ends, &ended.source).is_some_and(|last| ended.last_seq <= last)
+        {
+            return Ok(());
+        }
         self.replayed += u64::from(matches!(delivery, Delivery::Message(_)));
         self.items
             .send(Item::Delivery(delivery))

@@ -1,13 +1,10 @@
 //! The point from which a subscription receives messages, and the position of an earlier one.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bellwether_broker::Broker;
 use bellwether_message::{Instance, MessageId, Source, Timestamp};
 use bellwether_protocol::replay;
-
-use crate::resume_token::next_epoch;
 
 /// The point from which a subscription receives messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,21 +52,20 @@ impl ReplayFrom {
         self
     }
 
-    /// Takes out the feeds that an earlier subscription has read to their end, each with its last seq.
-    pub(super) fn take_complete(&mut self, instance: Instance) -> Vec<(Arc<Source>, u64)> {
-        let Self::Resume(positions) = self else {
-            return Vec::new();
-        };
-        let unread = positions
-            .iter()
-            .filter(|next| next.instance == instance && next.seq == 0);
-        let unread: BTreeSet<_> = unread.map(|next| next.source.clone()).collect();
-        let is_complete = |feed: &mut FeedPosition| {
-            let is_read = feed.instance == instance && ![0, FeedPosition::LIVE].contains(&feed.seq);
-            is_read && unread.contains(&next_epoch(&feed.source))
-        };
-        let complete = positions.extract_if(.., is_complete);
-        complete.map(|feed| (feed.source, feed.seq)).collect()
+    /// Takes out the marks that say that an earlier subscription has reported the end of a feed. Returns these feeds, each
+    /// with its last seq.
+    ///
+    /// They are resumed like all others, since earlier versions wrote the same mark for a node that was only away.
+    pub(super) fn take_reported_ends(&mut self, instance: Instance) -> Vec<(Arc<Source>, u64)> {
+        let mut feeds = self.delivered(instance);
+        if let Self::Resume(positions) = self {
+            feeds.retain(|(source, _)| {
+                let is_mark =
+                    |position: &mut FeedPosition| position.instance == instance && position.is_start_after(source);
+                positions.extract_if(.., is_mark).count() > 0
+            });
+        }
+        feeds
     }
 
     /// The feeds of an instance that an earlier subscription has read, each with the seq up to which it did.
@@ -102,6 +98,6 @@ impl FeedPosition {
 
     /// Whether this is the place right after the end of a feed.
     pub(crate) fn is_start_after(&self, source: &Source) -> bool {
-        self.seq == 0 && *self.source == next_epoch(source)
+        self.seq == 0 && self.source.node == source.node && self.source.epoch == source.epoch.next()
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::live_on_some::LeftOut;
 use super::replay::{Handover, Item};
-use super::{Delivered, FeedPosition, ReplayFrom, State, Subscription, subscribe};
+use super::{FeedPosition, ReplayFrom, State, Subscription, subscribe};
 use crate::supervisor::Supervisor;
 use crate::testing::{broker, source};
 
@@ -41,7 +41,7 @@ async fn after_handover(
     let (broker, patterns) = (broker(&source("a", epoch), None), [Pattern::new("t").unwrap()]);
     let (items, inbox) = mpsc::channel(2);
     let mut subscription = Subscription {
-        delivered: Delivered::new(delivered, Vec::new()),
+        delivered: delivered.into(),
         ..Subscription::new(
             (INSTANCE, SubscriptionScope::Mesh),
             patterns.clone().into(),

@@ -9,6 +9,7 @@ use bellwether::config::{Layer, Storage};
 use bellwether::status::KeepError;
 use bellwether::subscriptions::FeedPosition;
 use bellwether::{Config, Delivery, Instance, MessageId, Node, ReplayFrom, StartError, Subscription, Timestamp};
+use bellwether_message::Source;
 use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_tests::SECRET;
 use bellwether_tests::embedded::*;
@@ -82,6 +83,16 @@ async fn replays_reach_over_restarts_a_replaced_secret_and_damage() {
     let last = replay(&nodes, ReplayFrom::Last(3)).await;
     assert_eq!(last, ["a6", "a1", "a2", "live 3 []"]);
     assert_eq!(replay(&nodes, resume(6)).await, ["ended a6", "a1", "a2", "live 2 []"]);
+    // The start of the very next epoch marks an end that was reported. Earlier versions wrote it for a node that was away.
+    let next = Source::new("a", known.source.epoch.next().0).unwrap();
+    let mark = FeedPosition {
+        source: Arc::new(next),
+        seq: 0,
+        ..known.clone()
+    };
+    let marked = |seq| ReplayFrom::Resume(vec![FeedPosition { seq, ..known.clone() }, mark.clone()]);
+    assert_eq!(replay(&nodes, marked(6)).await, ["a1", "a2", "live 2 []"]);
+    assert_eq!(replay(&nodes, marked(3)).await, later);
 
     nodes[0].shutdown().await;
     let folder = lab.folder().join("a/feeds/audit/a");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bellwether_broker::{Delivery, EpochEnded, Gap, GapCause};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Epoch, NodeId, Source, Timestamp};
+use bellwether_message::{NodeId, Source, Timestamp};
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_protocol::upstream::PastEpoch;
 
@@ -48,7 +48,7 @@ impl ReplayTask<'_> {
                 }
                 Some(current) if current.epoch > source.epoch && !is_older_copy(&current) => {
                     let start = match seq {
-                        FeedPosition::LIVE => Start::of_epoch(Epoch(source.epoch.0 + 1)),
+                        FeedPosition::LIVE => Start::of_epoch(source.epoch.next()),
                         seq => Start::after(&source, seq),
                     };
                     if !self.positions.contains(current) {
@@ -166,7 +166,7 @@ impl ReplayTask<'_> {
                 // The node has stopped. If it is started again, the next epoch follows.
                 self.silent.remove(node);
                 self.positions
-                    .set(&past.source, Start::of_epoch(Epoch(past.source.epoch.0 + 1)));
+                    .set(&past.source, Start::of_epoch(past.source.epoch.next()));
             }
             if last > 0 {
                 self.deliver(self.ended(past.source, last, !is_whole)).await?;

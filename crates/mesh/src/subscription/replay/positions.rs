@@ -45,28 +45,14 @@ impl Start {
 #[derive(Default)]
 pub(super) struct Positions {
     known: Vec<(Arc<Source>, Option<Start>)>,
-    /// Feeds that an earlier subscription has read to their end, each with its last seq. This node may still take their
-    /// sources for running.
-    complete: Vec<(Arc<Source>, u64)>,
     /// For sources without a start of their own.
     pub(super) default: Option<Start>,
 }
 
 impl Positions {
-    /// No positions, except that nothing of these feeds is read again.
-    pub(super) fn after(complete: Vec<(Arc<Source>, u64)>) -> Self {
-        Self {
-            complete,
-            ..Self::default()
-        }
-    }
-
     /// The start of the next round for a source. A default that is newer than the source means its present epoch.
     pub(super) fn of(&self, source: &Arc<Source>) -> Option<Start> {
         let exact = self.known.iter().find(|(known, _)| known == source);
-        if let (None, Some((_, last))) = (exact, self.complete.iter().find(|(known, _)| known == source)) {
-            return Some(Start::after(source, *last));
-        }
         // A node that has come back, or was started again, continues where it was read before.
         let known = exact.or_else(|| self.known.iter().rfind(|(known, _)| known.node == source.node));
         let start = known.map_or(self.default, |(_, start)| *start);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bellwether_broker::Delivery;
-use bellwether_message::{Epoch, NodeId, Source};
+use bellwether_message::{NodeId, Source};
 use bellwether_protocol::replay::ReplayCursor;
 
 use super::feed::{Feed, Parts};
@@ -127,7 +127,7 @@ impl ReplayTask<'_> {
         while feed.ready.is_empty() && !feed.has_failed && !feed.is_over {
             if feed.is_complete {
                 let Some(past) = feed.past() else { break };
-                let start = Start::of_epoch(Epoch(past.epoch.0 + 1));
+                let start = Start::of_epoch(past.epoch.next());
                 self.positions.set(&feed.source, start);
                 let Some(next) = self.open_feed(&feed.source, start, through).await else {
                     feed.is_over = true;
