@@ -128,6 +128,16 @@ planted! {
     HoleForgotten,
     /// A relay does not pass a gap on.
     GapNotPassedOn,
+    /// A read of a stream leaves out the messages that were replaced while it ran, and their successors too.
+    ReadAcrossWrite,
+    /// A clean stop drops the waiting messages of an instance in memory.
+    WaitingWorkDropped,
+    /// A start applies the last rewind of a work group again.
+    RewindRepeated,
+    /// Workers in another zone do not ask the home of a stream for jobs again after its restart.
+    FarHomeForgotten,
+    /// A node creates a stream although it has not joined its mesh.
+    CreatedBeforeJoin,
 }
 
 impl Planted {
@@ -177,6 +187,15 @@ impl Planted {
         Self::PositionBeforeMessages,
         Self::RetryAppendedTwice,
         Self::PurgeUndoneByIndex,
+    ];
+
+    /// The bugs that give a wrong answer or lose work in silence, which the simulation of whole nodes must find.
+    pub const SILENT: [Self; 5] = [
+        Self::ReadAcrossWrite,
+        Self::WaitingWorkDropped,
+        Self::RewindRepeated,
+        Self::FarHomeForgotten,
+        Self::CreatedBeforeJoin,
     ];
 }
 

@@ -23,7 +23,12 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             Planted::CutFeedNotContinued,
             Planted::DamageNotMended,
         ];
-        let of_whole_nodes = [&Planted::OUTAGES[..], &Planted::STREAMS, &Planted::ZONES];
+        let of_whole_nodes = [
+            &Planted::OUTAGES[..],
+            &Planted::STREAMS,
+            &Planted::ZONES,
+            &Planted::SILENT,
+        ];
         others.contains(bug) || of_whole_nodes.concat().contains(bug)
     };
     for bug in Planted::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
