@@ -10,7 +10,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, FeedStore, InstanceSettings, KEY_WINDOW, Storage, Stored};
 use bellwether_config::{Config, Origin};
 use bellwether_lock::Mutex;
-use bellwether_mesh::{CopySettings, Supervisor, on_thread};
+use bellwether_mesh::{CopySettings, Supervisor};
 use bellwether_message::{Epoch, Instance};
 use bellwether_store::{CommitThread, Committer, Disk, FeedLog, Next, layout};
 use tokio::sync::watch;
@@ -304,7 +304,8 @@ impl Node {
             return Ok(());
         }
         let node = self.clone();
-        on_thread(move || node.feeds().add(instance, node.broker(), node.supervisor())).await?;
+        let adding = move || node.feeds().add(instance, node.broker(), node.supervisor());
+        bellwether_mesh::on_disk(self.feeds().disk(), adding).await?;
         self.groups_state().keep_on_disk(instance);
         Ok(())
     }

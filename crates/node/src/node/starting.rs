@@ -125,7 +125,7 @@ impl Node {
             elsewhere.answer_nodes(mesh, &broker, &later);
         }
         let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
-        let folder = StateFolder::groups(&data_dir, &config.name);
+        let folder = (disk.clone(), StateFolder::groups(&data_dir, &config.name));
         let streams = Home::new(
             disk,
             &data_dir,

@@ -65,7 +65,7 @@ impl Node {
         }
         inner.supervisor.stop().await;
         inner.event_types.stop().await;
-        inner.groups.close(inner.feeds.disk()).await;
+        inner.groups.close().await;
         drop(inner.lock.lock().take());
         Stopped { unconfirmed }
     }

@@ -1,19 +1,21 @@
 //! The groups of a node on disk: their definitions, and the progress of those whose messages are on disk too.
 //!
-//! One thread writes changes, a moment after they were made. Nothing waits for that: jobs whose progress a crash has
-//! lost are done again.
+//! One thread writes changes, a moment after they were made; on a disk that never blocks, a task does. Nothing waits for
+//! that: jobs whose progress a crash has lost are done again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{io, mem};
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::on_disk;
+use bellwether_mesh::on_thread;
+use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, OsDisk};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::LOG_TARGET;
 use super::group::Group;
@@ -30,6 +32,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The folder of a node's groups.
 #[derive(Debug)]
 pub(super) struct Disk {
+    files: Arc<dyn bellwether_store::Disk>,
     folder: StateFolder,
     journals: Mutex<Journals>,
     /// Whether something has changed that is not written.
@@ -41,6 +44,8 @@ pub(super) struct Disk {
     stops: AtomicBool,
     /// Started with the first change.
     thread: Mutex<Option<JoinHandle<()>>>,
+    /// Wakes the task that writes in place of the thread.
+    wake: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -50,12 +55,14 @@ struct Journals {
     definitions: Option<Journal>,
     states: BTreeMap<GroupName, Journal>,
     has_failed: bool,
+    /// Whether something was written since the last sync.
+    needs_sync: bool,
 }
 
 impl Disk {
     /// Reads the definitions in a folder, if there is one.
-    pub(super) fn open(folder: StateFolder) -> (Self, Vec<Definition>) {
-        let (journal, definitions) = match open_definitions(&folder) {
+    pub(super) fn open(files: Arc<dyn bellwether_store::Disk>, folder: StateFolder) -> (Self, Vec<Definition>) {
+        let (journal, definitions) = match open_definitions(&files, &folder) {
             Ok((journal, definitions)) => (Some(journal), definitions),
             Err(err) => {
                 tracing::error!(target: LOG_TARGET, folder = %folder.path.display(), %err, "cannot read the work groups: those of other nodes are used, and nothing is stored until they can be read");
@@ -63,6 +70,7 @@ impl Disk {
             }
         };
         let this = Self {
+            files,
             folder,
             journals: Mutex::new(Journals {
                 definitions: journal,
@@ -73,6 +81,7 @@ impl Disk {
             checks_all: AtomicBool::new(false),
             stops: AtomicBool::new(false),
             thread: Mutex::default(),
+            wake: Notify::new(),
         };
         (this, definitions)
     }
@@ -95,6 +104,9 @@ impl Disk {
     pub(super) fn raise(&self, groups: &Groups) {
         self.checks_all.store(true, Ordering::Release);
         self.has_changes.store(true, Ordering::Release);
+        if !self.may_block() {
+            return self.wake.notify_one();
+        }
         let mut thread = self.thread.lock();
         match &*thread {
             Some(thread) => thread.thread().unpark(),
@@ -113,43 +125,61 @@ impl Disk {
     pub(super) fn on_change(&self, group: &GroupName) {
         self.changed.lock().push(group.clone());
         if !self.has_changes.swap(true, Ordering::AcqRel) {
+            self.wake.notify_one();
             let thread = self.thread.lock();
             thread.iter().for_each(|thread| thread.thread().unpark());
         }
     }
 
+    /// Whether a thread has to write. Otherwise [`run_as_task`](Self::run_as_task) does.
+    pub(super) fn may_block(&self) -> bool {
+        self.files.may_block()
+    }
+
     fn run(&self, groups: &Groups) {
         let mut synced_at = Instant::now();
-        let mut is_synced = true;
         loop {
             let stops = self.stops.load(Ordering::Acquire);
-            if self.has_changes.swap(false, Ordering::AcqRel) {
-                self.write(groups);
-                is_synced = false;
-            }
-            if !is_synced && (stops || synced_at.elapsed() >= SYNC_INTERVAL) {
-                self.sync();
-                (synced_at, is_synced) = (Instant::now(), true);
-            }
+            let pause = self.step(groups, &mut synced_at, stops);
             if stops {
                 return;
             }
-            let has_failed = self.journals.lock().has_failed;
-            thread::park_timeout(match is_synced && !has_failed {
-                true => Duration::MAX,
-                false => SYNC_INTERVAL,
-            });
-            if has_failed {
-                self.has_changes.store(true, Ordering::Release);
-            }
+            thread::park_timeout(pause);
             // More may come: one write for all of it.
             thread::park_timeout(COLLECT_FOR);
         }
     }
 
-    fn write(&self, groups: &Groups) {
+    /// Writes changes for as long as the node runs, on a disk that never blocks.
+    pub(super) async fn run_as_task(&self, groups: &Groups) {
+        let mut synced_at = Instant::now();
+        loop {
+            let pause = self.step(groups, &mut synced_at, false);
+            // The next step finds out which of both it was.
+            let _ = timeout(pause, self.wake.notified()).await;
+            sleep(COLLECT_FOR).await;
+        }
+    }
+
+    /// Writes the changes, and syncs them if that is due. Returns the longest pause before the next step.
+    fn step(&self, groups: &Groups, synced_at: &mut Instant, is_last: bool) -> Duration {
         let mut journals = self.journals.lock();
-        let mut written = self.write_definitions(&mut journals, groups);
+        if self.has_changes.swap(false, Ordering::AcqRel) || journals.has_failed {
+            self.write(&mut journals, groups);
+        }
+        if journals.needs_sync && (is_last || synced_at.elapsed() >= SYNC_INTERVAL) {
+            self.sync(&mut journals);
+            *synced_at = Instant::now();
+        }
+        match journals.needs_sync || journals.has_failed {
+            true => SYNC_INTERVAL,
+            false => Duration::MAX,
+        }
+    }
+
+    fn write(&self, journals: &mut Journals, groups: &Groups) {
+        journals.needs_sync = true;
+        let mut written = self.write_definitions(journals, groups);
         let changed = mem::take(&mut *self.changed.lock());
         let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
         let listed = match checks_all {
@@ -167,7 +197,7 @@ impl Disk {
             }
         }
         for group in &listed {
-            written = written.and(self.write_state(&mut journals, group));
+            written = written.and(self.write_state(journals, group));
         }
         let had_failed = mem::replace(&mut journals.has_failed, written.is_err());
         match written {
@@ -184,7 +214,7 @@ impl Disk {
         let journal = match &mut journals.definitions {
             Some(journal) => journal,
             None => {
-                let (journal, unread) = open_definitions(&self.folder)?;
+                let (journal, unread) = open_definitions(&self.files, &self.folder)?;
                 if !unread.is_empty() {
                     // The first write would replace them.
                     return Err(io::Error::other("the earlier ones can be read again: restart the node"));
@@ -224,11 +254,11 @@ impl Disk {
 
     fn open_state(&self, name: &GroupName) -> io::Result<(Journal, Vec<Record>)> {
         let folder = StateFolder::progress(&self.folder.path);
-        Journal::open(Arc::new(OsDisk), folder, name.as_str(), Record::decode)
+        Journal::open(self.files.clone(), folder, name.as_str(), Record::decode)
     }
 
-    fn sync(&self) {
-        let mut journals = self.journals.lock();
+    fn sync(&self, journals: &mut Journals) {
+        journals.needs_sync = false;
         let Journals {
             definitions, states, ..
         } = &mut *journals;
@@ -243,7 +273,11 @@ impl Disk {
     }
 
     /// Writes the rest, and ends the thread.
-    pub(super) async fn close(&self, groups: &Groups, disk: &dyn bellwether_store::Disk) {
+    pub(super) async fn close(&self, groups: &Groups) {
+        if !self.may_block() {
+            self.step(groups, &mut Instant::now(), true);
+            return;
+        }
         self.stops.store(true, Ordering::Release);
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
@@ -254,13 +288,16 @@ impl Disk {
                 let _ = thread.join();
                 drop(groups);
             };
-            on_disk(disk, join).await;
+            on_thread(join).await;
         }
     }
 }
 
 /// Opens the journal with the definitions of all groups. The folder beside it has a journal for each group.
-fn open_definitions(folder: &StateFolder) -> io::Result<(Journal, Vec<Definition>)> {
+fn open_definitions(
+    files: &Arc<dyn bellwether_store::Disk>,
+    folder: &StateFolder,
+) -> io::Result<(Journal, Vec<Definition>)> {
     let read = |record: &[u8]| serde_json::from_slice(record).ok();
-    Journal::open_if_there(Arc::new(OsDisk), folder.clone(), "definitions", read)
+    Journal::open_if_there(files.clone(), folder.clone(), "definitions", read)
 }

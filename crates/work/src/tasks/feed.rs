@@ -95,7 +95,7 @@ impl OwnFeeds {
         if let Ok(read) = self.read_recent(max) {
             return (self, Ok(read.into_iter().collect()));
         }
-        if self.broker.store(self.instance).is_none() {
+        if self.broker.store(self.instance).is_none_or(|store| !store.may_block()) {
             let read = self.read_parts(max);
             return (self, read);
         }
@@ -114,7 +114,11 @@ impl OwnFeeds {
         let from = self.next.epoch;
         let found = loop {
             let store = store.clone();
-            match on_thread(move || store.find_time(from, time)).await {
+            let found = match store.may_block() {
+                true => on_thread(move || store.find_time(from, time)).await,
+                false => store.find_time(from, time),
+            };
+            match found {
                 Ok(found) => break found,
                 Err(_) => sleep(READ_AGAIN_AFTER).await,
             }

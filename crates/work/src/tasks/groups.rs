@@ -73,10 +73,10 @@ impl Groups {
         mesh: Option<&Mesh>,
         streams: mpsc::Receiver<WorkStream>,
         supervisor: &Supervisor,
-        folder: StateFolder,
+        (files, folder): (Arc<dyn bellwether_store::Disk>, StateFolder),
         messages: Messages,
     ) -> Self {
-        let (disk, definitions) = Disk::open(folder);
+        let (disk, definitions) = Disk::open(files, folder);
         let node = Surroundings {
             broker: broker.clone(),
             origins: mesh.map(|mesh| Arc::new(Origins::new(mesh.clone()))),
@@ -101,6 +101,13 @@ impl Groups {
         }
         if this.all().iter().any(|group| group.lock().is_on_disk) {
             this.disk().raise(&this);
+        }
+        if !this.disk().may_block() {
+            let groups = this.clone();
+            supervisor.spawn_forever(
+                "store work groups",
+                async move { groups.disk().run_as_task(&groups).await },
+            );
         }
         if let Some(mesh) = mesh {
             this.answer_nodes(mesh);
@@ -235,10 +242,10 @@ impl Groups {
     }
 
     /// Writes the remaining changes to disk. Call it after all tasks have ended.
-    pub async fn close(&self, disk: &dyn bellwether_store::Disk) {
+    pub async fn close(&self) {
         // Otherwise the next epoch would read them.
         self.all().iter().for_each(|group| group.pass_unread());
-        self.0.node.disk.close(self, disk).await;
+        self.0.node.disk.close(self).await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
