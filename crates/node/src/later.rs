@@ -23,6 +23,7 @@ pub use bellwether_message::views::LaterMessage as WaitingMessage;
 use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, MessageId, NodeId, Timestamp};
 #[doc(inline)]
 pub use bellwether_message::{Due, LaterId};
+use bellwether_store::Disk;
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::elsewhere::MeshLater;
@@ -243,11 +244,12 @@ impl LaterMessages {
     /// Reads the journal of an earlier epoch, and takes over the messages that `refused` has in memory, the refused
     /// node that this node replaces. `clock` and `uptime` are the present time. Blocks. The [`Keeper`] does the rest.
     pub(crate) fn open(
+        disk: Arc<dyn Disk>,
         data_dir: &Path,
         (clock, uptime): (Timestamp, Duration),
         refused: Option<&Self>,
     ) -> (Self, Keeper) {
-        let (journal, mut messages) = match journal::open(data_dir, &HostTime::at(clock)) {
+        let (journal, mut messages) = match journal::open(disk, data_dir, &HostTime::at(clock)) {
             Ok((journal, messages)) => (Ok(journal), messages),
             Err(err) => {
                 tracing::error!(data_dir = %data_dir.display(), %err, "cannot read the messages to publish later: they stay where they are");

@@ -294,6 +294,12 @@ fn has_configured_storage(config: &Config, instance: Instance) -> bool {
 }
 
 impl Node {
+    /// The disk of the [data directory](Self::data_dir), for the parts of a program that keep a state there.
+    #[doc(hidden)]
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.feeds().disk
+    }
+
     /// Keeps the messages of an instance on disk from now on, also after a restart, as if it were configured with
     /// `storage = "disk"`. Messages that are still in memory are stored, too.
     ///

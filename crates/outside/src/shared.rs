@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::messages::{ContentType, Epoch, Source};
@@ -11,8 +9,8 @@ use bellwether::{Draft, Node, NodeId, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement};
 use bellwether_mesh::records::register::{Record, Register};
+use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, OsDisk};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -64,7 +62,7 @@ impl Shared {
     /// Reads the earlier state from the data directory.
     pub(crate) fn open(node: &Node) -> (Self, Option<Journal>) {
         let mut state = State::default();
-        let journal = match open_journal(node.data_dir()) {
+        let journal = match open_journal(node) {
             Ok((journal, records)) => {
                 for record in records {
                     state.register.learn(record);
@@ -308,15 +306,18 @@ impl SharedRecords for Shared {
 }
 
 /// Opens the journal in a folder that only the user of the node can read, since it has secrets.
-fn open_journal(data_dir: &Path) -> io::Result<(Journal, Vec<Record>)> {
+fn open_journal(node: &Node) -> io::Result<(Journal, Vec<Record>)> {
     use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 
-    let folder = StateFolder::endpoints(data_dir);
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&folder.path)?;
-    std::fs::set_permissions(&folder.path, std::fs::Permissions::from_mode(0o700))?;
+    let folder = StateFolder::endpoints(node.data_dir());
+    // A disk in memory has no other users.
+    if node.disk().may_block() {
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder.path)?;
+        std::fs::set_permissions(&folder.path, std::fs::Permissions::from_mode(0o700))?;
+    }
     let read = |record: &[u8]| serde_json::from_slice(record).ok();
-    Journal::open(Arc::new(OsDisk), folder, "endpoints", read)
+    Journal::open(node.disk().clone(), folder, "endpoints", read)
 }

@@ -198,11 +198,16 @@ impl Journal {
         mut self,
         records: impl IntoIterator<Item = impl AsRef<[u8]>> + Send + 'static,
     ) -> io::Result<(Self, io::Result<()>)> {
-        let writing = spawn_blocking(move || {
+        let may_block = self.disk.may_block();
+        let write = move || {
             let written = self.store(records);
             (self, written)
-        });
-        writing.await.map_err(io::Error::other)
+        };
+        match may_block {
+            true => spawn_blocking(write).await.map_err(io::Error::other),
+            // A simulation needs one order for everything.
+            false => Ok(write()),
+        }
     }
 
     /// Writes a state whenever `changes` is notified, until `stop` is cancelled and the last change is written.

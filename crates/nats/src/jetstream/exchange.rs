@@ -4,15 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::messages::Source;
 use bellwether::{NodeId, Timestamp};
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, TICK};
 use bellwether_mesh::records::register::Record;
+use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, OsDisk};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +26,7 @@ pub(crate) fn load(server: &ServerContext) -> Option<Journal> {
     let node = &server.node;
     let folder = StateFolder::nats(node.data_dir(), node.id());
     let read = |record: &[u8]| serde_json::from_slice(record).ok();
-    match Journal::open(Arc::new(OsDisk), folder, "definitions", read) {
+    match Journal::open(node.disk().clone(), folder, "definitions", read) {
         Ok((journal, records)) => {
             server.definitions().learn(records);
             Some(journal)
@@ -182,6 +181,7 @@ async fn is_used(server: &ServerContext, consumer: &Consumer) -> bool {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+    use std::sync::Arc;
 
     use bellwether::work::{Answer, GroupName, GroupSettings};
     use bellwether::{Draft, Instance, Node, Pattern, Timestamp, Topic};

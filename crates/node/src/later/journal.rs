@@ -10,14 +10,14 @@ use std::time::Duration;
 use bellwether_broker::LaterMessage;
 use bellwether_message::{ContentType, Draft, Headers, Instance, LaterId, NodeId, Timestamp, Topic};
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, OsDisk};
+use bellwether_store::{Disk, Journal};
 use serde::{Deserialize, Serialize};
 
 /// Opens the journal, and reads the records of an earlier epoch. Blocks.
-pub(super) fn open(data_dir: &Path, now: &HostTime) -> io::Result<(Journal, Vec<LaterMessage>)> {
+pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path, now: &HostTime) -> io::Result<(Journal, Vec<LaterMessage>)> {
     let folder = StateFolder::later(data_dir);
     let read = |record: &[u8]| read(record, now).ok();
-    let (journal, records) = Journal::open_if_there(Arc::new(OsDisk), folder, "messages", read)?;
+    let (journal, records) = Journal::open_if_there(disk, folder, "messages", read)?;
     let mut messages: Vec<LaterMessage> = Vec::new();
     let mut removed = HashSet::new();
     for record in records {

@@ -118,7 +118,7 @@ impl Node {
         let reporting = ReportingNode::start(broker.clone(), mesh.clone(), supervisor.clone(), &config, &data_dir);
         let refused = above.map(|(_, refused)| refused.later_messages());
         let now = (broker.timestamp(), reporting.uptime());
-        let (later, keeper) = LaterMessages::open(&data_dir, now, refused);
+        let (later, keeper) = LaterMessages::open(disk.clone(), &data_dir, now, refused);
         let elsewhere = Arc::new(Elsewhere::default());
         if let Some(mesh) = &mesh {
             later.answer_nodes(mesh, &config.name);
