@@ -7,6 +7,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, StoreFigures};
 use bellwether_message::Instance;
 use bellwether_store::Disk;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 /// Time after which a feed is read again that could not be read; see
@@ -14,12 +15,13 @@ use tokio::time::sleep;
 pub const READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Runs `work` that uses a disk, on a thread that may wait for it. It is completed even if the future is dropped. In a
-/// simulation, which needs one order for everything, it runs at once.
+/// simulation, which needs one order for everything, it runs at once, or after the [delay](Disk::next_delay) of the disk.
 pub async fn on_disk<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> T + Send + 'static) -> T {
-    match disk.may_block() {
-        true => on_thread(work).await,
-        false => work(),
+    if disk.may_block() {
+        return on_thread(work).await;
     }
+    let Some(delay) = disk.next_delay() else { return work() };
+    result_of(after(delay, Box::new(work))).await
 }
 
 /// Like [`on_disk`], but in a simulation too, other tasks run before the present task goes on.
@@ -33,7 +35,19 @@ pub(crate) async fn blocking<T: Send + 'static>(disk: &dyn Disk, work: impl FnOn
 
 /// Runs `work` on a thread that may wait for a disk. It is completed even if the future is dropped.
 pub async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    result_of(tokio::task::spawn_blocking(work)).await
+}
+
+/// Runs `work` after a delay, in a task of its own. `work` is boxed, so that the task is not compiled for each caller.
+fn after<T: Send + 'static>(delay: Duration, work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+    tokio::spawn(async move {
+        sleep(delay).await;
+        work()
+    })
+}
+
+async fn result_of<T>(work: JoinHandle<T>) -> T {
+    match work.await {
         Ok(done) => done,
         Err(err) if err.is_panic() => std::panic::resume_unwind(err.into_panic()),
         // The runtime ends, and this task with it.

@@ -3,12 +3,19 @@
 use std::fmt;
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 /// A file system. [`OsDisk`](crate::OsDisk) is the real one. Each method can fail with any error of it.
 pub trait Disk: fmt::Debug + Send + Sync {
     /// Whether an operation may take long enough to hold up a thread. False for a disk in memory.
     fn may_block(&self) -> bool {
         true
+    }
+
+    /// For a disk that never blocks: how long the next piece of work waits before it runs, as it would for a thread. A
+    /// simulation so lets other tasks overtake it. `None`: it runs at once.
+    fn next_delay(&self) -> Option<Duration> {
+        None
     }
 
     /// Creates a folder and the folders above it, and syncs their names. Does nothing if it exists.

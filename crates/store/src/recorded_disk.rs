@@ -3,10 +3,11 @@
 
 mod durability;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 
@@ -36,6 +37,8 @@ struct State {
     is_exhausted: bool,
     /// Number of reads so far, and after how many of them one fails.
     reads: (usize, Option<usize>),
+    /// The delays of work on the disk, the next one first.
+    delays: VecDeque<Duration>,
 }
 
 /// An operation on a disk. Failed operations are left out, unless they have changed it.
@@ -125,6 +128,11 @@ impl RecordedDisk {
     /// Lets one of this many reads fail, as if the files were on a server that does not always answer.
     pub fn fail_reads(&self, one_of: Option<usize>) {
         self.0.lock().reads = (0, one_of);
+    }
+
+    /// Sets the [delays](Disk::next_delay) of work on the disk. They are used in turn, again and again.
+    pub fn set_delays(&self, delays: impl IntoIterator<Item = Duration>) {
+        self.0.lock().delays = delays.into_iter().collect();
     }
 
     /// Returns a disk that has the present files, all of them synced.
@@ -217,6 +225,13 @@ fn name_in(folder: &Path, path: &Path) -> Option<String> {
 impl Disk for RecordedDisk {
     fn may_block(&self) -> bool {
         false
+    }
+
+    fn next_delay(&self) -> Option<Duration> {
+        let delays = &mut self.0.lock().delays;
+        let next = delays.pop_front()?;
+        delays.push_back(next);
+        Some(next)
     }
 
     fn create_folder(&self, folder: &Path) -> io::Result<()> {
