@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{MessageId, NodeId, Timestamp};
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
@@ -214,8 +215,13 @@ pub(crate) fn messages(streams: &Arc<Home>, desks: &Arc<Desks>) -> Messages {
 /// are counted, so an event that was published on two topics may be worked on twice.
 fn selection_of(settings: &GroupSettings) -> Selection {
     if settings.stream_id.is_some() {
-        let done = settings.done_before.clone();
-        return Selection::everything().by_content(move |message| !is_done_before(&done, message));
+        let patterns = settings.patterns.iter();
+        let named = patterns.flat_map(|pattern| patterns_of_names(settings.instance, pattern));
+        let (selection, done) = (Selection::of_stream(named.collect()), settings.done_before.clone());
+        return match done.is_empty() {
+            true => selection,
+            false => selection.by_content(move |message| !is_done_before(&done, message)),
+        };
     }
     let (patterns, selection) = select(settings.instance, settings.patterns.iter().cloned(), None);
     let matching = Selection::new(&patterns);

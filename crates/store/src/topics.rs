@@ -311,6 +311,11 @@ impl StreamTopics {
         }
     }
 
+    /// Returns the newest message of a topic if its row is not written yet. Does not block.
+    pub fn newest_in_memory(&self, topic: &str) -> Option<Row> {
+        self.recent.lock().rows(topic).next_back()
+    }
+
     /// Returns the newest message of a topic before a number.
     ///
     /// # Errors

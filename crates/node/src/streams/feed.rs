@@ -1,16 +1,18 @@
 //! A stream as a work group reads it, at the home of the stream.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bellwether_mesh::on_disk;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Purge, Ranges, StreamId, StreamName, StreamSettings, WhenDone};
 use bellwether_work::StreamPart;
+use bellwether_work::rules::dispatcher::{Removal, Removals};
 use tokio::sync::watch;
 
 use super::home::Home;
 use super::reader::{Place, StreamReader};
+use super::reading::version_of;
 use super::stream::Stream;
 use super::{PurgeError, ReadStream, StreamError};
 
@@ -22,9 +24,22 @@ pub(crate) struct StreamFeed {
     reader: Option<StreamReader>,
     /// The patterns that the group has selected.
     selected: Vec<Pattern>,
-    /// Number of purges at the last check.
-    purges: u64,
+    /// What was removed at the last check.
+    removed: RemovedMark,
 }
+
+/// Changes whenever messages of a stream may have been removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct RemovedMark {
+    purges: u64,
+    through: u64,
+    /// The limit for each topic and the last number, if messages replace others.
+    replacing: Option<(u64, u64)>,
+}
+
+/// The removals from a stream, for as long as it is open.
+#[derive(Debug)]
+struct StreamRemovals(Weak<Stream>);
 
 impl Home {
     /// Reads a stream for a work group. `None` if this node is not the home of the stream in this term.
@@ -37,12 +52,12 @@ impl Home {
         if stream.copying.definition.borrow().term != term {
             return Ok(None);
         }
-        let purges = stream.with_state(|state| state.purges);
+        let removed = stream.removed_mark();
         Ok(Some(StreamFeed {
             reader: None,
             stream,
             selected: Vec::new(),
-            purges,
+            removed,
         }))
     }
 
@@ -196,31 +211,67 @@ impl StreamFeed {
         Ok(())
     }
 
-    /// Whether messages were removed since the last call.
+    /// Whether messages may have been removed since the last call.
     pub(crate) fn has_removed(&mut self) -> bool {
-        let purges = self.stream.with_state(|state| state.purges);
-        std::mem::replace(&mut self.purges, purges) != purges
+        let removed = self.stream.removed_mark();
+        std::mem::replace(&mut self.removed, removed) != removed
     }
 
-    /// Whether a message was removed from the stream.
-    pub(crate) fn is_removed(&self, message: &Envelope) -> bool {
-        let is_own = StreamId::of_writer(&message.source().node) == Some(self.stream.id);
-        is_own
-            && self
-                .stream
-                .with_state(|state| state.removed.has(message.topic(), message.seq()))
+    pub(crate) fn removals(&self) -> Box<dyn Removals> {
+        Box::new(StreamRemovals(Arc::downgrade(&self.stream)))
     }
 
     /// Waits until something was appended or removed since the last read. Cancel safe.
     pub(crate) async fn changed(&mut self) {
-        match &mut self.reader {
-            Some(reader) => reader.changed().await,
-            None => std::future::pending().await,
+        let Some(reader) = &mut self.reader else {
+            return std::future::pending().await;
+        };
+        // Readers are not woken when messages become too old. That is stored as a purge a moment later.
+        let (mut written, seen) = (self.stream.copying.written.subscribe(), self.removed.purges);
+        tokio::select! {
+            () = reader.changed() => {}
+            Ok(_) = written.wait_for(|written| written.purges > seen) => {}
         }
     }
 }
 
+impl Removals for StreamRemovals {
+    fn removal_of(&self, message: &Envelope) -> Option<Removal> {
+        let stream = self.0.upgrade()?;
+        let (topic, number) = (message.topic(), message.seq());
+        let (removal, limit) = stream.with_state(|state| {
+            let settings = &state.settings;
+            let has_limit = settings.max_messages.or(settings.max_bytes).is_some() || settings.max_age.is_some();
+            let removal =
+                state
+                    .removed
+                    .has(topic, number)
+                    .then(|| match has_limit && number <= state.removed.through() {
+                        true => Removal::ByLimit,
+                        false => Removal::Intended,
+                    });
+            (removal, settings.max_messages_per_topic)
+        });
+        // The group has read the message, so its successors were appended since, and their rows are in memory.
+        let is_replaced = |limit: &u64| {
+            let newer = stream.topics.newest_in_memory(topic).filter(|row| row.number > number);
+            newer.is_some_and(|row| row.version >= version_of(message).saturating_add(*limit))
+        };
+        let removal = removal.or_else(|| limit.filter(is_replaced).map(|_| Removal::Intended));
+        // A dead letter that was sent again has a seq of its node.
+        removal.filter(|_| StreamId::of_writer(&message.source().node) == Some(stream.id))
+    }
+}
+
 impl Stream {
+    fn removed_mark(&self) -> RemovedMark {
+        self.with_state(|state| RemovedMark {
+            purges: state.purges,
+            through: state.removed.through(),
+            replacing: state.settings.max_messages_per_topic.map(|limit| (limit, state.last)),
+        })
+    }
+
     /// How close a message is to its removal by a limit, from 0 to 1.
     fn limit_used(&self, message: &Envelope) -> f64 {
         let settings = self.settings();

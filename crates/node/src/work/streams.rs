@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
-use bellwether_work::rules::dispatcher::JobEnd;
+use bellwether_work::rules::dispatcher::{JobEnd, Removals};
 use bellwether_work::{GroupStates, StreamPart, Streams};
 use tokio::sync::watch;
 
@@ -125,8 +125,8 @@ impl bellwether_work::StreamFeed for Feed {
         self.stream.has_removed()
     }
 
-    fn is_removed(&self, message: &Envelope) -> bool {
-        self.stream.is_removed(message)
+    fn removals(&self) -> Box<dyn Removals> {
+        self.stream.removals()
     }
 
     async fn changed(&mut self) {

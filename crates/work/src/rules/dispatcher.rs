@@ -5,11 +5,13 @@
 //! there are too many of them, [`capacity`](Dispatcher::capacity) is zero, and reading waits.
 
 mod beginning;
+mod changing;
 mod dead_letters;
 mod ends;
 mod handing_out;
 mod outcomes;
 mod reading;
+mod removing;
 mod storing;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -21,10 +23,12 @@ use bellwether_message::{Envelope, NodeId, Place, Segment, Source, Timestamp};
 use bellwether_streams::Ranges;
 
 pub use self::beginning::{Since, Start};
+use self::changing::Earlier;
 pub use self::dead_letters::Dead;
 pub use self::ends::{JobEnd, MAX_KNOWN_DEAD, MessageOutcome, Withdrawn};
 pub use self::handing_out::{HandedOut, JobRef};
 pub use self::outcomes::Outcome;
+pub use self::removing::{Removal, Removals};
 use crate::rules::ahead::Ahead;
 use crate::rules::done_before::DoneBefore;
 use crate::rules::progress::Progress;
@@ -38,9 +42,15 @@ use crate::rules::settings::{GroupBegin, GroupSettings};
 pub struct Dispatcher {
     settings: GroupSettings,
     selection: Selection,
+    /// Patterns from before changes, the oldest first, while messages are left to which they apply.
+    earlier: Vec<Earlier>,
+    /// `None` without a stream.
+    removals: Option<Box<dyn Removals>>,
     progress: Progress,
     /// Messages at the beginning that are left out.
     since: Option<Since>,
+    /// `since` as it was at the beginning.
+    first_since: Option<Since>,
     /// Whether it has only left out messages so far. Nothing is stored then: the definition has the beginning of the
     /// group, and after a restart, a stored state would not know which messages are left out.
     is_beginning: bool,
@@ -70,6 +80,8 @@ pub struct Dispatcher {
     /// Number of jobs that are handed out, and number of jobs that wait for their time.
     handed_out: usize,
     delayed: usize,
+    /// Number of jobs that are handed out and have a [`removal`](Job::removal).
+    dismissed: usize,
     /// Size in bytes of all messages in memory.
     bytes: usize,
     /// Memory for messages that were read from among many others.
@@ -82,6 +94,8 @@ pub struct Dispatcher {
     /// Highest number that was handed out of a stream, and the number of deliveries.
     handed_out_last: u64,
     deliveries: u64,
+    /// Highest number of a stream that was handed out and has ended. It is stored.
+    finished_last: u64,
     /// When the pause of the group ends. `None`: there is none, as far as known.
     pause: Option<Duration>,
     /// Changes that are not on disk yet; `None` if the group is kept in memory.
@@ -100,6 +114,8 @@ struct Job {
     /// Whether an earlier delivery was reported as done after its time. The answer to the present one no longer
     /// matters, but jobs with the same key wait until it ends.
     is_done: bool,
+    /// Why the job is not needed any more, although a worker has it.
+    removal: Option<Removal>,
     /// Whether a worker has answered that it can never be done.
     has_given_up: bool,
     key: Option<Arc<str>>,
@@ -129,7 +145,10 @@ impl Dispatcher {
             selection,
             settings,
             progress: Progress::new(Place::FIRST),
+            earlier: Vec::new(),
+            removals: None,
             since: None,
+            first_since: None,
             is_beginning: false,
             awaits_earlier: false,
             has_begun: false,
@@ -143,6 +162,7 @@ impl Dispatcher {
             ends: Vec::new(),
             handed_out: 0,
             delayed: 0,
+            dismissed: 0,
             bytes: 0,
             own: Segment::default(),
             ahead: Ahead::default(),
@@ -150,18 +170,11 @@ impl Dispatcher {
             finished: None,
             handed_out_last: 0,
             deliveries: 0,
+            finished_last: 0,
             pause: None,
             changes: None,
             restored: BTreeMap::new(),
         }
-    }
-
-    /// Applies new settings, to all later messages and answers.
-    pub fn change_settings(&mut self, settings: GroupSettings, selection: Selection) {
-        self.selection = selection;
-        self.settings = settings;
-        // The next request for jobs finds out.
-        self.pause = None;
     }
 
     /// The settings in force.
@@ -238,7 +251,7 @@ impl Dispatcher {
     pub fn metrics(&self) -> GroupFigures {
         let mut metrics = self.counts.clone();
         metrics.pending = self.pending();
-        metrics.unacknowledged = self.handed_out as u64;
+        metrics.unacknowledged = self.unacknowledged() as u64;
         metrics.oldest = self.oldest().map(|oldest| oldest.timestamp());
         if self.settings.stream.is_some() {
             let mut progress = GroupProgress::default();
@@ -254,7 +267,17 @@ impl Dispatcher {
 
     /// The oldest message that is not done, among those that were read.
     pub fn oldest(&self) -> Option<&Envelope> {
-        self.jobs.first().map(|(_, job)| &job.envelope)
+        let oldest = self.jobs.values().find(|job| job.removal.is_none());
+        oldest.map(|job| &job.envelope)
+    }
+
+    /// Number of messages that were deleted before they were done, at most.
+    pub fn deleted(&self) -> u64 {
+        self.counts.deleted
+    }
+
+    fn unacknowledged(&self) -> usize {
+        self.handed_out.saturating_sub(self.dismissed)
     }
 
     fn pending(&self) -> u64 {

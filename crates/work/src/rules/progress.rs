@@ -48,6 +48,17 @@ impl Progress {
         }
     }
 
+    /// Lets all messages of an epoch behind the seq `last` need work again.
+    pub(crate) fn reopen_after(&mut self, epoch: Epoch, last: u64) {
+        let Some(ranges) = self.settled.get_mut(&epoch) else {
+            return;
+        };
+        let before = std::mem::take(ranges);
+        for (first, through) in before.iter().filter(|(first, _)| *first <= last) {
+            ranges.insert(first, through.min(last));
+        }
+    }
+
     /// Adds a dead letter that is to be worked on again.
     pub(crate) fn add_again(&mut self, place: Place) {
         self.again.insert(place);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bellwether_message::codec::{self, Decode, Encode};
-use bellwether_message::{Epoch, NodeId, Place, Source};
+use bellwether_message::{Epoch, NodeId, Pattern, Place, Source};
 use bellwether_streams::Ranges;
 
 use crate::rules::ring_map::RingMap;
@@ -32,6 +32,12 @@ pub enum Record {
     AwaitsEarlier,
     /// Whether the message of a stream with this number is a dead letter. False once that was sent again, and is done.
     Dead(u64, bool),
+    /// Digest of the settings that have selected the messages of a stream.
+    Selection(u64),
+    /// Highest number of a stream that was handed out and has ended.
+    FinishedLast(u64),
+    /// The messages up to this place are selected by these patterns, which the group had before a change.
+    EarlierPatterns(Place, Vec<String>),
 }
 
 impl Record {
@@ -50,8 +56,9 @@ impl Record {
             Self::Begin(_, Place { epoch, .. })
             | Self::Done(epoch, ..)
             | Self::HandedOut(epoch, ..)
+            | Self::EarlierPatterns(Place { epoch, .. }, _)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
-            Self::AwaitsEarlier | Self::Dead(..) => {}
+            Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) => {}
         }
         self
     }
@@ -76,6 +83,7 @@ pub(crate) struct Changes {
     delivered: RingMap<Place, Delivered>,
     again: Vec<Place>,
     dead: BTreeMap<u64, bool>,
+    finished_last: Option<u64>,
     /// Whether the whole state has to be written, because there were too many changes, or the group began again.
     needs_all: bool,
 }
@@ -115,9 +123,13 @@ impl Changes {
         self.check_size();
     }
 
+    pub(crate) fn on_finished_last(&mut self, number: u64) {
+        self.finished_last = Some(number);
+    }
+
     /// Number of changes that are not in ranges.
     fn len(&self) -> usize {
-        self.delivered.len() + self.again.len() + self.dead.len()
+        self.delivered.len() + self.again.len() + self.dead.len() + usize::from(self.finished_last.is_some())
     }
 
     fn check_size(&mut self) {
@@ -136,7 +148,8 @@ impl Changes {
             .dead
             .iter()
             .map(|(number, is_dead)| Record::Dead(*number, *is_dead));
-        (!changes.needs_all).then(|| dead.chain(records(delivered, &changes.done, changes.again)).collect())
+        let first = dead.chain(changes.finished_last.map(Record::FinishedLast));
+        (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, changes.again)).collect())
     }
 }
 
@@ -176,6 +189,10 @@ pub struct Restored {
     pub(crate) again: Vec<Place>,
     pub(crate) awaits_earlier: bool,
     pub(crate) dead: BTreeSet<u64>,
+    pub(crate) selection: Option<u64>,
+    pub(crate) finished_last: u64,
+    /// Patterns from before changes, by the last message to which they apply.
+    pub(crate) earlier: BTreeMap<Place, Vec<Pattern>>,
 }
 
 impl Restored {
@@ -215,6 +232,12 @@ impl Restored {
                 Record::AwaitsEarlier => this.awaits_earlier = true,
                 Record::Dead(number, true) => drop(this.dead.insert(number)),
                 Record::Dead(number, false) => drop(this.dead.remove(&number)),
+                Record::Selection(digest) => this.selection = Some(digest),
+                Record::FinishedLast(number) => this.finished_last = this.finished_last.max(number),
+                Record::EarlierPatterns(through, patterns) => {
+                    let patterns = patterns.iter().filter_map(|pattern| Pattern::new(pattern).ok());
+                    this.earlier.insert(through, patterns.collect());
+                }
             }
         }
         this.begin.is_some().then_some(this)

@@ -24,8 +24,8 @@ pub struct Selection {
     last: (String, bool),
     /// Selects from the messages that match. `None`: all of them.
     by_content: Option<ByContent>,
-    /// Whether only selected messages are read.
-    is_everything: bool,
+    /// The patterns by which a stream selects the messages that are read; empty for all. `None` without a stream.
+    of_stream: Option<Vec<Pattern>>,
 }
 
 impl fmt::Debug for Selection {
@@ -52,10 +52,10 @@ impl Selection {
         this
     }
 
-    /// Everything that is read, because it was selected before.
-    pub fn everything() -> Self {
+    /// Everything that is read of a stream, which has selected it by these patterns; without any, all its messages.
+    pub fn of_stream(patterns: Vec<Pattern>) -> Self {
         Self {
-            is_everything: true,
+            of_stream: Some(patterns),
             ..Self::default()
         }
     }
@@ -73,8 +73,14 @@ impl Selection {
     }
 
     pub(crate) fn selects(&mut self, envelope: &Envelope) -> bool {
-        (self.is_everything || self.matches(envelope.topic()))
+        (self.of_stream.is_some() || self.matches(envelope.topic()))
             && self.by_content.as_ref().is_none_or(|selects| selects(envelope))
+    }
+
+    /// Whether a stream would select the messages on a topic.
+    pub(crate) fn has_topic_of_stream(&self, topic: &str) -> bool {
+        let patterns = self.of_stream.as_deref().unwrap_or_default();
+        patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(topic))
     }
 
     fn matches(&mut self, topic: &str) -> bool {

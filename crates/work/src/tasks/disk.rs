@@ -226,7 +226,8 @@ impl Disk {
         match journal.wants_rewrite() {
             true => journal.rewrite(groups.definitions().all().filter_map(encode)),
             false if changed.is_empty() => Ok(()),
-            false => journal.append(changed.iter().filter_map(encode)),
+            // Synced before the progress, which is void with the definition from before a rewind.
+            false => journal.store(changed.iter().filter_map(encode)),
         }
     }
 

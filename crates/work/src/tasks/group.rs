@@ -63,6 +63,7 @@ pub(super) struct Surroundings {
     pub(super) changes: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<Disk>,
     pub(super) streams: Arc<dyn Streams>,
+    pub(super) select: fn(&GroupSettings) -> Selection,
 }
 
 impl Surroundings {
@@ -99,6 +100,8 @@ pub(super) struct State {
     scratch: Vec<HandedOut>,
     /// From then on, deleted messages are logged again.
     logs_at: Duration,
+    /// Number of deleted messages in the last log record.
+    logged: u64,
     /// From then on, its stream is told of changes again.
     reports_at: Duration,
     /// Nodes that take jobs.
@@ -135,6 +138,7 @@ impl Group {
             resting: None,
             scratch: Vec::new(),
             logs_at: Duration::ZERO,
+            logged: 0,
             reports_at: Duration::ZERO,
             takers: Vec::new(),
             other_zones: OtherZones::default(),
@@ -234,18 +238,23 @@ impl Group {
     fn continue_on_disk(&self, state: &mut State, restored: Option<Restored>) {
         state.is_on_disk = true;
         state.dispatcher.record_changes();
-        if let Some(restored) = restored {
+        if let Some(mut restored) = restored {
+            for (through, patterns) in std::mem::take(&mut restored.earlier) {
+                let selection = (self.node.select)(&GroupSettings::new(self.instance, patterns.clone()));
+                state.dispatcher.add_earlier(through, patterns, selection);
+            }
             state.dispatcher.restore(restored);
             let store = self.node.broker.store(self.instance);
             let may_get_earlier = store.is_some_and(|store| store.may_get_more());
-            state.start = match state.dispatcher.awaits_earlier() && !may_get_earlier {
-                // They are restored: the group begins at the place in its definition.
-                true => state.start.map(|(start, _)| (start, true)),
-                false => {
-                    let place = state.dispatcher.next_to_read(Place::FIRST);
-                    Some((Start { place, since: None }, true))
-                }
-            };
+            state.start =
+                match state.dispatcher.is_beginning() || (state.dispatcher.awaits_earlier() && !may_get_earlier) {
+                    // They are restored, or the state is void: the group begins at the place in its definition.
+                    true => state.start.map(|(start, _)| (start, true)),
+                    false => {
+                        let place = state.dispatcher.next_to_read(Place::FIRST);
+                        Some((Start { place, since: None }, true))
+                    }
+                };
         }
     }
 
@@ -280,13 +289,21 @@ impl Group {
         state.dispatcher.all_records(state.change)
     }
 
-    /// Applies new settings, to all messages that were not read yet.
+    /// Applies new settings.
     pub(super) fn change_settings(&self, settings: GroupSettings, selection: Selection) {
         self.change(|state, _| {
-            // Messages that the earlier patterns have left out are not read, whatever the new ones match.
+            // Messages that the earlier patterns have left out need not be read.
             self.pass_others(state);
+            // Before the watch changes: it leaves out later messages that the new patterns do not match.
+            let newest = Place {
+                epoch: self.node.own().epoch,
+                seq: self.node.broker.head(self.instance),
+            };
             self.watch.set_patterns(selection.patterns());
-            state.dispatcher.change_settings(settings, selection);
+            let start = state.dispatcher.change_settings(settings, selection, newest);
+            if start.is_some() {
+                (state.start, state.next, state.has_begun) = (start, Place::FIRST, false);
+            }
             state.is_unchanged = false;
         });
         // A message that was published meanwhile has woken nobody if only the new patterns match it.
@@ -326,6 +343,7 @@ impl Group {
             begun.await;
         }
         self.count_stream(feed.as_ref()).await;
+        self.change(|state, _| state.dispatcher.drop_removed());
         Some(self.metrics())
     }
 
@@ -357,8 +375,8 @@ impl Group {
 
     /// Counts the messages of its stream that are not read yet.
     pub(super) async fn count_stream(&self, feed: &dyn StreamFeed) {
-        let selection = self.selection();
         loop {
+            let selection = self.selection();
             let next = self.lock().next;
             let from = next.seq.max(selection.after.unwrap_or_default() + 1);
             let newest_through = selection.newest_through.unwrap_or_default();
@@ -367,7 +385,7 @@ impl Group {
                 return;
             };
             let mut state = self.lock();
-            if state.next == next {
+            if state.next == next && state.dispatcher.settings().has_selection_of(&selection) {
                 let last = Place { seq: last, ..next };
                 // After a restart, some of them may be done.
                 let done = state.dispatcher.count_done(next, last.seq);

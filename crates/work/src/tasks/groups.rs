@@ -10,6 +10,7 @@ use std::time::Duration;
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Feature, Lane, Mesh, Supervisor, WorkStream};
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, NodeId, Timestamp};
 use bellwether_store::states::StateFolder;
 use tokio::sync::{Notify, mpsc, watch};
@@ -37,7 +38,7 @@ pub struct Groups(pub(super) Arc<Inner>);
 pub struct Messages {
     /// The streams on which groups can work.
     pub streams: Arc<dyn Streams>,
-    /// Selects the messages of a group that works on an instance, or leaves out captured messages of a stream.
+    /// Selects the messages of a group.
     pub select: fn(&GroupSettings) -> Selection,
 }
 
@@ -45,7 +46,6 @@ pub struct Messages {
 pub(super) struct Inner {
     node: Surroundings,
     supervisor: Supervisor,
-    select: fn(&GroupSettings) -> Selection,
     table: Mutex<Table>,
     /// Notified when this node has changed a definition.
     changed_here: Notify,
@@ -83,20 +83,28 @@ impl Groups {
             changes: Arc::new(watch::Sender::new(())),
             disk: Arc::new(disk),
             streams: messages.streams,
+            select: messages.select,
         };
         let this = Self(Arc::new(Inner {
             node,
             supervisor: supervisor.clone(),
-            select: messages.select,
             table: Mutex::default(),
             changed_here: Notify::new(),
         }));
         {
             let mut table = this.lock();
+            // The journal has earlier versions, too. Applied in turn, they would repeat each rewind.
+            let mut names = BTreeSet::new();
             for definition in definitions {
                 let name = definition.name.clone();
                 table.definitions.learn(definition);
-                this.apply(&mut table, &name, ChangeFrom::Disk);
+                if is_planted(Planted::RewindRepeated) {
+                    this.apply(&mut table, &name, ChangeFrom::Disk);
+                }
+                names.insert(name);
+            }
+            for name in &names {
+                this.apply(&mut table, name, ChangeFrom::Disk);
             }
         }
         if this.all().iter().any(|group| group.lock().is_on_disk) {

@@ -21,6 +21,9 @@ const QUICK_COUNT: Duration = Duration::from_millis(20);
 const COUNT_PAUSE: u32 = 20;
 /// Pause before messages are removed again that could not be removed.
 const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// Shortest pause between two searches for jobs whose messages were removed. A stream with limits removes one with each
+/// append. No such job is handed out meanwhile.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The messages that the task of a group reads, in their order.
 #[derive(Debug)]
@@ -46,6 +49,9 @@ pub(super) struct GroupStream {
     /// When messages may be counted again, after a count that took long; and whether there is something to count.
     count_at: Option<Instant>,
     is_uncounted: bool,
+    /// When the jobs may be searched for removed messages again, and whether that is necessary.
+    search_at: Instant,
+    needs_search: bool,
 }
 
 impl Source {
@@ -64,6 +70,8 @@ impl Source {
                 remove_at: None,
                 count_at: None,
                 is_uncounted: false,
+                search_at: Instant::now(),
+                needs_search: false,
             })),
         }
     }
@@ -158,11 +166,11 @@ impl Source {
 
     /// Drops the jobs of a group whose messages were removed since.
     pub(super) fn drop_removed(&mut self, group: &Group) {
-        if let Self::Stream(stream) = self
-            && let Some(feed) = &mut stream.feed
-            && feed.has_removed()
-        {
-            group.change(|state, _| state.dispatcher.on_removed(|message| feed.is_removed(message)));
+        let Self::Stream(stream) = self else { return };
+        stream.needs_search |= stream.feed.as_mut().is_some_and(|feed| feed.has_removed());
+        if stream.needs_search && stream.search_at <= Instant::now() {
+            group.change(|state, _| state.dispatcher.drop_removed());
+            (stream.search_at, stream.needs_search) = (Instant::now() + SEARCH_INTERVAL, false);
         }
     }
 
@@ -173,18 +181,22 @@ impl Source {
             // Otherwise the removal fails, and is tried again.
             let _ = stream.open(group).await;
         }
-        let Some(feed) = stream.feed.as_ref().filter(|feed| feed.removes_done()) else {
+        if stream.feed.as_ref().is_some_and(|feed| !feed.removes_done()) {
             return group.lock().dispatcher.stop_collecting();
-        };
+        }
         let finished = {
             let mut state = group.lock();
-            let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
-            state.dispatcher.collect_finished(begins);
+            // Without a feed, it is about to read again after a change, while workers go on.
+            if stream.feed.is_some() {
+                let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
+                state.dispatcher.collect_finished(begins);
+            }
             state.dispatcher.take_finished()
         };
         finished
             .iter()
             .for_each(|(first, last)| stream.left.insert(first, last));
+        let Some(feed) = &stream.feed else { return };
         if stream.left.is_empty() || stream.remove_at.is_some_and(|at| at > Instant::now()) {
             return;
         }
@@ -204,7 +216,8 @@ impl Source {
             Self::Own { .. } => group.watch.changed().await,
             Self::Stream(stream) => {
                 let count_at = stream.count_at.filter(|_| stream.is_uncounted);
-                let due = stream.remove_at.into_iter().chain(count_at).min();
+                let search_at = stream.needs_search.then_some(stream.search_at);
+                let due = [stream.remove_at, count_at, search_at].into_iter().flatten().min();
                 let is_due = async {
                     match due {
                         Some(at) => sleep_until(at).await,
@@ -228,6 +241,15 @@ impl GroupStream {
     async fn open(&mut self, group: &Group) -> io::Result<Option<&mut Box<dyn StreamFeed>>> {
         if self.feed.as_ref().is_none_or(|feed| feed.has_ended()) {
             self.feed = group.feed().await?;
+            if let Some(feed) = &self.feed {
+                let dispatcher = &mut group.lock().dispatcher;
+                dispatcher.set_removals(feed.removals());
+                // Before the first job can be done.
+                if feed.removes_done() {
+                    dispatcher.collect_finished(false);
+                }
+                self.needs_search = true;
+            }
         }
         Ok(self.feed.as_mut())
     }

@@ -9,7 +9,7 @@ use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
 use tokio::sync::watch;
 
-use crate::rules::dispatcher::JobEnd;
+use crate::rules::dispatcher::{JobEnd, Removals};
 
 /// The progress of the groups of a stream: the encoded records of each, by its name.
 pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
@@ -83,11 +83,11 @@ pub trait StreamFeed: Debug + Send + Sync {
     /// Removes messages that are done.
     async fn remove(&self, done: &Ranges) -> io::Result<()>;
 
-    /// Whether messages were removed since the last call.
+    /// Whether messages may have been removed since the last call, in whatever way.
     fn has_removed(&mut self) -> bool;
 
-    /// Whether a message was removed from the stream.
-    fn is_removed(&self, message: &Envelope) -> bool;
+    /// Finds out whether messages were removed. It does not keep the stream open.
+    fn removals(&self) -> Box<dyn Removals>;
 
     /// Waits until something was appended or removed since the last read. Cancel safe.
     async fn changed(&mut self);

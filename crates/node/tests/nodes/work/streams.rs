@@ -5,30 +5,30 @@ use bellwether_tests::deadline::eventually;
 
 use super::*;
 
-fn orders() -> StreamName {
+pub(super) fn orders() -> StreamName {
     StreamName::new("orders").unwrap()
 }
 
-async fn create_stream(node: &Node) {
+pub(super) async fn create_stream(node: &Node) {
     let settings = StreamSettings::new(EVENTS, [pattern("orders:*")]);
     assert!(node.streams().set(&orders(), settings).await.unwrap());
 }
 
-async fn append(node: &Node, topic: &str, text: &str) -> u64 {
+pub(super) async fn append(node: &Node, topic: &str, text: &str) -> u64 {
     let append = Append::new(draft(topic, text), Expect::Any);
     let appended = soon("an answer", node.streams().append(&orders(), append)).await;
     appended.unwrap().last
 }
 
 /// A group that works on all messages of the stream.
-fn all() -> GroupSettings {
+pub(super) fn all() -> GroupSettings {
     let mut settings = GroupSettings::of_stream(orders());
     settings.begin = GroupBegin::Earliest;
     settings
 }
 
 /// Messages that wait, and that workers have, as any node counts them.
-async fn waiting(node: &Node, group: &GroupName) -> (u64, u64) {
+pub(super) async fn waiting(node: &Node, group: &GroupName) -> (u64, u64) {
     let (figures, silent) = node.mesh_group_figures(group).await.unwrap();
     assert_eq!(silent, []);
     (figures.pending, figures.unacknowledged)
@@ -162,7 +162,7 @@ async fn a_group_goes_on_after_a_restart_of_the_home() {
 }
 
 /// Numbers of the messages that a stream still has.
-async fn left(node: &Node) -> Vec<u64> {
+pub(super) async fn left(node: &Node) -> Vec<u64> {
     let page = node.streams().read(&orders(), &ReadStream::new([])).await.unwrap();
     page.messages.iter().map(|message| message.number).collect()
 }

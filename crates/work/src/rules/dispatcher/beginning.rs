@@ -58,7 +58,10 @@ impl Dispatcher {
             ends: std::mem::take(&mut self.ends),
             changes: self.changes.as_ref().map(|_| Changes::all()),
             progress: Progress::new(start.place),
+            earlier: std::mem::take(&mut self.earlier),
+            removals: self.removals.take(),
             since: start.since,
+            first_since: start.since,
             is_beginning: start.since.is_some(),
             ..Self::new(self.settings.clone(), Selection::default())
         };

@@ -69,6 +69,9 @@ impl Dispatcher {
         if self.settings.is_step {
             return self.fail_step(place, reason);
         }
+        if self.drop_if_removed(place) {
+            return;
+        }
         if let Some(job) = self.jobs.get_mut(&place) {
             job.stage = Stage::Dead { reason };
             self.dead.push_back(place);

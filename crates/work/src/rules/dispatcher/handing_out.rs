@@ -36,7 +36,9 @@ pub struct HandedOut {
 impl Dispatcher {
     /// Whether a job can be handed out now.
     pub fn has_jobs(&self) -> bool {
-        self.pause.is_none() && !self.ready.is_empty() && self.handed_out < self.settings.max_unacknowledged as usize
+        self.pause.is_none()
+            && !self.ready.is_empty()
+            && self.unacknowledged() < self.settings.max_unacknowledged as usize
     }
 
     /// Whether jobs wait for a worker, or messages that are not read yet.
@@ -73,6 +75,9 @@ impl Dispatcher {
             let Some((place, ())) = self.ready.pop_first() else {
                 return;
             };
+            if self.drop_if_removed(place) {
+                continue;
+            }
             let Some(job) = self.jobs.get_mut(&place) else { continue };
             if job.expires_at.is_some_and(|at| at <= now.time) {
                 self.settle(place);

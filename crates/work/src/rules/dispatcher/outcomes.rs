@@ -53,6 +53,9 @@ impl Dispatcher {
             return true;
         }
         self.handed_out -= 1;
+        if outcome == Outcome::Answered(Answer::Done) {
+            self.take_removal(place);
+        }
         match outcome {
             _ if is_done => self.finish(place),
             // The last two were handled above.
@@ -122,6 +125,7 @@ impl Dispatcher {
             self.note_end(place, JobEnd::Done);
             self.settle_range(place.epoch, place.seq, place.seq);
             self.note_finished(place);
+            self.note_handed_out(place);
             return true;
         }
         let known = self.restored.get_mut(&place);
@@ -267,6 +271,10 @@ impl Dispatcher {
 
     /// Removes a job that a worker is done with.
     pub(super) fn finish(&mut self, place: Place) {
+        self.note_handed_out(place);
+        if let Some(removal) = self.take_removal(place) {
+            return self.drop_job(place, removal);
+        }
         self.counts.acknowledged += 1;
         self.note_end(place, JobEnd::Done);
         if self.progress.is_again(place) {
@@ -278,12 +286,24 @@ impl Dispatcher {
     /// Removes a job for good, and lets the next one with its key be handed out.
     pub(super) fn settle(&mut self, place: Place) {
         self.settle_range(place.epoch, place.seq, place.seq);
-        let Some(job) = self.jobs.remove(&place) else { return };
-        self.note_finished(place);
+        if self.remove_job(place) {
+            self.note_finished(place);
+        }
+    }
+
+    /// Removes a job from memory, and lets the next one with its key be handed out. Returns whether it was there.
+    pub(super) fn remove_job(&mut self, place: Place) -> bool {
+        let Some(job) = self.jobs.remove(&place) else {
+            return false;
+        };
+        if job.deliveries > 0 {
+            self.note_handed_out(place);
+        }
         self.bytes -= job.envelope.cost();
         if let Some(key) = job.key {
             self.hand_out_next(&key, place);
         }
+        true
     }
 
     /// Records that messages need no more work.

@@ -1,12 +1,9 @@
 //! Selects the messages of its node that a dispatcher takes, and how many at a time.
 
-use std::sync::Arc;
-
 use bellwether_message::{Envelope, Epoch, Place};
 
 use super::{Dispatcher, Job, Stage};
 use crate::rules::ahead::Ahead;
-use crate::rules::dead_letter::original_topic;
 use crate::rules::job::place_of;
 use crate::rules::now::Now;
 
@@ -65,7 +62,7 @@ impl Dispatcher {
             if self.since.is_some_and(|since| since.is_over(envelope)) {
                 (self.since, self.is_beginning) = (None, false);
             }
-            let matches = self.selection.selects(envelope);
+            let matches = self.selects(place, envelope);
             if matches {
                 self.ahead.take();
             }
@@ -106,18 +103,6 @@ impl Dispatcher {
         self.settle_range(epoch, next, through);
         self.on_read(envelopes, now);
         self.ahead.pass(Place { epoch, seq: through });
-    }
-
-    /// Drops jobs whose messages were removed since they were read, except those that workers have.
-    pub fn on_removed(&mut self, is_removed: impl Fn(&Envelope) -> bool) {
-        let waits = |job: &Job| matches!(job.stage, Stage::Ready | Stage::Behind | Stage::Delayed { .. });
-        let jobs = self.jobs.iter();
-        let removed = jobs.filter(|(_, job)| waits(job) && is_removed(&job.envelope));
-        let removed: Vec<Place> = removed.map(|(place, _)| place).collect();
-        for place in removed {
-            self.withdraw(place);
-            self.settle(place);
-        }
     }
 
     /// Sets how many messages wait behind those that were read. `last` is the last one that was counted.
@@ -162,9 +147,12 @@ impl Dispatcher {
         let Some(last) = envelopes.last().map(place_of) else {
             return;
         };
-        let is_open =
-            |envelope: &&Envelope| self.selection.selects(envelope) && !self.progress.is_settled(place_of(envelope));
-        self.ahead.add(last, envelopes.iter().filter(is_open).count() as u64);
+        let open = envelopes.iter().filter(|envelope| {
+            let place = place_of(envelope);
+            self.selects(place, envelope) && !self.progress.is_settled(place)
+        });
+        let open = open.count() as u64;
+        self.ahead.add(last, open);
     }
 
     /// Records that messages were deleted before they were read. Returns how many of them may have been wanted.
@@ -184,6 +172,7 @@ impl Dispatcher {
     pub fn forget_done(&mut self, reading: Place) {
         let oldest = self.jobs.first().map_or(reading, |(place, _)| place);
         self.progress.forget_before(oldest.min(reading));
+        self.earlier.retain(|earlier| earlier.through >= oldest.min(reading));
     }
 
     /// Lets a dead letter of this node be worked on.
@@ -216,10 +205,7 @@ impl Dispatcher {
             self.note_finished(place);
             return self.settle_range(place.epoch, place.seq, place.seq);
         }
-        let order = self.settings.order_by.as_ref();
-        let key: Option<Arc<str>> = order
-            .and_then(|order| order.of(original_topic(&envelope), &envelope))
-            .map(Arc::from);
+        let key = self.key_of(&envelope);
         let is_first = key.as_ref().is_none_or(|key| self.lines.add(key, place));
         let before = self.restored.remove(&place);
         let deliveries = before.as_ref().map_or(0, |before| before.deliveries);
@@ -230,6 +216,7 @@ impl Dispatcher {
             deliveries,
             late: 0,
             is_done: false,
+            removal: None,
             has_given_up: false,
             key,
             expires_at,

@@ -1,6 +1,6 @@
 //! The state of a dispatcher on disk: the changes to write there, and the state to continue after a restart.
 
-use bellwether_message::Place;
+use bellwether_message::{Pattern, Place};
 
 use super::{Dispatcher, Stage};
 use crate::rules::progress::Progress;
@@ -18,6 +18,14 @@ impl Dispatcher {
         (self.since, self.is_beginning) = (None, false);
         self.awaits_earlier = restored.awaits_earlier;
         (self.progress, self.buried) = (Progress::new(begin), restored.dead);
+        self.finished_last = match restored.selection {
+            Some(_) => restored.finished_last,
+            // Earlier versions do not tell messages that are done from messages that they have passed.
+            None => {
+                let of_stream = restored.done.iter().filter(|(epoch, ..)| *epoch == Place::FIRST.epoch);
+                of_stream.map(|(.., last)| *last).max().unwrap_or_default()
+            }
+        };
         for (epoch, first, last) in restored.done {
             self.progress.settle(epoch, first, last);
         }
@@ -25,6 +33,13 @@ impl Dispatcher {
         self.restored = restored.delivered;
         self.restored.retain(|place, _| !self.progress.is_settled(*place));
         self.has_begun = true;
+        // The state may be older than the last change of the settings, above all if it comes from another home.
+        if restored
+            .selection
+            .is_some_and(|digest| digest != self.selection_digest())
+        {
+            self.select_again();
+        }
     }
 
     /// Whether there are changes to store.
@@ -49,6 +64,14 @@ impl Dispatcher {
         let unread = unread.map(|(place, known)| (*place, known.deliveries, known.to.as_deref()));
         let mut all = vec![Record::Begin(change, begin)];
         all.extend(self.awaits_earlier.then_some(Record::AwaitsEarlier));
+        if self.settings.stream.is_some() {
+            all.push(Record::Selection(self.selection_digest()));
+            all.push(Record::FinishedLast(self.finished_last));
+        }
+        all.extend(self.earlier.iter().map(|earlier| {
+            let patterns = earlier.patterns.iter().map(Pattern::to_string);
+            Record::EarlierPatterns(earlier.through, patterns.collect())
+        }));
         all.extend(self.buried.iter().map(|number| Record::Dead(*number, true)));
         all.extend(records(jobs.chain(unread), done, again.iter().copied()));
         all

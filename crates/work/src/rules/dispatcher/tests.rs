@@ -344,7 +344,7 @@ fn a_paused_group_hands_out_nothing_until_its_time() {
     settings.ack_wait = Duration::from_secs(1);
     settings.later_ack_waits = vec![Duration::from_secs(5), Duration::from_secs(9)];
     let selection = Selection::new(&settings.patterns);
-    dispatcher.change_settings(settings.clone(), selection);
+    dispatcher.change_settings(settings.clone(), selection, Place::FIRST);
     dispatcher.on_read(&[feed.message("jobs:1")], NOW);
     assert_eq!(hand_out(&mut dispatcher, "b"), []);
     assert!(!dispatcher.has_jobs());

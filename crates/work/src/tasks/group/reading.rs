@@ -51,6 +51,7 @@ impl Group {
             if let Some((start, keeps_done)) = state.start.take() {
                 return Task::Start(start, keeps_done);
             }
+            self.log_deleted(state, now.elapsed);
             state.dispatcher.tick(now);
             state.pool.tick(now);
             let dead: Vec<Dead> = std::iter::from_fn(|| state.dispatcher.take_dead()).collect();
@@ -122,6 +123,7 @@ impl Group {
     pub(crate) fn restart(&self, start: Start, change: u64, keeps_done: bool) {
         self.change(|state, _| {
             if !keeps_done {
+                state.dispatcher.forget_earlier();
                 state.dispatcher.rewind(start);
             }
             state.start = Some((start, keeps_done));
@@ -173,27 +175,30 @@ impl Group {
             }
             Part::Deleted { epoch, first, last } => {
                 state.next = Place::after(epoch, last);
-                let lost = self.on_deleted(state, Place { epoch, seq: first }, last);
-                if lost > 0 && state.logs_at <= now.elapsed {
-                    state.logs_at = now.elapsed + LOG_INTERVAL;
-                    tracing::warn!(
-                        target: LOG_TARGET,
-                        group = %self.name, messages = state.dispatcher.metrics().deleted,
-                        "messages were deleted before the group has worked on them: it has too few workers, or they are kept too shortly"
-                    );
-                }
+                self.on_deleted(state, Place { epoch, seq: first }, last);
             }
         });
     }
 
-    /// Records that messages were deleted before they were read, from `next` to the seq `last`. Returns how many of them
-    /// may have matched.
-    fn on_deleted(&self, state: &mut State, mut next: Place, last: u64) -> u64 {
+    fn log_deleted(&self, state: &mut State, now: Duration) {
+        let messages = state.dispatcher.deleted();
+        if messages > state.logged && state.logs_at <= now {
+            (state.logged, state.logs_at) = (messages, now + LOG_INTERVAL);
+            tracing::warn!(
+                target: LOG_TARGET,
+                group = %self.name, messages,
+                "messages were deleted before the group has worked on them: it has too few workers, or they are kept too shortly"
+            );
+        }
+    }
+
+    /// Records that messages were deleted before they were read, from `next` to the seq `last`.
+    fn on_deleted(&self, state: &mut State, mut next: Place, last: u64) {
         if !state.dispatcher.has_begun() {
             // Nothing that was deleted before counts as lost, so it does not matter what matched.
-            return state.dispatcher.on_deleted(next.epoch, next.seq, last);
+            state.dispatcher.on_deleted(next.epoch, next.seq, last);
+            return;
         }
-        let mut lost = 0;
         while next.seq <= last {
             let (matching, count) = self.next_match(next);
             if matching > next {
@@ -202,10 +207,9 @@ impl Group {
             next.seq = matching.seq.saturating_add(count as u64);
             if matching.seq <= last {
                 let end = last.min(next.seq - 1);
-                lost += state.dispatcher.on_deleted(next.epoch, matching.seq, end);
+                state.dispatcher.on_deleted(next.epoch, matching.seq, end);
             }
         }
-        lost
     }
 
     /// Hands out the dead letter at this place in the feeds of this node.

@@ -55,10 +55,7 @@ impl Groups {
             table.running.remove(name);
         }
         if let Some((settings, started)) = defined {
-            let selection = match settings.stream_id {
-                Some(_) if settings.done_before.is_empty() => Selection::everything(),
-                _ => (self.0.select)(&settings),
-            };
+            let selection = (self.0.node.select)(&settings);
             match table.running.get_mut(name) {
                 Some(running) => {
                     let group = &running.group;
