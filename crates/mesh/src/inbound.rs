@@ -442,10 +442,9 @@ async fn try_answer(
         [QUESTION, ..] => questions::answer(shared, &request, send, recv).await,
         [WORK_REQUEST] => {
             if let Some(work_streams) = &shared.work_streams {
+                let stream = WorkStream::new(peer.clone(), is_from_other_zone, &asker.connection, (send, recv));
                 // If the node stops, there is no receiver any more, and dropping the stream closes it.
-                let _ = work_streams
-                    .send(WorkStream::new(peer.clone(), is_from_other_zone, send, recv))
-                    .await;
+                let _ = work_streams.send(stream).await;
             }
             Ok(())
         }

@@ -9,9 +9,10 @@ use bellwether_message::{NodeId, Opener, Source, StreamHeader, VerifyError};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use bytes::Bytes;
-use quinn::{RecvStream, SendStream};
+use quinn::{Connection, RecvStream, SendStream};
 
 use crate::control_stream;
+use crate::identity::certified_features;
 use crate::mesh::Mesh;
 
 /// The request that opens a work stream. Requests of replays begin with the number of an instance.
@@ -24,6 +25,8 @@ pub struct WorkStream {
     pub peer: Source,
     /// Whether it is in another zone.
     pub is_in_other_zone: bool,
+    /// Whether its version has streams with a home. The connection shows that, even before the peer is a member here.
+    pub knows_streams: bool,
     /// Sends to it.
     pub writer: WorkWriter,
     /// Receives from it.
@@ -39,10 +42,18 @@ pub struct WorkWriter(SendStream);
 pub struct WorkReader(RecvStream);
 
 impl WorkStream {
-    pub(crate) fn new(peer: Source, is_in_other_zone: bool, send: SendStream, recv: RecvStream) -> Self {
+    /// `connection` leads to the peer or, if the peer is in another zone, to a relay.
+    pub(crate) fn new(
+        peer: Source,
+        is_in_other_zone: bool,
+        connection: &Connection,
+        (send, recv): (SendStream, RecvStream),
+    ) -> Self {
         Self {
             peer,
             is_in_other_zone,
+            // Streams came together with questions, and before zones.
+            knows_streams: is_in_other_zone || certified_features(connection).has(Feature::Questions),
             writer: WorkWriter(send),
             reader: WorkReader(recv),
         }
@@ -93,11 +104,11 @@ impl Mesh {
     pub async fn open_work_stream(&self, node: &NodeId, lane: Lane) -> Result<WorkStream, NoWorkStream> {
         if let Some(other) = self.shared.in_other_zone(node) {
             let opened = other.open(&self.shared, node, lane).await;
-            let (_, mut send, recv) = opened.ok_or(NoWorkStream::NotLinked)?;
+            let (connection, mut send, recv) = opened.ok_or(NoWorkStream::NotLinked)?;
             let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
             requested.map_err(|_| NoWorkStream::NotLinked)?;
             let (node, epoch) = (node.clone(), other.epoch);
-            return Ok(WorkStream::new(Source { node, epoch }, true, send, recv));
+            return Ok(WorkStream::new(Source { node, epoch }, true, &connection, (send, recv)));
         }
         let session = self.shared.links.to_node(node).ok_or(NoWorkStream::NotLinked)?;
         if !session.features.has(Feature::Work) {
@@ -111,7 +122,7 @@ impl Mesh {
         let (mut send, recv) = connection.open_bi().await.map_err(|err| not_linked(&err))?;
         let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
         requested.map_err(|err| not_linked(&err))?;
-        Ok(WorkStream::new(session.peer.clone(), false, send, recv))
+        Ok(WorkStream::new(session.peer.clone(), false, &connection, (send, recv)))
     }
 
     /// Returns the opener that verifies messages under this header.

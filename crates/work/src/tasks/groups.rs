@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Feature, Lane, Mesh, Supervisor, WorkStream};
+use bellwether_mesh::{Lane, Mesh, Supervisor, WorkStream};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Instance, NodeId, Timestamp};
+use bellwether_message::{Instance, Timestamp};
 use bellwether_store::states::StateFolder;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -137,21 +137,6 @@ impl Groups {
         }
         supervisor.spawn_forever("work groups of streams", this.clone().follow_streams());
         this
-    }
-
-    /// The group for a node that takes jobs, if it understands them: earlier versions know no streams.
-    pub(super) fn get_for(&self, name: &GroupName, taker: &NodeId) -> Option<Arc<Group>> {
-        let group = self.get(name).ok();
-        group.filter(|group| group.stream().is_none() || self.can_tell_answers(taker))
-    }
-
-    /// Whether a node can be told that its job was answered through another one. Earlier versions would end the stream;
-    /// their worker gets the next job once its time is over.
-    pub(super) fn can_tell_answers(&self, taker: &NodeId) -> bool {
-        let origins = self.0.node.origins.as_ref();
-        let features = origins.and_then(|origins| origins.mesh.features(taker));
-        // It came with the same version.
-        features.is_some_and(|features| features.has(Feature::Questions))
     }
 
     pub(super) fn broker(&self) -> &Broker {

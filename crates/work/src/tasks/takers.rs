@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bellwether_broker::Broker;
 use bellwether_mesh::{Supervisor, WorkStream, WorkStreamClosed};
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Instance, KeyId, Sealer, Source};
 use bytes::BytesMut;
 use tokio::sync::{Notify, mpsc};
@@ -43,6 +44,9 @@ pub(super) async fn run(groups: Groups, mut streams: mpsc::Receiver<WorkStream>,
 struct Taker {
     source: Arc<Source>,
     is_in_other_zone: bool,
+    /// Whether its version has streams. Earlier versions can verify no job of a stream, and end the work stream when
+    /// they are told that a job was answered through another node; their worker gets the next job once its time is over.
+    knows_streams: bool,
     /// Notified when a group has jobs.
     signal: Arc<Notify>,
     groups: Vec<Taken>,
@@ -66,12 +70,17 @@ async fn serve(groups: &Groups, stream: WorkStream) -> Result<(), &'static str> 
     let WorkStream {
         peer,
         is_in_other_zone,
+        knows_streams,
         mut writer,
         mut reader,
     } = stream;
+    let is_forgotten = is_planted(Planted::FarHomeForgotten)
+        && is_in_other_zone
+        && (groups.origins()).is_some_and(|origins| origins.mesh.features(&peer.node).is_none());
     let mut taker = Taker {
         source: Arc::new(peer),
         is_in_other_zone,
+        knows_streams: knows_streams && !is_forgotten,
         signal: Arc::default(),
         groups: Vec::new(),
         jobs: JobWriter::new(groups.broker().clone()),
@@ -82,7 +91,7 @@ async fn serve(groups: &Groups, stream: WorkStream) -> Result<(), &'static str> 
     let mut frames = Frames::default();
     let lost = |WorkStreamClosed| "the link is lost";
     loop {
-        taker.hand_out(groups);
+        taker.hand_out();
         if !taker.out.is_empty() {
             writer.write(taker.out.split().freeze()).await.map_err(lost)?;
             continue;
@@ -111,7 +120,7 @@ impl Taker {
             FromTaker::Group(name) => {
                 let name = GroupName::new(&name).map_err(|_| "the name of a group is invalid")?;
                 self.groups.push(Taken {
-                    group: groups.get_for(&name, &self.source.node),
+                    group: group_for(groups, &name, self.knows_streams),
                     name,
                     held: Vec::new(),
                     is_joined: false,
@@ -190,7 +199,7 @@ impl Taker {
     /// Looks again for groups that were not known, or were deleted.
     fn find_groups(&mut self, groups: &Groups) {
         for (number, taken) in self.groups.iter_mut().enumerate() {
-            let group = groups.get_for(&taken.name, &self.source.node);
+            let group = group_for(groups, &taken.name, self.knows_streams);
             let is_same = match (&group, &taken.group) {
                 (Some(one), Some(other)) => Arc::ptr_eq(one, other),
                 (None, None) => true,
@@ -208,13 +217,13 @@ impl Taker {
     }
 
     /// Hands out the requested jobs, as far as there are any, and up to a limit in bytes.
-    fn hand_out(&mut self, groups: &Groups) {
+    fn hand_out(&mut self) {
         for (number, taken) in self.groups.iter().enumerate().filter(|(_, taken)| taken.is_joined) {
             let Some(group) = &taken.group else { continue };
             let number = number as u32;
             while self.out.len() < WRITE_BYTES {
                 let ToTaker { answered, jobs, notice } = group.hand_out_to(&self.signal, JOBS_AT_ONCE);
-                if !answered.is_empty() && groups.can_tell_answers(&self.source.node) {
+                if self.knows_streams {
                     for (job, goes_on) in answered {
                         frame::put(&FromOrigin::Answered(number, job, goes_on), &[], &mut self.out);
                     }
@@ -232,6 +241,12 @@ impl Taker {
             }
         }
     }
+}
+
+/// The group with this name, unless it is of a stream and the taker knows no streams.
+fn group_for(groups: &Groups, name: &GroupName, knows_streams: bool) -> Option<Arc<Group>> {
+    let group = groups.get(name).ok();
+    group.filter(|group| knows_streams || group.stream().is_none())
 }
 
 impl Taken {
