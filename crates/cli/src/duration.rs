@@ -5,19 +5,30 @@ use std::time::Duration;
 
 use bellwether_text::quantity::{self, Unit};
 
+use crate::failure::print_warnings;
+
 /// Longest duration: a year. A longer one is a typing error and would overflow clocks.
 const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Parses a number with a unit, such as `ms`, `s`, `m`, `h` or `d`.
+/// Parses a number with a unit, such as `ms`, `s`, `m`, `h` or `d`. Prints a warning if its spelling is unusual.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let duration = quantity::duration(text).ok_or_else(|| {
         format!("`{text}` is not a duration; write a number and a unit, such as `5s`, `500ms`, `2m` or `1h`")
     })?;
+    print_warnings(Unit::Milliseconds.warning(text));
     match !duration.is_zero() && duration <= MAX_DURATION {
         true => Ok(duration),
         false => Err(format!(
             "`{text}` is out of range; write a duration from `1ms` to a year, `8760h`"
         )),
+    }
+}
+
+/// Parses an element of a list. Terms in an unusual order, `1s 10s 5m`, are refused: they may be further elements.
+pub(crate) fn parse_in_list(text: &str) -> Result<Duration, String> {
+    match Unit::Milliseconds.warning(text) {
+        Some(_) => Err(format!("`{text}` may be one duration or several")),
+        None => parse(text),
     }
 }
 
@@ -34,6 +45,7 @@ pub(crate) fn milliseconds(text: &str) -> Result<u64, String> {
 
 /// Parses a number of seconds within a range, or a duration with its unit.
 pub(crate) fn seconds(text: &str, range: RangeInclusive<u64>) -> Result<Duration, String> {
+    print_warnings(Unit::Seconds.warning(text));
     let seconds = Unit::Seconds.parse(text).filter(|seconds| range.contains(seconds));
     seconds.map(Duration::from_secs).ok_or_else(|| {
         let (min, max) = range.into_inner();

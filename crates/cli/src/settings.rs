@@ -58,7 +58,9 @@ fn argument((key, form, flag): (&'static str, Form, Flag)) -> Arg {
     let argument = Arg::new(key).long(flag.name).help(flag.help);
     match form {
         Form::Flag => return argument.action(ArgAction::SetTrue),
-        Form::Number => argument.value_parser(duration::milliseconds),
+        Form::Number => {
+            argument.value_parser(|text: &str| duration::milliseconds(text).map(|ms| (ms, text.to_owned())))
+        }
         Form::Path => argument.value_parser(value_parser!(PathBuf)),
         Form::Texts => argument.action(ArgAction::Append),
         _ => argument,
@@ -72,7 +74,12 @@ impl FromArgMatches for Settings {
         for (key, form, _) in Layer::flags() {
             let given = match form {
                 Form::Flag => matches.get_flag(key).then_some(Value::Flag(true)),
-                Form::Number => matches.get_one(key).copied().map(Value::Number),
+                Form::Number => {
+                    if let Some((number, text)) = matches.get_one::<(u64, String)>(key) {
+                        flags.set_number_flag(key, *number, text);
+                    }
+                    continue;
+                }
                 Form::Path => matches.get_one(key).cloned().map(Value::Path),
                 Form::Texts => matches.get_many::<String>(key).map(|texts| {
                     let texts = texts.flat_map(|text| value::list(text));

@@ -43,8 +43,9 @@ impl Config {
         self.check_listeners()
     }
 
-    /// Describes settings that are valid but certainly a mistake: patterns of webhooks and permissions that match next
-    /// to nothing. Each text names the place of the setting, and the right form.
+    /// Describes settings that are valid but may be a mistake: patterns of webhooks and permissions that match next to
+    /// nothing, and sizes and durations in an unusual spelling. Each text names the place of the setting, and the right
+    /// form.
     pub fn warnings(&self) -> Vec<String> {
         let mut patterns: Vec<(String, &Pattern)> = Vec::new();
         for (index, endpoint) in self.endpoints.iter().enumerate() {
@@ -68,7 +69,7 @@ impl Config {
             let warning = pattern.wildcard_warning()?;
             Some(format!("{}: {warning}", self.origins.setting(&path)))
         });
-        warnings.collect()
+        warnings.chain(self.origins.warnings()).collect()
     }
 
     fn check_numbers(&self) -> Result<(), ConfigError> {

@@ -83,6 +83,7 @@ impl Layer {
         if value.is_empty() && plain.is_none_or(|definition| definition.form != Form::Texts) {
             return Ok(());
         }
+        let spelling = value.to_string_lossy().into_owned();
         let key = if let Some(definition) = plain {
             self.set(definition.key, parse(definition.form, definition.key, name, value)?);
             definition.key.to_owned()
@@ -110,6 +111,7 @@ impl Layer {
                 hint: variable_hint(short),
             });
         };
+        self.origins.note_spelling(&key, &spelling);
         self.origins.insert(key, Origin::Variable(name.to_owned()));
         Ok(())
     }
@@ -174,7 +176,7 @@ fn parse(form: Form, key: &str, variable: &str, value: OsString) -> Result<Value
         Form::Flag => (value::flag(&text).map(Value::Flag), "true or false"),
         Form::Number => {
             let unit = unit_of(key);
-            (unit.parse(&text).map(Value::Number), unit.expected())
+            (unit.parse_setting(&text).map(Value::Number), unit.expected())
         }
         Form::Decimal => (text.parse().ok().map(Value::Decimal), "a number"),
         Form::Texts => return Ok(Value::Texts(value::list(&text).map(str::to_owned).collect())),

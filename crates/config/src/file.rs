@@ -111,7 +111,12 @@ impl Layer {
     fn take_value(&mut self, source: &Source<'_>, entry: &Entry<'_>, form: Form) -> Result<Value, ConfigError> {
         match form {
             Form::Flag => entry.flag().map(Value::Flag),
-            Form::Number => entry.number().map(Value::Number),
+            Form::Number => {
+                if let Some(text) = entry.spelling() {
+                    self.origins.note_spelling(&entry.path, text);
+                }
+                entry.number().map(Value::Number)
+            }
             Form::Decimal => entry.decimal().map(Value::Decimal),
             Form::Text => entry.text().map(Value::Text),
             Form::Path => entry.text().map(|path| Value::Path(path.into())),

@@ -212,6 +212,13 @@ impl Layer {
         self.set(key, value);
     }
 
+    /// Sets a key to the number of its flag, which was given as `text`.
+    #[doc(hidden)]
+    pub fn set_number_flag(&mut self, key: &'static str, number: u64, text: &str) {
+        self.set(key, Value::Number(number));
+        self.origins.note_spelling(key, text);
+    }
+
     /// Marks all settings of this layer as command line flags, so that errors name the flag: `--gossip-interval-ms` for
     /// `gossip_interval_ms`, `--seed` for `seeds`.
     #[must_use]

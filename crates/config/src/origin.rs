@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use crate::definition::unit_of;
+
 /// The origin of a setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -59,22 +61,40 @@ impl fmt::Display for Setting {
 /// `thresholds[2].kind`), because they may be on different lines. Settings without an entry are defaults or were set by
 /// the program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Origins(BTreeMap<String, Origin>);
+pub struct Origins {
+    places: BTreeMap<String, Origin>,
+    /// Warnings about the spelling of values, by the same keys.
+    spellings: BTreeMap<String, String>,
+}
 
 impl Origins {
     pub(super) fn insert(&mut self, key: impl Into<String>, origin: Origin) {
-        self.0.insert(key.into(), origin);
+        self.places.insert(key.into(), origin);
+    }
+
+    /// Keeps the warning about the text in which a number was given, if there is one.
+    pub(super) fn note_spelling(&mut self, key: &str, text: &str) {
+        if let Some(warning) = unit_of(key).warning(text) {
+            self.spellings.insert(key.to_owned(), warning);
+        }
+    }
+
+    /// The warnings about spellings, each with its setting.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let spellings = self.spellings.iter();
+        spellings.map(|(key, warning)| format!("{}: {warning}", self.setting(key)))
     }
 
     pub(super) fn remove(&mut self, key: &str) {
-        self.0.remove(key);
+        self.places.remove(key);
     }
 
     /// Adds the origins of a weaker layer, except for the keys in `ours` and the elements of their lists.
-    pub(super) fn fill_from(&mut self, weaker: Self, ours: &[String]) {
-        for (key, origin) in weaker.0 {
-            if !ours.iter().any(|given| given == list_of(&key)) {
-                self.0.entry(key).or_insert(origin);
+    pub(super) fn fill_from(&mut self, mut weaker: Self, ours: &[String]) {
+        for (key, origin) in weaker.places {
+            if !ours.iter().any(|given| given == list_of(&key)) && !self.places.contains_key(&key) {
+                self.spellings.extend(weaker.spellings.remove_entry(&key));
+                self.places.insert(key, origin);
             }
         }
     }
@@ -83,14 +103,14 @@ impl Origins {
     /// it.
     pub(super) fn of(&self, key: &str) -> Origin {
         std::iter::successors(Some(key), |key| around(key))
-            .find_map(|key| self.0.get(key))
+            .find_map(|key| self.places.get(key))
             .cloned()
             .unwrap_or_default()
     }
 
     /// Returns the origin of exactly this key, if it has an entry.
     pub(super) fn exactly(&self, key: &str) -> Option<&Origin> {
-        self.0.get(key)
+        self.places.get(key)
     }
 
     pub(super) fn setting(&self, key: &str) -> Setting {

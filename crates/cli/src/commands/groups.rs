@@ -155,7 +155,7 @@ fn pause(text: &str) -> Result<Value, String> {
 /// Parses pauses, as a list of milliseconds.
 fn delays(text: &str) -> Result<Value, String> {
     let texts = text.split([',', ';']).filter(|_| text != "none");
-    let pauses = texts.map(|text| duration::parse(text).map(duration::millis));
+    let pauses = texts.map(|text| duration::parse_in_list(text).map(duration::millis));
     let pauses: Result<Value, String> = pauses.collect();
     pauses.map_err(|err| format!("{err}; separate pauses by commas, as in `1s,10s,5m`"))
 }

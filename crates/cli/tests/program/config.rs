@@ -109,3 +109,22 @@ fn the_files_that_a_configuration_names_are_checked() {
         refused.expect_failure(2, &[words]);
     }
 }
+
+#[test]
+fn spellings_that_earlier_versions_took_pass_the_check_with_a_warning() {
+    let mut command = bellwether(&["config", "check", "--drain-timeout-ms", "5s 1m"]);
+    let checked = Run::of(command.env("BELLWETHER_AUDIT_RETAIN_BYTES", "1.125 GiB"));
+    assert_eq!(
+        (checked.code, checked.stdout.as_str()),
+        (Some(0), "ok\n"),
+        "{checked:?}"
+    );
+    for part in [
+        "warning: --drain-timeout-ms: `5s 1m`",
+        "write `1m 5s`",
+        "warning: BELLWETHER_AUDIT_RETAIN_BYTES: `1.125 GiB`",
+        "write `1152MiB`",
+    ] {
+        assert!(checked.stderr.contains(part), "{part}: {checked:?}");
+    }
+}

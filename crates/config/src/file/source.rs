@@ -142,13 +142,18 @@ impl<'a> Entry<'a> {
         let unit = unit_of(self.key);
         let number = match self.value {
             DeValue::Integer(n) => u64::from_str_radix(n.as_str(), n.radix()).ok(),
-            DeValue::String(text) => unit.parse(text),
+            DeValue::String(text) => unit.parse_setting(text),
             _ => None,
         };
         number.ok_or_else(|| match unit {
             Unit::Count => self.wrong_type(unit.expected()),
             _ => self.wrong_type(&format!("{}, in quotes if it has a unit", unit.expected())),
         })
+    }
+
+    /// The string as it was written; `None` for other values.
+    pub(super) fn spelling(&self) -> Option<&str> {
+        self.value.as_str()
     }
 
     pub(super) fn decimal(&self) -> Result<f64, ConfigError> {

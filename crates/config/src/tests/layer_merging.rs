@@ -62,3 +62,30 @@ fn debug_does_not_show_a_secret() {
     assert!(!format!("{layer:?}").contains(SECRET));
     assert!(!format!("{:?}", Config::resolve(layer).unwrap()).contains(SECRET));
 }
+
+#[test]
+fn an_unusual_spelling_is_accepted_with_a_warning_from_the_layer_that_counts() {
+    let text = "drain_timeout_ms = '1s 1s'\n\
+                [instances.audit]\nretain_bytes = '1.125 GiB'\nretain_age_s = '1h 1h'\nqueue_bytes = '1MiB 2MiB'";
+    let variables = [
+        ("BELLWETHER_AUDIT_RETAIN_AGE_S", "12h 30d"),
+        ("BELLWETHER_AUDIT_QUEUE_BYTES", "3MiB"),
+    ];
+    let mut flags = Layer::default();
+    flags.set_number_flag("drain_timeout_ms", 61_000, "1s 1m");
+    let layers = flags.as_flags().over(environment(&variables).unwrap());
+    let config = Config::resolve(layers.over(file(text).unwrap())).unwrap();
+    let shown = config.to_toml();
+    for value in ["retain_bytes = 1207959552", "retain_age_s = 2635200"] {
+        assert!(shown.contains(value), "{shown}");
+    }
+    assert_eq!(
+        config.warnings(),
+        [
+            "--drain-timeout-ms: `1s 1m` is read as the sum of its parts; write `1m 1s`",
+            "BELLWETHER_AUDIT_RETAIN_AGE_S: `12h 30d` is read as the sum of its parts; write `30d 12h`",
+            "bellwether.toml:3: `instances.audit.retain_bytes`: `1.125 GiB` is read with a decimal point, not a \
+             separator between thousands; write `1152MiB`",
+        ]
+    );
+}
