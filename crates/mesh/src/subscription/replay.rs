@@ -7,6 +7,7 @@
 //! is buffered here. Once a round brings few messages, the live subscription begins, and a last round asks for exactly
 //! the messages in between, so that none is lost or repeated. Nodes that do not answer are read later, in the same way.
 
+mod after_message;
 mod earlier_epochs;
 mod feed;
 mod positions;
@@ -18,10 +19,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bellwether_broker::{Broker, Delivery, GapCause, Live, Position, Subscription};
-use bellwether_message::{Epoch, Instance, MessageId, NodeId, Pattern, Source, Timestamp};
+use bellwether_message::{Epoch, Instance, NodeId, Pattern, Source, Timestamp};
 use bellwether_protocol::replay::ReplayStart;
 use tokio::sync::{mpsc, oneshot};
 
+use self::after_message::Undated;
 use self::feed::Feed;
 use self::positions::{Positions, Start};
 use self::round::Sink;
@@ -143,6 +145,8 @@ struct ReplayTask<'a> {
     only: Option<NodeId>,
     /// Whether messages that cannot be read now count as missing.
     gives_up: bool,
+    /// Set if the replay begins after a message whose time is unknown.
+    undated: Option<Undated>,
     items: &'a mpsc::Sender<Item>,
 }
 
@@ -171,6 +175,7 @@ impl<'a> ReplayTask<'a> {
             unanswered: BTreeSet::new(),
             only: None,
             gives_up: false,
+            undated: None,
             items,
         }
     }
@@ -293,48 +298,24 @@ impl<'a> ReplayTask<'a> {
         self.report_past_epochs(GapCause::Restarted, since, |_| Some(0)).await
     }
 
-    /// Begins after a message in its feed, and in all others at its time, or with everything that is still there if that
-    /// is unknown.
-    async fn begin_after(&mut self, id: MessageId) -> Result<(), Unsubscribed> {
-        let time = self.time_of(&id).await;
-        let others = time.map_or(ReplayStart::Seq(1), |time| ReplayStart::Time(time.as_millis()));
-        if id.instance != self.instance {
-            return self.begin_at(others, time).await;
-        }
-        self.positions.default = Some(Start::in_any_epoch(others));
-        let MessageId { node, epoch, seq, .. } = id;
-        let source = Arc::new(Source { node, epoch });
-        self.resume(vec![(source.clone(), seq)]).await?;
-        let is_other = |other: &Source| (other.node != source.node).then_some(0);
-        self.report_past_epochs(GapCause::Restarted, time, is_other).await
-    }
-
-    /// When a message was published; `None` if it is not retained, or its node cannot be asked.
-    async fn time_of(&mut self, id: &MessageId) -> Option<Timestamp> {
-        let everything = Pattern::new("*").ok()?;
-        let mut reader = ReplayTask::new(self.broker, self.mesh, (id.instance, vec![everything]), self.items);
-        let source = reader
-            .current_sources()
-            .into_iter()
-            .find(|source| source.node == id.node)?;
-        let start = Start {
-            epoch: id.epoch,
-            at: ReplayStart::Seq(id.seq),
-        };
-        let mut feed = reader.open_feed(&source, start, id.seq).await?;
-        feed.read().await.ok()?;
-        match feed.pop()? {
-            Delivery::Message(envelope) if envelope.id() == *id => Some(envelope.timestamp()),
-            _ => None,
-        }
-    }
-
     async fn deliver(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
         if let Delivery::EpochEnded(ended) = &delivery
             && last_seq(&self.reported_ends, &ended.source).is_some_and(|last| ended.last_seq <= last)
         {
             return Ok(());
         }
+        if let Some(undated) = &mut self.undated {
+            if undated.withholds(&delivery) {
+                return Ok(());
+            }
+            if let Some(gap) = undated.gap_before(&delivery) {
+                self.send(Delivery::Gap(gap)).await?;
+            }
+        }
+        self.send(delivery).await
+    }
+
+    async fn send(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
         self.replayed += u64::from(matches!(delivery, Delivery::Message(_)));
         self.items
             .send(Item::Delivery(delivery))

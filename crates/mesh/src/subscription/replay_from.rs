@@ -19,7 +19,9 @@ pub enum ReplayFrom {
     Last(u32),
     /// Messages published at this time or later, by the clock of each publishing node.
     Time(Timestamp),
-    /// Messages after the given message in its feed, and messages from its time on in all other feeds.
+    /// Messages after the given message in its feed, and messages from its time on in all other feeds. If its time is
+    /// unknown, because its node is away or has lost it in a restart, messages of other feeds that may be older are
+    /// reported as gaps. If it has only left the backlog, a gap names it, and other feeds begin with their oldest message.
     After(MessageId),
     /// The position of an earlier subscription, one entry for each feed.
     Resume(Vec<FeedPosition>),

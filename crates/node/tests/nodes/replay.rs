@@ -113,8 +113,7 @@ async fn a_resume_continues_after_its_positions_and_replays_other_feeds_complete
     assert_eq!(deliveries, ["c1", "c2", "c3", "live 3 []"]);
 }
 
-/// Goal: what other nodes have published after a message follows it, too. If its time is not known any more, everything
-/// that is retained does.
+/// Goal: what other nodes have published after a message follows it, too.
 #[tokio::test]
 async fn after_a_message_follow_the_later_ones_of_all_nodes() {
     let lab = Lab::default();
@@ -136,9 +135,52 @@ async fn after_a_message_follow_the_later_ones_of_all_nodes() {
     ] {
         assert_eq!(replayed_of(Instance::Alerts, &c, after(id)).await, expected);
     }
-    let lost = after(a.id_of(INSTANCE, 4));
-    let all = ["b1", "c1", "b2", "c2", "b3", "c3", "live 6 []"];
-    assert_eq!(replayed(&b, "t:*", lost).await, all);
+    let never_published = after(a.id_of(INSTANCE, 4));
+    let reported = ["gap b1-3 unreachable", "gap c1-3 unreachable", "live 0 []"];
+    assert_eq!(replayed(&b, "t:*", never_published).await, reported);
+}
+
+/// Goal: without the time of a message, those of other nodes that may be older are neither repeated nor skipped in silence.
+#[tokio::test]
+async fn after_a_message_of_a_node_that_is_away_or_has_lost_it_those_that_may_be_older_are_gaps() {
+    let lab = Lab::default();
+    let [a, b, c] = three_that_have_published(&lab, 2).await;
+    let after = ReplayFrom::After(b.id_of(INSTANCE, 2));
+    a.publish(Instance::Alerts, &draft("t:x", "x")).unwrap();
+    b.shutdown().await;
+    wait_until_linked([&a, &c]).await;
+    let mut subscription = from(&a, "t:*", after.clone()).await;
+    let gaps = ["gap a1-2 unreachable", "gap c1-2 unreachable"];
+    assert_eq!(until_live(&mut subscription).await, [gaps[0], gaps[1], "live 0 [b]"]);
+    c.publish(INSTANCE, &draft("t:x", "x")).unwrap();
+    assert_eq!(next(&mut subscription).await, "c3");
+    let of_other_instance = replayed_of(Instance::Alerts, &c, after.clone()).await;
+    assert_eq!(of_other_instance, ["gap a1-1 unreachable", "live 0 [b]"]);
+
+    // What was published since its next start is later than the message.
+    let b = lab.start("b", &[&a]).await;
+    wait_until_linked([&a, &b, &c]).await;
+    a.publish(INSTANCE, &draft("t:x", "x")).unwrap();
+    let mut deliveries = replayed(&a, "t:*", after).await;
+    deliveries.retain(|delivery| !delivery.starts_with("ended"));
+    assert_eq!(deliveries, [gaps[0], "a3", "gap c1-3 unreachable", "live 1 []"]);
+}
+
+#[tokio::test]
+async fn after_a_message_that_has_left_the_backlog_a_gap_names_it_and_all_retained_ones_follow() {
+    let lab = Lab::default();
+    let a = lab
+        .builder("a")
+        .instance(INSTANCE, |events| events.backlog_messages = 1);
+    let a = a.start().await.unwrap();
+    let b = lab.start("b", &[&a]).await;
+    let [a, b] = linked([a, b]).await;
+    for node in [&b, &a, &a] {
+        node.publish(INSTANCE, &draft("t", "x")).unwrap();
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    let deliveries = replayed(&b, "t", ReplayFrom::After(a.id_of(INSTANCE, 1))).await;
+    assert_eq!(deliveries, ["gap a1-1 backlog_overrun", "b1", "a2", "live 2 []"]);
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use bellwether_broker::Delivery;
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::replay::ReplayCursor;
 
+use super::after_message::Undated;
 use super::feed::{Feed, Parts};
 use super::positions::Start;
 use super::{ReplayTask, Unsubscribed};
@@ -71,6 +72,9 @@ impl ReplayTask<'_> {
                     }
                 }
             }
+        }
+        for gap in self.undated.as_mut().map(Undated::take_gaps).unwrap_or_default() {
+            self.send(Delivery::Gap(gap)).await?;
         }
         for feed in feeds {
             if !feed.has_failed
