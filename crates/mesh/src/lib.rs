@@ -61,7 +61,8 @@ pub use self::metrics::{GossipFigures, LaneFigures, LinkFigures};
 pub use self::questions::NoAnswer;
 pub use self::resume_token::{ResumeToken, ResumeTokenError};
 pub use self::subscription::{
-    DeliveryObserver, FeedPosition, MessageSelection, ReplayFrom, StreamPosition, Subscription, subscribe,
+    CompleteSubscription, DeliveryObserver, FeedPosition, MessageSelection, Received, ReplayFrom, StreamPosition,
+    Subscription, subscribe,
 };
 pub use self::supervisor::Supervisor;
 pub use self::unauthenticated::UnauthenticatedPeers;

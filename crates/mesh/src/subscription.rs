@@ -1,5 +1,6 @@
 //! A subscription to all nodes: an optional replay, then the live messages.
 
+mod complete;
 mod delivered;
 mod live_on_some;
 mod position;
@@ -20,6 +21,7 @@ use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+pub use self::complete::{CompleteSubscription, Received};
 use self::delivered::Delivered;
 use self::live_on_some::{LiveOnSome, Next};
 pub use self::position::StreamPosition;

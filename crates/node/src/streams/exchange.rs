@@ -3,6 +3,7 @@
 //! - **Capture.** The home subscribes to the patterns of the stream, and adds each message that is published there. The
 //!   publisher's own node delivers it at once and needs no answer, so it goes on while the home is away. The home then
 //!   resumes, and skips what the log has already: each captured message has the id of the published one.
+//!   A node that was restarted is first asked for the rest of its earlier epochs.
 //! - **Publishing.** Appended messages are published on their topics once they are on disk, in the order of the stream.
 //!
 //! The home stores once a second how far it is. After a crash, appended messages of the last second may be published
@@ -51,6 +52,9 @@ pub(super) struct Progress {
     last: u64,
     /// The position in each feed. `None` before the first subscription.
     feeds: Option<Vec<StoredPosition>>,
+    /// Of a node without a position, the messages from this time on are captured. Earlier versions have not stored it.
+    #[serde(default)]
+    since: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +111,7 @@ impl Exchange {
             published: last,
             last,
             feeds: None,
+            since: None,
         });
         progress.write(&mut journal)?;
         Ok(Self {

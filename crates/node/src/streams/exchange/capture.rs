@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::{Delivery, GapCause, SubscribeError};
-use bellwether_mesh::{ReplayFrom, StreamPosition, Subscription, on_disk, subscribe};
+use bellwether_mesh::{CompleteSubscription, Received, ReplayFrom, on_disk, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
 use bellwether_streams::KEY_WINDOW;
@@ -16,8 +16,6 @@ use crate::streams::queue::{Answered, Waiting};
 use crate::streams::stream::Stream;
 use crate::streams::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};
 
-/// Messages that are captured together, at most: their number and their size in bytes.
-const TOGETHER: (usize, usize) = (1_000, 4 * 1024 * 1024);
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 
@@ -25,8 +23,11 @@ impl Stream {
     /// Adds the messages that are published on the topics of the stream.
     pub(super) async fn capture(self: &Arc<Self>) {
         let instance = self.settings().instance;
+        let captures_from = self.settings().additions.captures_from;
+        let first = captures_from.unwrap_or_else(|| self.node.broker.timestamp());
+        let since = *self.exchange.progress.lock().since.get_or_insert(first);
         let progress = self.exchange.progress.lock().clone();
-        let mut from = match self.settings().additions.captures_from {
+        let mut from = match captures_from {
             Some(_) => ReplayFrom::Earliest,
             None => ReplayFrom::Live,
         };
@@ -65,14 +66,15 @@ impl Stream {
                     continue;
                 }
             };
-            let mut position = StreamPosition::default();
-            // Then every feed is named, and none is read from its beginning.
-            let is_on_disk = true;
-            position.add_subscription(&subscription, &from, is_on_disk, || node.members());
-            self.note_position(&mut position);
+            let (nodes, is_on_disk) = (
+                (&**node.broker.source(), node.mesh.as_ref()),
+                node.broker.store(instance).is_some(),
+            );
+            let subscription = CompleteSubscription::new(subscription, nodes, (&from, since), is_on_disk);
+            self.note_position(&subscription);
             self.exchange.has_subscribed.store(true, Ordering::Relaxed);
             self.exchange.is_needed.notify_one();
-            if !self.read_topics(subscription, position, &patterns, &mut earlier).await {
+            if !self.read_topics(subscription, &patterns, &mut earlier).await {
                 return;
             }
             if self.settings().patterns != patterns && earlier.is_none() {
@@ -87,62 +89,60 @@ impl Stream {
     /// everything is captured before the node stops.
     async fn read_topics(
         self: &Arc<Self>,
-        mut subscription: Subscription,
-        mut position: StreamPosition,
+        mut subscription: CompleteSubscription,
         patterns: &[Pattern],
         earlier: &mut Option<(Vec<Pattern>, Timestamp)>,
     ) -> bool {
         let mut changes = self.exchange.settings.subscribe();
         let mut state = self.exchange.state.subscribe();
+        let mut is_finishing = false;
         loop {
-            let mut next = tokio::select! {
+            let received = tokio::select! {
                 biased;
-                delivery = subscription.next() => match delivery {
-                    Some(delivery) => Some(delivery),
-                    None => return false,
-                },
+                received = subscription.receive() => received,
                 _ = changes.changed() => match self.settings().patterns == patterns {
                     true => continue,
                     false => return true,
                 },
-                _ = state.wait_for(|state| *state >= State::Finishing) => return false,
+                _ = state.wait_for(|state| *state >= State::Finishing) => {
+                    if std::mem::replace(&mut is_finishing, true) {
+                        return false;
+                    }
+                    subscription.finish();
+                    continue;
+                }
             };
-            let (mut messages, mut bytes, mut is_behind) = (Vec::new(), 0, false);
-            let mut has_caught_up = false;
-            while let Some(delivery) = next {
-                match &delivery {
-                    Delivery::Gap(gap) if matches!(gap.cause, GapCause::SlowSubscriber | GapCause::Disconnected) => {
-                        // The nodes still have these messages.
-                        is_behind = true;
-                        break;
+            let deliveries = match received {
+                Received::Deliveries(deliveries) => deliveries,
+                Received::Behind => return true,
+                Received::Ended => return false,
+            };
+            let (mut messages, mut has_caught_up) = (Vec::new(), false);
+            for delivery in deliveries {
+                match delivery {
+                    Delivery::Message(message) => {
+                        let is_wanted = earlier.as_ref().is_none_or(|(patterns, changed_at)| {
+                            let is_new = changed_at.since(message.timestamp()) <= CLOCKS_DIFFER;
+                            is_new || patterns.iter().any(|pattern| pattern.receives(message.topic()))
+                        });
+                        messages.extend(is_wanted.then_some(message));
+                    }
+                    Delivery::Gap(gap) if matches!(gap.cause, GapCause::Unreachable | GapCause::Restarted) => {
+                        tracing::warn!(
+                            stream = %self.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
+                            "messages on the topics of a stream are missing in it: they follow only if their node still has them"
+                        );
                     }
                     Delivery::Gap(gap) => tracing::warn!(
                         stream = %self.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
                         "messages on the topics of a stream are lost, and not in it"
                     ),
-                    Delivery::Live(live) => {
-                        has_caught_up |= live.incomplete.is_empty();
-                        *earlier = earlier.take().filter(|_| !live.incomplete.is_empty());
-                        position.on_live(live.instance, &subscription.positions());
-                    }
+                    Delivery::Live(live) if live.incomplete.is_empty() => (has_caught_up, *earlier) = (true, None),
                     _ => {}
                 }
-                position.record(&delivery);
-                if let Delivery::Message(message) = delivery {
-                    bytes += message.payload().len();
-                    let is_wanted = earlier.as_ref().is_none_or(|(patterns, changed_at)| {
-                        let is_new = changed_at.since(message.timestamp()) <= CLOCKS_DIFFER;
-                        is_new || patterns.iter().any(|pattern| pattern.receives(message.topic()))
-                    });
-                    messages.extend(is_wanted.then_some(message));
-                }
-                next = match messages.len() < TOGETHER.0 && bytes < TOGETHER.1 {
-                    true => subscription.try_next(),
-                    false => None,
-                };
             }
             if is_planted(Planted::PositionBeforeMessages) {
-                self.note_position(&mut position);
+                self.note_position(&subscription);
                 self.exchange.is_needed.notify_one();
             }
             if !self.add_captured(&messages).await {
@@ -151,12 +151,7 @@ impl Stream {
             if has_caught_up {
                 self.exchange.has_caught_up.send_replace(true);
             }
-            if is_behind {
-                self.note_position(&mut position);
-                return true;
-            }
-            position.update(subscription.instance(), &subscription.positions());
-            self.note_position(&mut position);
+            self.note_position(&subscription);
         }
     }
 
@@ -239,9 +234,8 @@ impl Stream {
     }
 
     /// Notes the position of the subscription, once all its messages are in the log.
-    fn note_position(&self, position: &mut StreamPosition) {
-        let Some(token) = position.token() else { return };
-        let feeds = token.feeds().map(|feed| StoredPosition {
+    fn note_position(&self, subscription: &CompleteSubscription) {
+        let feeds = subscription.positions().into_iter().map(|feed| StoredPosition {
             node: feed.source.node.clone(),
             epoch: feed.source.epoch,
             seq: feed.seq,
