@@ -277,6 +277,47 @@ async fn a_stream_gets_everything_if_its_home_is_restarted_during_the_cut_as_wel
     all_sales_arrive("sell, arrived, cut, sell, restart hub, wait long, crash, sell, heal").await;
 }
 
+/// Goal: the messages of a program that runs once do not wait for an answer about its earlier epochs.
+#[tokio::test(start_paused = true)]
+async fn a_stream_gets_the_messages_of_a_node_that_starts_publishes_and_stops() {
+    for instance in [Instance::Events, AUDIT] {
+        let mut hosts = Hosted::linked(&["", ""]).await;
+        let (streams, name) = (hosts.node(HUB).streams(), sales());
+        streams
+            .set(&name, StreamSettings::new(instance, patterns()))
+            .await
+            .unwrap();
+        for number in 1..=3 {
+            hosts.restart(SHOP, false).await;
+            until("the shop has joined", || hosts.node(SHOP).readiness().ready).await;
+            hosts.node(SHOP).publish(instance, &sale(number)).unwrap();
+        }
+        hosts.end(SHOP, false).await;
+        assert_eq!(in_stream(hosts.node(HUB), 3).await, [1, 2, 3], "{instance}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_messages_wait_for_earlier_ones_while_their_node_cannot_be_asked() {
+    let mut hosts = Hosted::linked(&["", ""]).await;
+    create_stream(hosts.node(HUB)).await;
+    let cut = hosts.cut_off(SHOP);
+    hosts.node(SHOP).publish(AUDIT, &sale(1)).unwrap();
+    hosts.restart(SHOP, false).await;
+    // The shop can dial the hub, but not the other way round.
+    hosts.net.put_behind_nat(Hosts::of([SHOP]));
+    hosts.net.lift(cut);
+    let (mut live, _) = hosts.node(HUB).subscribe(AUDIT, patterns()).await.unwrap();
+    timeout(WITHIN, hosts.node(HUB).became_live(&live)).await.ok();
+    hosts.node(SHOP).publish(AUDIT, &sale(2)).unwrap();
+    assert_eq!(next_number(&mut live).await, 2);
+    hosts.node(HUB).publish(AUDIT, &sale(0)).unwrap();
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(in_stream(hosts.node(HUB), 1).await, [0]);
+    hosts.net.put_behind_nat(Hosts::default());
+    assert_eq!(in_stream(hosts.node(HUB), 3).await, [0, 1, 2]);
+}
+
 const THREE: [[&str; 3]; 3] = [["", "", ""], ["near", "far", "near"], ["near", "far", "far"]];
 
 /// Appends at a node that has just started.

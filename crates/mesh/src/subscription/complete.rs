@@ -243,9 +243,15 @@ impl CompleteSubscription {
             }
             Ok(None) => self.places.on_missed_read(&node, through),
             Err(Unanswered { is_member }) => {
+                let was_awaited = self.places.is_awaited(&node);
                 let is_awaited = self.places.on_unanswered(&node, is_member, mesh.uptime());
                 match self.held.take() {
-                    Some((delivery, false)) if is_awaited => self.put_off(&delivery),
+                    Some((delivery, false)) if is_awaited => {
+                        if !was_awaited {
+                            tracing::warn!(%node, "a node cannot be asked for messages from before its restart: its later ones wait for them");
+                        }
+                        self.put_off(&delivery);
+                    }
                     // A replay has asked the node itself, or reads its copies.
                     Some((delivery, is_replayed)) => {
                         if !is_replayed && self.places.is_cut(&node) {

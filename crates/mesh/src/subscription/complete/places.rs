@@ -163,15 +163,25 @@ impl Places {
     pub(super) fn start_of(&self, node: &NodeId) -> (Epoch, ReplayStart) {
         match self.nodes.get(node).and_then(|of| of.read) {
             Some(read) => (read.epoch, ReplayStart::Seq(read.seq.saturating_add(1))),
-            None => (Epoch(0), ReplayStart::Time(self.since.as_millis())),
+            None if self.is_on_disk => (Epoch(0), ReplayStart::Time(self.since.as_millis())),
+            // What a clean stop has kept of an instance in memory is not searched by time.
+            None => (Epoch(0), ReplayStart::Seq(1)),
         }
     }
 
-    /// Records a missing message or gap that its node has sent. Returns false if it was passed on before.
+    /// Records a missing message or gap that its node has sent. Returns false if it was passed on before, or is too old.
     pub(super) fn on_missed(&mut self, delivery: &Delivery) -> bool {
+        let since = self.since;
         last_of(delivery).is_some_and(|(source, seq)| {
             let (epoch, of) = (source.epoch, self.of(&source.node));
             let last = Some(Place { epoch, seq });
+            if of.read.is_none() {
+                match delivery {
+                    Delivery::Message(message) if message.timestamp() >= since => {}
+                    // A gap does not show whether the time has come.
+                    other => return matches!(other, Delivery::Gap(_)),
+                }
+            }
             let is_new = last > of.read;
             // Live messages do not continue here before all missing ones are read.
             (of.read, of.is_incomplete, of.has_ended) = (of.read.max(last), true, false);

@@ -135,10 +135,14 @@ impl ReplayTask<'_> {
             .as_ref()
             .map(|read| read.epoch)
             .filter(|read| *read > id.epoch);
+        // Of an earlier epoch in memory, a clean stop keeps only some messages, whatever their age.
+        let goes_by_age = id.epoch == source.epoch || self.broker.store(id.instance).is_some();
         Some(match (later_epoch, feed.pop()) {
             (Some(epoch), _) => Published::Before(start_of(epoch).map_or(now, |start| start.min(now))),
             (None, Some(Delivery::Message(message))) if message.id() == *id => Published::At(message.timestamp()),
-            (None, Some(Delivery::Gap(gap))) if gap.cause == GapCause::BacklogOverrun => Published::LongAgo,
+            (None, Some(Delivery::Gap(gap))) if gap.cause == GapCause::BacklogOverrun && goes_by_age => {
+                Published::LongAgo
+            }
             _ => Published::Before(now),
         })
     }
