@@ -54,7 +54,9 @@ pub use self::rules::settings::{
 };
 use self::runner::Runner;
 use crate::node::Node;
-use crate::streams::{ReadStream, SetStreamError, StreamError, StreamInfo, StreamName, StreamSettings};
+use crate::streams::{
+    Keeps, ReadStream, SetOptions, SetStreamError, StreamError, StreamInfo, StreamName, StreamSettings,
+};
 use crate::work::{GroupError, GroupName};
 
 /// Maximum number of runs in one list.
@@ -122,14 +124,33 @@ impl Processes {
     /// # Errors
     /// [`ProcessError`]; the request can be repeated.
     pub async fn set(&self, name: &StreamName, settings: ProcessSettings) -> Result<bool, ProcessError> {
+        self.set_with(name, settings, Keeps::default()).await
+    }
+
+    /// Like [`set`](Self::set), but with [`Keeps::copies`], a process that exists keeps its copies: for a program that sets
+    /// its processes at each start.
+    ///
+    /// # Errors
+    /// [`ProcessError`]; the request can be repeated.
+    pub async fn set_with(
+        &self,
+        name: &StreamName,
+        mut settings: ProcessSettings,
+        keeps: Keeps,
+    ) -> Result<bool, ProcessError> {
         settings.check(name)?;
         let streams = self.0.streams();
         let source = streams.find(&settings.stream).await?;
         let before = match streams.find(name).await {
             Ok(log) => Some(definition_in(name, &log.settings).ok_or(ProcessError::NameTaken { name: log.name })?),
             Err(StreamError::Unknown { .. }) => None,
+            // The log of a new process has the home of its stream.
+            Err(StreamError::NotJoined { .. }) if source.home == *self.0.id() => None,
             Err(err) => return Err(err.into()),
         };
+        if let Some(before) = before.as_ref().filter(|_| keeps.copies) {
+            settings.copies = before.settings.copies;
+        }
         let tasks = || (settings.steps.iter()).flat_map(|step| step.tasks().map(move |task| (task, step)));
         for (task, _) in tasks() {
             let group = task.group(name);
@@ -141,7 +162,8 @@ impl Processes {
         let definition = self.next_definition(before, settings.clone()).await?;
         (log.copies, log.process) = (settings.copies, serde_json::to_string(&definition).ok().map(Into::into));
         // Both sides of a partition ask the same node, so there are never two logs that start runs for one event.
-        let is_new = streams.set_on(&source.home, name, log).await?;
+        let home = Some(source.home);
+        let is_new = streams.set_with(name, log, SetOptions { home, keeps }).await?.is_new;
         for (task, step) in tasks() {
             self.set_group(name, &task, Some(step))?;
         }
@@ -298,7 +320,9 @@ impl Processes {
         }
         let topic = topic.clone();
         let number = newest.ok_or(ProcessError::NoEvent { topic, start })?;
-        Ok(self.position(name).await?.map_or(0, |position| position.base) + number)
+        let source = self.0.streams_state().find_by_name(&stream).map(|(id, _)| id);
+        let position = self.position(name).await?.zip(source);
+        Ok(position.map_or(number, |(position, source)| position.run_of(source, number)))
     }
 
     /// Continues a run that is stuck, or undoes one that is running. `by` names the person, for its history.

@@ -23,6 +23,7 @@
 
 mod adopting;
 mod appending;
+mod changing;
 mod copies;
 mod definitions;
 mod error;
@@ -31,6 +32,7 @@ mod expiry;
 mod feed;
 mod home;
 mod keeper;
+mod moment;
 mod news;
 mod of_processes;
 mod opening;
@@ -58,21 +60,21 @@ use tokio::task::JoinSet;
 
 #[doc(inline)]
 pub use bellwether_streams::{
-    Appended, Bucket, BucketError, DefinitionError, Expect, Limit, MAX_COPIES, MAX_MESSAGES_PER_TOPIC,
-    MAX_STREAM_NAME_BYTES, MAX_STREAM_PATTERNS, MAX_STREAMS, Newest, SettingsError, StreamName, StreamNameError,
-    StreamSettings, TooManyPurges, WhenDone, WhenFull, WrongVersion,
+    Appended, Bucket, BucketError, DefinitionError, Expect, Keeps, Limit, Lineage, MAX_COPIES, MAX_MESSAGES_PER_TOPIC,
+    MAX_STREAM_NAME_BYTES, MAX_STREAM_PATTERNS, MAX_STREAMS, Newest, Removal, SettingsError, StreamName,
+    StreamNameError, StreamSettings, TooManyPurges, WhenDone, WhenFull, WrongVersion,
 };
 
 #[doc(hidden)]
-pub use bellwether_streams::{Additions, Level, Republish};
+pub use bellwether_streams::{Additions, Level, Protected, Protections, Republish};
 
 pub use self::adopting::{Views, is_done_before};
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub(crate) use self::feed::StreamFeed;
 pub(crate) use self::home::Home;
 use self::home::info;
-use self::questions::Question;
-pub use self::reader::StreamReader;
+use self::questions::{Question, Wanted};
+pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
 use crate::node::Node;
 
@@ -123,6 +125,37 @@ pub struct StreamInfo {
     pub settings: StreamSettings,
 }
 
+/// How a stream is [set](Streams::set_with).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct SetOptions {
+    /// The node that is to keep a new stream. Default: this node, once it has joined its mesh.
+    pub home: Option<NodeId>,
+    /// The settings that a stream keeps if it exists. Default: none.
+    pub keeps: Keeps,
+}
+
+impl SetOptions {
+    /// Keeps the copies that an operator has given the stream: for a program that sets its streams at each start.
+    pub fn keeping_copies() -> Self {
+        let mut options = Self::default();
+        options.keeps.copies = true;
+        options
+    }
+}
+
+/// What [setting](Streams::set_with) a stream has done.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct SetOutcome {
+    /// Whether the stream was created.
+    pub is_new: bool,
+    /// Its settings before. `None` for a new stream, and if only a home of an earlier release knew them.
+    pub before: Option<StreamSettings>,
+    /// Its settings now.
+    pub settings: StreamSettings,
+}
+
 /// What a stream has at present.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -161,6 +194,9 @@ pub struct Append {
     /// Number of the newest message on the topics that match these patterns; 0: there is none. Otherwise nothing is
     /// appended. Patterns with wildcards go through all topics that begin like them. Default: any.
     pub expect_newest: Option<(Vec<Pattern>, u64)>,
+    /// Only in a [bucket](Bucket): the values end after this time, by the clock of the home. From 1 s up to the `max_age` of
+    /// the bucket. Default: they have no age of their own.
+    pub max_age: Option<Duration>,
     /// When a captured message was published.
     published_at: Option<Timestamp>,
     /// Whether a process appends to its own log.
@@ -177,6 +213,7 @@ impl Append {
             expect_last: None,
             expect_last_key: None,
             expect_newest: None,
+            max_age: None,
             published_at: None,
             is_of_process: false,
         }
@@ -221,8 +258,15 @@ pub struct ReadStream {
     pub max: usize,
     /// Whether the messages after each page are counted. Default: no.
     pub counts: bool,
+    /// The [lineage](Page::lineage) that the reader has got with the number `after`. With it, the read fails if that number
+    /// has been given again since. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
     /// Only messages up to this number.
     until: u64,
+    /// Whether messages after `until` replace nothing, so that several pages show one state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_as_of_until: bool,
 }
 
 impl ReadStream {
@@ -234,7 +278,9 @@ impl ReadStream {
             last_per_topic: false,
             max: DEFAULT_PAGE,
             counts: false,
+            lineage: None,
             until: u64::MAX,
+            is_as_of_until: false,
         }
     }
 
@@ -290,20 +336,35 @@ pub struct Page {
     pub is_end: bool,
     /// Number of selected messages after the page, if they are [counted](ReadStream::counts).
     pub pending: u64,
+    /// Selected messages up to `through` that are missing, because they were removed.
+    pub removed: Option<Removal>,
+    /// To be kept with the position, and [sent](ReadStream::lineage) with the next read. `None` if the home runs an earlier
+    /// release.
+    pub lineage: Option<Lineage>,
+    /// Number of the last message in the state that the page shows. `None` if the home runs an earlier release.
+    last: Option<u64>,
+}
+
+impl Page {
+    /// The number of the last message, if the read has begun after a higher one. That may be of another stream.
+    pub fn beyond_end(&self) -> Option<u64> {
+        self.last.filter(|last| *last < self.through)
+    }
 }
 
 impl Streams {
-    /// Creates a stream on this node, or changes its settings, except its instance. Returns whether it is new.
+    /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new.
     ///
     /// All nodes can use it then. Messages that are published on its topics from then on are added to it.
     ///
     /// # Errors
     /// [`SetStreamError`]; nothing has changed.
     pub async fn set(&self, name: &StreamName, settings: StreamSettings) -> Result<bool, SetStreamError> {
-        self.0.set(name, with_names(settings)).await
+        Ok(self.set_with(name, settings, SetOptions::default()).await?.is_new)
     }
 
-    /// Like [`set`](Self::set), but a new stream is created on the node `home`. One that exists stays where it is.
+    /// Like [`set`](Self::set), but a new stream is created on the node `home`, even if that has not joined its mesh. One
+    /// that exists stays where it is.
     ///
     /// # Errors
     /// [`SetStreamError`]; nothing has changed.
@@ -313,15 +374,32 @@ impl Streams {
         name: &StreamName,
         settings: StreamSettings,
     ) -> Result<bool, SetStreamError> {
-        if home == self.0.own() || self.get(name).is_some() {
-            return self.set(name, settings).await;
+        let (home, keeps) = (Some(home.clone()), Keeps::default());
+        Ok(self.set_with(name, settings, SetOptions { home, keeps }).await?.is_new)
+    }
+
+    /// Creates a stream, or changes those of its settings that are not [kept](SetOptions::keeps).
+    ///
+    /// # Errors
+    /// [`SetStreamError`]; nothing has changed.
+    pub async fn set_with(
+        &self,
+        name: &StreamName,
+        settings: StreamSettings,
+        SetOptions { home, keeps }: SetOptions,
+    ) -> Result<SetOutcome, SetStreamError> {
+        let (settings, keeps) = (with_names(settings), Some(keeps));
+        let wanted = Wanted { settings, keeps };
+        match home {
+            Some(home) if home != *self.0.own() && self.get(name).is_none() => {
+                if !self.0.candidates(StreamId(0)).contains(&home) {
+                    return Err(SetStreamError::NoSuchNode { node: home });
+                }
+                let question = |wanted| Question::Create(name.clone(), wanted);
+                self.0.set_at(&home, name, wanted, question).await
+            }
+            home => self.0.set(name, wanted, home.as_ref() == Some(self.0.own())).await,
         }
-        if !self.0.candidates(StreamId(0)).contains(home) {
-            return Err(SetStreamError::NoSuchNode { node: home.clone() });
-        }
-        self.0
-            .set_at(home, name, &Question::Create(name.clone(), with_names(settings)))
-            .await
     }
 
     /// Makes another node the home of a stream, with its messages, numbers and work groups. The stream is served while it is
@@ -383,7 +461,7 @@ impl Streams {
     /// Finds a stream. Asks other nodes if this one does not know it yet, because it was just created.
     ///
     /// # Errors
-    /// [`StreamError`]
+    /// [`StreamError`]. A node that has just started waits for its first join, up to ten seconds.
     pub async fn find(&self, name: &StreamName) -> Result<StreamInfo, StreamError> {
         let found = self.0.find(name).await?;
         info(&found).ok_or_else(|| StreamError::Unknown { name: name.clone() })
@@ -517,7 +595,7 @@ impl Streams {
         }
     }
 
-    /// Reads the next messages of a stream. Does not wait for new ones.
+    /// Reads the next messages of a stream, as it is at one moment. Does not wait for new ones.
     ///
     /// # Errors
     /// [`StreamError`]

@@ -25,6 +25,8 @@ named! {
         Questions = "questions",
         /// Keeps copies of streams, and can become their home.
         StreamCopies = "stream-copies",
+        /// As a home, ends the keys of a bucket at their own age. Says whether it has been the home of a stream.
+        KeyAges = "key-ages",
     }
 }
 

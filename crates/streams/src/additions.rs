@@ -1,4 +1,4 @@
-//! What a stream does beyond its settings, because a client of another protocol has asked for it.
+//! What a stream does beyond its settings, mostly because a client of another protocol has asked for it.
 
 use bellwether_message::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::republish::Republish;
 use crate::settings::is_default;
 
-/// Rules of a stream that only JetStream can set. They are in the definition, so that every home follows them.
+/// Rules of a stream that JetStream can set; buckets use some of them. They are in the definition, so that every home follows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Additions {
@@ -16,7 +16,7 @@ pub struct Additions {
     /// An append is refused if it would remove a message by the limit for each topic.
     #[serde(skip_serializing_if = "is_default")]
     pub refuses_on_full_topic: bool,
-    /// A message is removed at the time in its header `expires-at`.
+    /// A message is removed at the time in its header `expires-at`. It cannot be switched off later.
     #[serde(skip_serializing_if = "is_default")]
     pub removes_expired: bool,
     /// When the last message of a topic is removed for its age, a marker is appended that stays for this many seconds.
@@ -31,12 +31,13 @@ pub struct Additions {
 }
 
 impl Additions {
-    /// Returns these rules with the beginning that the stream has had `before`.
+    /// Returns these rules with those of `before` that cannot be changed.
     #[must_use]
-    pub fn with_beginning_of(self, before: &Self) -> Self {
+    pub fn following(self, before: &Self) -> Self {
         Self {
             begins_after: before.begins_after,
             captures_from: before.captures_from,
+            removes_expired: self.removes_expired || before.removes_expired,
             ..self
         }
     }

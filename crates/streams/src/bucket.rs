@@ -2,9 +2,12 @@
 //!
 //! Names and headers are those of NATS clients, which use the same buckets.
 
-use bellwether_message::bucket::{key_of_topic, topic_of_key};
-use bellwether_message::{Instance, Pattern, Topic, TopicError};
+use std::collections::BTreeMap;
 
+use bellwether_message::bucket::{key_of_topic, topic_of_key};
+use bellwether_message::{Instance, Pattern, Timestamp, Topic, TopicError};
+
+use crate::definitions::StreamId;
 use crate::name::{MAX_STREAM_NAME_BYTES, StreamName};
 use crate::settings::{StreamSettings, WhenFull};
 
@@ -54,6 +57,21 @@ impl Bucket {
         // A value must not disappear because others are set.
         settings.when_full = WhenFull::Refuse;
         Ok(settings)
+    }
+
+    /// The revision after which a new bucket begins, so that none of these [deleted ones](crate::Definitions::deleted)
+    /// is given again. Several nodes may have named the same bucket.
+    #[doc(hidden)]
+    pub fn begins_after(deleted: impl IntoIterator<Item = (StreamId, Option<u64>)>, now: Timestamp) -> u64 {
+        let mut ends = BTreeMap::new();
+        for (id, last) in deleted {
+            let known: &mut Option<u64> = ends.entry(id).or_default();
+            *known = last.max(*known);
+        }
+        // No bucket gets a change each microsecond. JavaScript reads such numbers exactly until the year 2255.
+        let unknown = u64::try_from(now.as_millis()).unwrap_or_default().saturating_mul(1_000);
+        let ends = ends.into_values().map(|last| last.unwrap_or(unknown));
+        ends.max().unwrap_or_default()
     }
 
     /// The topic of a key.
@@ -137,6 +155,15 @@ mod tests {
                 format!("$nats:$KV:settings:{pattern}")
             );
         }
+    }
+
+    #[test]
+    fn a_new_bucket_begins_above_all_deleted_ones() {
+        let (one, other) = (StreamId(1), StreamId(2));
+        let after = |deleted: &[_]| Bucket::begins_after(deleted.iter().copied(), Timestamp::from_millis(5));
+        assert_eq!(after(&[]), 0);
+        assert_eq!(after(&[(one, Some(17)), (other, Some(4)), (one, None)]), 17);
+        assert_eq!(after(&[(one, Some(17)), (other, None)]), 5_000);
     }
 
     #[test]

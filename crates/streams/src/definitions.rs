@@ -90,6 +90,9 @@ pub struct Definition {
     /// Whether it has what one node alone had of another stream. The topics belong to that stream.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_branch: bool,
+    /// Of a deleted bucket: its last revision. `None` if its home was lost, or of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<u64>,
 }
 
 impl Definition {
@@ -106,6 +109,7 @@ impl Definition {
             holders: Vec::new(),
             earlier_homes: Vec::new(),
             is_branch: false,
+            ended_at: None,
         }
     }
 
@@ -275,21 +279,35 @@ impl Definitions {
 
     /// `NAME-HOME`, or with a number if that is taken, too.
     pub fn free_name(&self, name: &StreamName, home: &NodeId) -> Option<StreamName> {
-        let is_allowed = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
-        let home = home.as_str().chars();
-        let home: String = home
-            .map(|character| if is_allowed(character) { character } else { '-' })
-            .collect();
+        let text = name_at(name, home);
         let numbers = (1..=MAX_STREAMS).map(|number| match number {
             1 => String::new(),
             _ => format!("-{number}"),
         });
         let mut names = numbers.filter_map(|number| {
             let space = MAX_STREAM_NAME_BYTES - number.len();
-            let text = format!("{name}-{home}");
             StreamName::new(&format!("{}{number}", text.get(..space).unwrap_or(&text))).ok()
         });
         names.find(|name| !self.names.contains_key(name))
+    }
+
+    /// Whether a node is or was the home of a stream that has or had this name.
+    pub fn was_home(&self, node: &NodeId, name: &StreamName) -> bool {
+        let renamed = name_at(name, node);
+        // The rest may have given way to a number.
+        let renamed = renamed.get(..MAX_STREAM_NAME_BYTES - "-1000".len()).unwrap_or(&renamed);
+        let mut all = self.all.values();
+        all.any(|known| {
+            let was_home = known.home == *node || known.earlier_homes.iter().any(|(home, _)| home == node);
+            was_home && (known.name == *name || known.name.as_str().starts_with(renamed))
+        })
+    }
+
+    /// The deleted streams that had this name, each with its [last number](Definition::ended_at).
+    pub fn deleted(&self, name: &StreamName) -> Vec<(StreamId, Option<u64>)> {
+        let all = self.all.values();
+        let deleted = all.filter(|known| known.name == *name && known.settings.is_none());
+        deleted.map(|known| (known.id, known.ended_at)).collect()
     }
 
     /// The definition of a stream, if there is one with this name.
@@ -328,6 +346,15 @@ impl Definitions {
         let all = all.filter_map(|definition| Some((&definition.name, definition.settings.as_ref()?)));
         all.filter(move |(_, settings)| settings.instance == instance)
     }
+}
+
+/// `NAME-HOME`, with the characters that the name of a stream may have.
+fn name_at(name: &StreamName, home: &NodeId) -> String {
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
+    format!(
+        "{name}-{}",
+        home.as_str().replace(|character| !is_allowed(character), "-")
+    )
 }
 
 /// Why a stream cannot be created or changed.
@@ -471,6 +498,8 @@ mod tests {
         );
         one.learn(renamed);
         assert_eq!(one.present().count(), 2);
+        let was_home = |node| one.was_home(&NodeId::new(node).unwrap(), &name("orders"));
+        assert_eq!(["a", "b.example", "b"].map(was_home), [true, true, false]);
         assert_eq!(one.renamed(&NodeId::new("b.example").unwrap()), []);
     }
 

@@ -83,6 +83,12 @@ impl Removed {
         if is_full { Err(TooManyPurges) } else { Ok(()) }
     }
 
+    /// Whether there is space for purges of all these topics.
+    pub fn has_space_for<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> bool {
+        let new = topics.into_iter().filter(|topic| !self.topics.contains_key(*topic));
+        self.topics.len() + new.count() <= MAX_PURGES
+    }
+
     /// Adds a purge.
     pub fn add(&mut self, purge: Purge) {
         let Purge { pattern, from, through } = purge;

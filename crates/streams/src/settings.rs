@@ -15,8 +15,8 @@ pub const MAX_MESSAGES_PER_TOPIC: u64 = 1_000;
 pub const MAX_COPIES: usize = 4;
 /// Maximum length of `extra` in bytes: all nodes keep it.
 const MAX_EXTRA_BYTES: usize = 16 * 1024;
-/// Shortest limit of age. Messages are removed within some seconds after they have reached their limit.
-const MIN_AGE: Duration = Duration::from_secs(1);
+/// Shortest limit of age, of a stream or of a key.
+pub const MIN_AGE: Duration = Duration::from_secs(1);
 
 /// The topics of a stream, and its limits. A limit that is absent does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub struct StreamSettings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_messages: Option<u64>,
     /// Maximum number of messages on each topic, of which the oldest are removed first. From 1 to
-    /// [`MAX_MESSAGES_PER_TOPIC`]. It can only be lowered later.
+    /// [`MAX_MESSAGES_PER_TOPIC`]. A higher limit does not bring back what is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_messages_per_topic: Option<u64>,
     /// What happens to an append that would exceed `max_bytes` or `max_messages`.
@@ -89,6 +89,36 @@ pub enum WhenDone {
     Keep,
     /// It is removed: the stream is a queue.
     Remove,
+}
+
+/// The settings that a request has left out, and whose defaults would cost data or copies. A stream that exists keeps
+/// them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Keeps {
+    /// [`StreamSettings::copies`]
+    pub copies: bool,
+    /// [`StreamSettings::max_messages_per_topic`]
+    pub max_messages_per_topic: bool,
+    /// [`StreamSettings::when_full`]
+    pub when_full: bool,
+}
+
+impl Keeps {
+    /// Gives `settings` the values that stay as they were `before`.
+    #[doc(hidden)]
+    pub fn apply(self, settings: &mut StreamSettings, before: &StreamSettings) {
+        if self.copies {
+            settings.copies = before.copies;
+        }
+        if self.max_messages_per_topic {
+            settings.max_messages_per_topic = before.max_messages_per_topic;
+        }
+        if self.when_full {
+            settings.when_full = before.when_full;
+        }
+    }
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

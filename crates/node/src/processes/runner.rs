@@ -10,20 +10,20 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Timestamp};
-use bellwether_streams::{StreamId, StreamName};
+use bellwether_streams::{Lineage, StreamId, StreamName};
 use bellwether_text::with_causes;
 use bellwether_work::rules::dispatcher::{JobEnd, Withdrawn};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::desk::{Desk, Reply, Request};
-use super::rules::log::{Batch, Logged, content_of};
+use super::rules::log::{Batch, Logged, Position, content_of};
 use super::rules::run::OpenJob;
 use super::rules::runs::{Replay, Runs};
 use super::rules::settings::{Definition, Step, Task};
 use super::{ProcessError, STUCK_ALERT, definition_in};
 use crate::node::Node;
-use crate::streams::{Page, ReadStream, StreamError};
+use crate::streams::{ReadStream, StreamError};
 
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -64,8 +64,8 @@ struct State {
     definition: Definition,
     /// The tasks that have their work groups.
     tasks: BTreeSet<Task>,
-    /// The page of events that is being started: its stream, the rest of its messages, and its last number.
-    events: Option<(StreamId, VecDeque<Envelope>, u64)>,
+    /// The page of events that is being started.
+    events: Option<Events>,
     overdue_from: Instant,
     /// No run starts before.
     closed_until: Option<Instant>,
@@ -73,7 +73,26 @@ struct State {
     trim_at: Instant,
 }
 
+/// A page of the stream with the events.
+struct Events {
+    source: StreamId,
+    lineage: Option<Lineage>,
+    /// The page has all messages after the first number, up to the second.
+    after: u64,
+    through: u64,
+    /// Those that are not started yet.
+    messages: VecDeque<Envelope>,
+}
+
 impl State {
+    fn take_page(&mut self, events: Events) {
+        if self.runs.on_page(events.source, events.after, events.lineage) {
+            let (stream, run_offset) = (&self.definition.settings.stream, self.runs.position.base);
+            tracing::warn!(%stream, after = events.after, run_offset, "the stream of a process gives numbers again: its new events get runs with higher numbers");
+        }
+        self.events = Some(events);
+    }
+
     fn can_start(&self) -> bool {
         self.closed_until.is_none() && self.runs.has_room(&self.definition)
     }
@@ -124,13 +143,8 @@ impl Runner {
         let mut state = self.load().await?;
         let (pages, mut read) = mpsc::channel(1);
         let (node, desk, unread) = (self.node.clone(), self.desk.clone(), Mutex::new(None));
-        let position = &state.runs.position;
-        let from = (
-            state.definition.settings.stream.clone(),
-            position.source,
-            position.after,
-        );
-        let reading = read_events(&node, from, pages, |problem| {
+        let (stream, position) = (state.definition.settings.stream.clone(), state.runs.position.clone());
+        let reading = read_events(&node, stream, position, pages, |problem| {
             *unread.lock() = problem;
             desk.has_input.notify_one();
         });
@@ -149,7 +163,7 @@ impl Runner {
                 tokio::select! {
                     () = self.desk.has_input.notified() => {}
                     Ok(()) = changes.changed() => {}
-                    Some(page) = read.recv(), if state.events.is_none() => state.events = Some(events_of(page)),
+                    Some(page) = read.recv(), if state.events.is_none() => state.take_page(page),
                     () = sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
                 }
             }
@@ -205,7 +219,7 @@ impl Runner {
     }
 
     /// Takes the input that waits, as much as fits into one append.
-    async fn round(&mut self, state: &mut State, read: &mut mpsc::Receiver<(StreamId, Page)>) -> Result<(), Problem> {
+    async fn round(&mut self, state: &mut State, read: &mut mpsc::Receiver<Events>) -> Result<(), Problem> {
         let is_check = Instant::now() >= state.check_at;
         self.take_ends(state, is_check)?;
         let mut batch = self.batch(state.last);
@@ -424,27 +438,22 @@ impl Runner {
 }
 
 /// Starts runs for the events that are read, as far as there is room.
-fn start_runs(state: &mut State, read: &mut mpsc::Receiver<(StreamId, Page)>, batch: &mut Batch) {
+fn start_runs(state: &mut State, read: &mut mpsc::Receiver<Events>, batch: &mut Batch) {
     while !batch.is_full() && state.can_start() {
-        if state.events.is_none() {
-            state.events = read.try_recv().ok().map(events_of);
+        if state.events.is_none()
+            && let Ok(page) = read.try_recv()
+        {
+            state.take_page(page);
         }
-        let Some((source, events, through)) = &mut state.events else {
-            return;
-        };
-        match events.pop_front() {
-            Some(event) => state.runs.on_event(*source, &event, &state.definition, batch),
+        let Some(events) = &mut state.events else { return };
+        match events.messages.pop_front() {
+            Some(event) => state.runs.on_event(&event, &state.definition, batch),
             None => {
-                state.runs.pass(*source, *through);
+                state.runs.pass(events.through);
                 state.events = None;
             }
         }
     }
-}
-
-fn events_of((source, page): (StreamId, Page)) -> (StreamId, VecDeque<Envelope>, u64) {
-    let events = page.messages.into_iter().map(|message| message.envelope);
-    (source, events.collect(), page.through)
 }
 
 /// Answers a request once the round is stored. If that fails, the sender is dropped.
@@ -467,35 +476,57 @@ fn answer(runs: &Runs, (request, continued, reply): (Request, Option<Result<(), 
 /// Follows the stream with the events, for ever. `report` is told why that is not possible, and when it is again.
 async fn read_events(
     node: &Node,
-    (name, mut source, mut after): (StreamName, StreamId, u64),
-    pages: mpsc::Sender<(StreamId, Page)>,
+    name: StreamName,
+    from: Position,
+    pages: mpsc::Sender<Events>,
     report: impl Fn(Option<String>),
 ) -> Infallible {
     let id_of_name = || node.streams_state().find_by_name(&name).map(|(id, _)| id);
+    let (mut source, mut read) = (from.source, ReadStream::new([]).after(from.after));
+    read.lineage = from.lineage;
     let mut has_problem = false;
     loop {
         let following = async {
             let unknown = || StreamError::Unknown { name: name.clone() };
             let id = id_of_name().ok_or_else(unknown)?;
             if std::mem::replace(&mut source, id) != id {
-                after = 0;
+                (read.after, read.lineage) = (0, None);
             }
-            let mut reader = node.streams().follow(&name, ReadStream::new([]).after(after)).await?;
+            let mut reader = node.streams().follow(&name, read.clone()).await?;
             while id_of_name() == Some(id)
                 && let Some(page) = reader.next_page().await?
             {
+                if page.beyond_end().is_some() {
+                    // The position has no lineage. At least what the home has written since its start is new.
+                    read.lineage = page.lineage.map(Lineage::earlier);
+                    break;
+                }
                 if std::mem::take(&mut has_problem) {
                     report(None);
                 }
-                after = page.through;
+                let events = Events {
+                    source: id,
+                    lineage: page.lineage,
+                    after: read.after,
+                    through: page.through,
+                    messages: page.messages.into_iter().map(|message| message.envelope).collect(),
+                };
+                (read.after, read.lineage) = (events.through, events.lineage);
                 // The receiver lives as long as this future.
-                let _ = pages.send((id, page)).await;
+                let _ = pages.send(events).await;
             }
             Ok::<_, StreamError>(())
         };
-        if let Err(err) = following.await {
-            has_problem = true;
-            report(Some(format!("no run starts: {}", with_causes(err))));
+        match following.await {
+            Ok(()) => {}
+            Err(StreamError::OtherLineage { agreed, .. }) if id_of_name() == Some(source) => {
+                read.after = agreed;
+                continue;
+            }
+            Err(err) => {
+                has_problem = true;
+                report(Some(format!("no run starts: {}", with_causes(err))));
+            }
         }
         sleep(PAUSE).await;
     }

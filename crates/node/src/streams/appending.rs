@@ -8,15 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_catalogue::spelling::canonical_topic;
-use bellwether_mesh::NoAnswer;
-use bellwether_message::{Envelope, HeaderError, IDEMPOTENCY_KEY, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES, Sealer};
-use bellwether_streams::{Appended, Definition, StreamId, StreamName, StreamSettings};
+use bellwether_mesh::{Feature, NoAnswer};
+use bellwether_message::{
+    EXPIRES_AT, Envelope, HeaderError, IDEMPOTENCY_KEY, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES, Sealer,
+};
+use bellwether_streams::{Appended, Bucket, Definition, MIN_AGE, StreamId, StreamName, StreamSettings};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::home::Home;
-use super::questions::{AWAY_WITHIN, AppendHead, Outcomes, Question, RETRY_AFTER, frame, unframe};
+use super::questions::{AWAY_WITHIN, AppendHead, Outcomes, Question, RETRY_AFTER, frame, outdated, unframe};
 use super::queue::{Answered, Request, Waiting};
 use super::refused::Refused;
 use super::{
@@ -29,6 +31,8 @@ use crate::event_types::CheckError;
 const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;
 /// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
 const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
+/// Longest age of a key. Its end has to be a time with four digits for the year.
+const MAX_KEY_AGE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The appends that wait to be passed on to the home of a stream, while some are on their way.
 #[derive(Debug, Default)]
@@ -45,6 +49,9 @@ impl Home {
             let first = append.messages.first();
             let key = first.and_then(|(first, _)| first.headers.view().idempotency_key());
             append.key = key.map(str::to_owned);
+        }
+        if let Some(age) = append.max_age {
+            Box::pin(self.allow_age(name, age)).await?;
         }
         let (id, answered, invalid) = match self.serving(name) {
             Some(stream) => {
@@ -66,6 +73,28 @@ impl Home {
             (Err(AppendError::WrongVersion(_) | AppendError::WrongLast { .. }), Some(err)) => Err(err.into()),
             (appended, _) => appended,
         }
+    }
+
+    /// Makes sure that the home of a bucket ends a value at this age of its own. Buckets begin without that: it makes each
+    /// start read all their messages.
+    async fn allow_age(self: &Arc<Self>, name: &StreamName, age: Duration) -> Result<(), AppendError> {
+        let stream = self.find(name).await?;
+        let Some(settings) = &stream.settings else {
+            return Err(StreamError::Unknown { name: name.clone() }.into());
+        };
+        let limit = settings.max_age;
+        if Bucket::of(name, settings).is_none() || !(MIN_AGE..=limit.unwrap_or(MAX_KEY_AGE)).contains(&age) {
+            return Err(AppendError::MaxAge { limit });
+        }
+        if self.lacks(&stream.home, Feature::KeyAges) {
+            return Err(outdated(&stream.home).into());
+        }
+        if !settings.additions.removes_expired {
+            let allowed: Result<Definition, Refused> =
+                self.ask_home(&stream.home, &Question::AllowAges(stream.id)).await?;
+            self.learn([allowed.map_err(|refused| refused.of_stream(name, &stream.home))?]);
+        }
+        Ok(())
     }
 
     /// Queues an append for a stream that is not open at this node.
@@ -147,6 +176,11 @@ impl Home {
                 && headers.idempotency_key() != Some(key)
             {
                 draft.headers.replace(IDEMPOTENCY_KEY, key)?;
+            }
+            if let Some(age) = append.max_age {
+                // It needs its space now. The writer gives it the exact time.
+                let end = self.surroundings().broker.timestamp().after(age);
+                draft.headers.replace(EXPIRES_AT, &end.to_string())?;
             }
             let headers = draft.headers.view().as_str().len();
             if headers + ADDED_HEADER_BYTES > MAX_HEADERS_BYTES {
@@ -261,6 +295,7 @@ impl Home {
                     expect_last: waiting.append.expect_last,
                     expect_last_key: waiting.append.expect_last_key.clone(),
                     expect_newest: waiting.append.expect_newest.clone(),
+                    max_age_ms: waiting.append.max_age.map(millis),
                 }
             });
             let question = Question::Append(stream.id, heads.collect());
@@ -321,6 +356,7 @@ impl Home {
                 expect_last: head.expect_last,
                 expect_last_key: head.expect_last_key,
                 expect_newest: head.expect_newest,
+                max_age: head.max_age_ms.map(Duration::from_millis),
                 published_at: None,
                 is_of_process: false,
             };

@@ -1,10 +1,11 @@
 //! Why requests for streams fail.
 
 use std::io;
+use std::time::Duration;
 
 use bellwether_broker::StorageProblem;
 use bellwether_message::{DraftError, HeaderError, MAX_PAYLOAD_BYTES, NodeId, Topic};
-use bellwether_streams::{DefinitionError, Limit, StreamName, TooManyPurges, WrongVersion, majority};
+use bellwether_streams::{DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
 use serde::{Deserialize, Serialize};
 
 use super::MAX_APPENDED;
@@ -18,6 +19,29 @@ pub enum StreamError {
     Unknown {
         /// The name.
         name: StreamName,
+    },
+    /// This node does not know the stream, and has not joined its mesh: another node may have it. Nothing was changed.
+    #[error(
+        "the node `{node}` has not joined its mesh, and cannot tell whether there is a stream `{name}`: try again once it \
+         is ready. To create one all the same, name this node as its home: `--home {node}`, `?home={node}`, or the \
+         metadata `home` of a NATS client"
+    )]
+    NotJoined {
+        /// The name.
+        name: StreamName,
+        /// This node.
+        node: NodeId,
+    },
+    /// The [lineage](super::ReadStream::lineage) of a reader shows that it has read other messages up to its position.
+    #[error(
+        "the position is not of the stream `{name}` as it is now, which was created again or set back to a backup: forget \
+         what was read after number {agreed}, and go on there"
+    )]
+    OtherLineage {
+        /// The name.
+        name: StreamName,
+        /// Messages up to this number are those that the reader has had.
+        agreed: u64,
     },
     /// The node that keeps the stream does not answer. Nothing was changed.
     #[error("the node `{home}`, which keeps the stream, is away: try again once it is back")]
@@ -147,10 +171,10 @@ pub enum SetStreamError {
     /// The settings are invalid, or do not fit to other streams.
     #[error(transparent)]
     Definition(#[from] DefinitionError),
-    /// The number of messages on each topic is higher than before.
+    /// The number of messages on each topic is higher than before, and too many topics have had more than that.
     #[error(
-        "`max_messages_per_topic` of the stream `{name}` is {limit}, which can only be lowered: with a higher limit, removed \
-         messages would be there again"
+        "`max_messages_per_topic` of the stream `{name}` stays {limit}: to raise it, each topic that has had more messages \
+         needs a purge, and at most {MAX_PURGES} topics can have one; copy the messages to a new stream"
     )]
     MoreOnEachTopic {
         /// Name of the stream.
@@ -216,6 +240,15 @@ pub enum AppendError {
         topic: Topic,
         /// Name of the stream.
         stream: StreamName,
+    },
+    /// The [age](super::Append::max_age) is out of range, or the stream is no bucket.
+    #[error("only the key of a bucket can have its own `max_age`: from 1 s{}", match limit {
+        Some(limit) => format!(" up to the {limit:?} of its bucket"),
+        None => " up to 100 years".to_owned(),
+    })]
+    MaxAge {
+        /// `max_age` of the stream.
+        limit: Option<Duration>,
     },
     /// There are no messages, or too many.
     #[error("{count} messages were given: append from 1 to {MAX_APPENDED} at once")]

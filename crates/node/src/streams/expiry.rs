@@ -1,15 +1,15 @@
-//! Removes single messages once they have expired, and appends markers for topics that become empty by age.
+//! Has messages removed once they are too old, and appends markers for topics that become empty by age.
 //!
-//! Each message has its time in a header, so a new home finds all of them in the log. Copies get the removals as purges.
+//! A message with an age of its own has its end in a header, so a new home finds all of them in the log. Copies get the removals as purges.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::bucket::sets_value;
-use bellwether_message::{DEFAULT_EVENT, Draft, EXPIRES_AT, Envelope, Timestamp, Topic};
+use bellwether_message::{Envelope, Pattern, Timestamp, Topic};
 use bellwether_store::StreamScan;
-use bellwether_streams::{Expect, Expiring, Purge, Ranges};
+use bellwether_streams::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 use tokio::time::sleep;
 
 use super::queue::{Request, Waiting};
@@ -23,9 +23,10 @@ const AT_ONCE: usize = 128;
 /// Shortest time between two rounds.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest sleep: the clock may be set meanwhile. Also the pause after an error.
-const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// Pause while too few copies answer.
-const COPIES_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// Pause before what cannot be removed yet is tried again: too few copies answer, the clock is doubted, or a marker has
+/// to be appended first.
+pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// Markers that wait to be appended. When there are this many, nothing more is removed for its age.
 pub(super) const MAX_MARKERS: usize = 1_024;
 
@@ -52,7 +53,7 @@ impl Stream {
         };
         // A stream that never expires anything is not woken by each append.
         let mut settings = self.exchange.settings.subscribe();
-        while !self.settings().additions.removes_expired {
+        while !self.with_state(|state| state.ages.has_limit()) {
             tokio::select! {
                 _ = settings.changed() => {}
                 () = self.exchange.has_ended() => return,
@@ -64,13 +65,10 @@ impl Stream {
             _ = stored.wait_for(|stored| stored.has_ended) => {}
         }
     }
-}
 
-impl Writer {
-    /// Remembers when a message that was appended expires.
-    pub(super) fn on_expiring(&mut self, stream: &Stream, time: Timestamp, number: u64) {
-        self.expiring.add(time, number);
-        stream.next_expiry.send_if_modified(|next| {
+    /// Has the writer look for messages that are too old at this time, or earlier.
+    pub(super) fn expire_by(&self, time: Timestamp) {
+        self.next_expiry.send_if_modified(|next| {
             let is_earlier = next.is_none_or(|next| time < next);
             if is_earlier {
                 *next = Some(time);
@@ -79,9 +77,26 @@ impl Writer {
         });
     }
 
+    /// Whether a key counts as absent for a condition that expects the revision `expected`, although its newest message
+    /// has this number. That is so if the message is too old, or is a marker of which the publisher need not know.
+    pub(super) fn has_key_ended(&self, topic: &Topic, number: u64, expected: u64, now: Timestamp) -> io::Result<bool> {
+        let moment = self.moment();
+        if number == 0 || number > moment.last {
+            return Ok(false);
+        }
+        let row = self.topics.newest_before(topic.as_str(), number + 1)?;
+        let newest = self.log.read(row.as_slice())?.pop();
+        self.node.on_read();
+        Ok(newest
+            .is_some_and(|newest| moment.ages.hides(&newest, now) || (expected == 0 && Marker::is_of_key(&newest))))
+    }
+}
+
+impl Writer {
     /// Removes some messages that have expired, and announces when the next ones do.
     pub(super) fn remove_expired(&mut self, stream: &Arc<Stream>) {
-        if !stream.settings().additions.removes_expired {
+        let ages = stream.with_state(|state| state.ages);
+        if !ages.has_own {
             self.expiring = Expiring::default();
             stream.next_expiry.send_replace(None);
             return;
@@ -89,7 +104,7 @@ impl Writer {
         let now = stream.node.broker.timestamp();
         if self.uncopied.is_some() {
             // The log has messages that do not count yet, until enough copies are back.
-            stream.next_expiry.send_replace(Some(now.after(COPIES_PAUSE)));
+            stream.next_expiry.send_replace(Some(now.after(AGAIN_AFTER)));
             return;
         }
         let one = Purge {
@@ -97,13 +112,15 @@ impl Writer {
             from: Some(1),
             through: 1,
         };
-        // First: after an error, the whole log is read again.
-        if let Err(err) = stream.with_state(|state| state.removed.check(&one)) {
+        // First: after an error, the whole log is read again. The markers of a bucket need no purge.
+        if let Err(err) = stream.with_state(|state| state.removed.check(&one))
+            && !ages.is_bucket
+        {
             tracing::warn!(stream = %stream.name(), %err, "messages of a stream have expired, and stay");
             stream.next_expiry.send_replace(Some(now.after(MAX_PAUSE)));
             return;
         }
-        let next = match self.remove_due(stream, now) {
+        let next = match self.remove_due(stream, ages.is_bucket, now) {
             Ok(()) => self.expiring.next_due(),
             Err(err) => {
                 tracing::warn!(stream = %stream.name(), %err, "messages of a stream have expired and cannot be removed: this is tried again");
@@ -114,30 +131,46 @@ impl Writer {
         stream.next_expiry.send_replace(next);
     }
 
-    fn remove_due(&mut self, stream: &Arc<Stream>, now: Timestamp) -> Result<(), PurgeError> {
+    fn remove_due(&mut self, stream: &Arc<Stream>, is_bucket: bool, now: Timestamp) -> Result<(), PurgeError> {
         let storage = |err| stream.storage_error(err);
         if self.expiring.needs_log(now) {
             self.read_expiring(stream).map_err(storage)?;
         }
-        let (mut numbers, mut messages) = (Ranges::default(), Vec::new());
-        for number in std::iter::from_fn(|| self.expiring.take(now)).take(AT_ONCE) {
-            if let Some(message) = find(stream, number).map_err(storage)? {
+        let due: Vec<u64> = std::iter::from_fn(|| self.expiring.take(now)).take(AT_ONCE).collect();
+        let (mut numbers, mut purges, mut emptied) = (Ranges::default(), Vec::new(), Vec::new());
+        for number in due {
+            let Some(message) = find(stream, number).map_err(storage)? else {
+                continue;
+            };
+            let Ok(topic) = Topic::new(message.topic()) else {
+                continue;
+            };
+            let is_value = sets_value(message.head().headers());
+            let is_of_key = is_bucket && stream.newest(topic.as_str()).map_err(storage)?.number == number;
+            let has_history = version_of(&message) > 1 && stream.settings().max_messages_per_topic != Some(1);
+            // An earlier value of a key must never become its newest one.
+            if is_of_key && is_value {
+                let marker = stream.with_state(|state| state.ages.marker_by_own_age);
+                self.markers.extend(marker.map(|marker| (topic, marker)));
+                self.expiring.add(now.after(AGAIN_AFTER), number);
+            } else if is_of_key && has_history {
+                purges.push((Some(Pattern::from(topic)), None, number));
+            } else {
                 numbers.insert(number, number);
-                messages.push(message);
+                emptied.extend(is_value.then_some(topic));
             }
         }
-        for (first, through) in numbers.iter() {
-            self.purge(
-                stream,
-                Purge {
-                    pattern: None,
-                    from: Some(first),
-                    through,
-                },
-            )?;
+        purges.extend(numbers.iter().map(|(first, through)| (None, Some(first), through)));
+        for (pattern, from, through) in purges {
+            match self.purge(stream, Purge { pattern, from, through }) {
+                // They are not read as values, and are tried again after the next start.
+                Err(PurgeError::TooMany(_)) if is_bucket => {}
+                purged => drop(purged?),
+            }
         }
-        for message in messages.iter().filter(|message| sets_value(message.head().headers())) {
-            self.on_too_old(stream, message.topic()).map_err(storage)?;
+        for topic in emptied {
+            let noted = self.on_too_old(stream, topic, |ages| ages.marker_by_own_age);
+            noted.map_err(storage)?;
         }
         Ok(())
     }
@@ -160,9 +193,16 @@ impl Writer {
     }
 
     /// A value on a topic was removed for its age. If that was the last message there, a marker may follow.
-    pub(super) fn on_too_old(&mut self, stream: &Stream, topic: &str) -> io::Result<()> {
-        if stream.settings().additions.marker_seconds.is_some() && stream.newest(topic)?.number == 0 {
-            self.markers.extend(Topic::new(topic));
+    pub(super) fn on_too_old(
+        &mut self,
+        stream: &Stream,
+        topic: Topic,
+        marker: impl FnOnce(&Ages) -> Option<Marker>,
+    ) -> io::Result<()> {
+        if let Some(marker) = stream.with_state(|state| marker(&state.ages))
+            && stream.newest(topic.as_str())?.number == 0
+        {
+            self.markers.push((topic, marker));
         }
         Ok(())
     }
@@ -172,19 +212,9 @@ impl Writer {
         if self.markers.is_empty() || self.uncopied.is_some() {
             return;
         }
-        let seconds = stream.settings().additions.marker_seconds.unwrap_or_default();
-        let expires_at = stream.node.broker.timestamp().after(Duration::from_secs(seconds));
-        let (ttl, expires_at) = (format!("{seconds}s"), expires_at.to_string());
-        let markers = std::mem::take(&mut self.markers).into_iter().map(|topic| {
-            let mut draft = Draft::new(topic, DEFAULT_EVENT);
-            for (name, value) in [
-                ("Nats-Marker-Reason", "MaxAge"),
-                ("Nats-TTL", &ttl),
-                (EXPIRES_AT, &expires_at),
-            ] {
-                // They are short and valid.
-                let _ = draft.headers.push(name, value);
-            }
+        let now = stream.node.broker.timestamp();
+        let markers = std::mem::take(&mut self.markers).into_iter().map(|(topic, marker)| {
+            let draft = marker.draft(topic, now);
             let bytes = draft.topic.as_str().len() + 256;
             Waiting::new(Append::new(draft, Expect::Number(0)), bytes, None).0
         });
@@ -194,7 +224,11 @@ impl Writer {
 
 /// The message with a number, unless it is removed.
 fn find(stream: &Stream, number: u64) -> io::Result<Option<Envelope>> {
-    let Some(message) = stream.log.find(number)? else {
+    // Messages mostly expire in their order, so the scan goes on where the last one has ended.
+    let mut scan = stream.scan(number)?;
+    let mut part = scan.next_part()?.into_iter().flat_map(|part| part.messages);
+    stream.remember(&scan);
+    let Some((message, _)) = part.find(|(message, _)| message.seq() == number) else {
         return Ok(None);
     };
     Ok(stream

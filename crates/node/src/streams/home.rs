@@ -220,6 +220,8 @@ impl Home {
         if stream.settings().process.is_some() {
             return Err(self.belongs_to_process(&stream.name()).into());
         }
+        let protections = stream.with_state(|state| state.protections);
+        protections.check_purge(&purge).map_err(|rule| stream.refusal(rule))?;
         // The ids of captured messages go with their files. Without them, the position has to be on disk.
         stream.exchange.store().await;
         let instance = stream.settings().instance;

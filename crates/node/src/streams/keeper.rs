@@ -1,5 +1,4 @@
-//! The task that removes what streams no longer keep. It sleeps while nothing is appended or read, and
-//! nothing gets too old.
+//! The task that deletes the files of what streams no longer keep. It sleeps while nothing is appended, removed or read.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -10,32 +9,24 @@ use bellwether_streams::StreamId;
 use tokio::time::sleep;
 
 use super::home::{HOME_BYTES, Home, Surroundings};
-use super::queue::Request;
 use super::stream::Stream;
 
 /// Pause between two rounds while messages are appended.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Longest pause before messages that have become too old are removed.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-/// Goes through the open streams whenever something has changed, and when messages may have become too old.
+/// Goes through the open streams whenever something has changed.
 pub(super) async fn run(home: Weak<Home>, node: Arc<Surroundings>) {
     let mut seen = BTreeMap::new();
     loop {
         let Some(streams) = home.upgrade().map(|home| home.all_open()) else {
             return;
         };
-        let ages = streams.iter().filter_map(|stream| stream.settings().max_age);
-        let next_age = ages.map(|age| (age / 8).clamp(PAUSE, MAX_PAUSE)).min();
         let is_busy = has_changed(&streams, &mut seen);
         let surroundings = node.clone();
         let has_open_files = on_disk(&*node.disk, move || tidy(&surroundings, &streams)).await;
         sleep(PAUSE).await;
         if !is_busy && !has_open_files {
-            tokio::select! {
-                () = node.has_work() => {}
-                () = sleep(next_age.unwrap_or_default()), if next_age.is_some() => {}
-            }
+            node.has_work().await;
         }
     }
 }
@@ -59,9 +50,6 @@ fn has_changed(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> b
 fn tidy(node: &Surroundings, streams: &[Arc<Stream>]) -> bool {
     let mut has_open_files = false;
     for stream in streams {
-        if stream.settings().max_age.is_some() {
-            stream.ask(Request::Expire);
-        }
         if let Err(err) = stream.delete_old_files() {
             tracing::warn!(stream = %stream.name(), %err, "the oldest files of a stream cannot be deleted");
         }

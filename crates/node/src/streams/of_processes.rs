@@ -82,7 +82,7 @@ impl Home {
         ))
     }
 
-    fn refusal(&self, name: &StreamName, words: String) -> StreamError {
+    pub(super) fn refusal(&self, name: &StreamName, words: String) -> StreamError {
         let home = self.get(name).map_or_else(|| self.own().clone(), |log| log.home);
         StreamError::Refused { home, words }
     }

@@ -43,11 +43,12 @@ impl Home {
 
         let folder = node.folder_of(id);
         let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
+        let epoch = definition.next_epoch(node.broker.source().epoch, newest);
         let origin = StreamOrigin {
             cluster: self.cluster().to_owned(),
             instance,
             writer: id.writer(),
-            epoch: definition.next_epoch(node.broker.source().epoch, newest),
+            epoch,
         };
         let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
         // If all messages were purged, there are no files.
@@ -81,10 +82,18 @@ impl Home {
             from: None,
             through: known.removed,
         });
-        let state = State::new(settings, removed, known);
+        let state = State::new(&definition.name, settings, removed, known);
         let keys = recent_keys(&log)?;
         let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
-        let stream = Stream::new(definition, (log, topics), self, (journal, exchange), state, writer);
+        let stream = Stream::new(
+            definition,
+            (log, topics),
+            self,
+            (journal, exchange),
+            state,
+            writer,
+            (epoch, last + 1),
+        );
         let stream = Arc::new(stream);
         stream.catch_up(rows_until, known.last)?;
         stream.with_state(|state| state.last = last);

@@ -16,14 +16,16 @@ use bellwether_mesh::{Feature, Lane, Mesh, NoAnswer};
 use bellwether_message::{
     BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader,
 };
-use bellwether_streams::{Appended, Expect, Purge, StreamId, StreamName, StreamSettings};
+use bellwether_streams::{
+    Appended, Definition, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::home::Home;
 use super::refused::Refused;
-use super::{Page, ReadStream, StreamError, StreamFigures, StreamMessage};
+use super::{Page, ReadStream, SetOutcome, StreamError, StreamFigures, StreamMessage};
 
 /// Subject of the questions.
 const SUBJECT: &str = "stream";
@@ -42,8 +44,8 @@ pub(super) enum Question {
     Reserve(StreamName, StreamId, NodeId),
     /// Returns the definition of a stream, if the node knows one with this name.
     Find(StreamName),
-    /// Creates a stream or, if the last field is true, only changes one. Returns whether it is new, and the definition.
-    Set(StreamName, StreamSettings, bool),
+    /// Creates a stream or, if the last field is true, only changes one. Returns a [`SetAnswer`].
+    Set(StreamName, Wanted, bool),
     /// Returns the definition of the deleted stream, if it was there.
     Delete(StreamId),
     /// Returns a list with the figures of all streams of the node.
@@ -63,13 +65,19 @@ pub(super) enum Question {
     /// Returns the definition of a stream, also of a deleted one, if the node knows it.
     Known(StreamId),
     /// Creates a stream at this node, unless there is one. Answered like [`Set`](Self::Set).
-    Create(StreamName, StreamSettings),
+    Create(StreamName, Wanted),
     /// Hands a stream over to another node. Returns its definition then.
     HandOver(StreamId, NodeId),
     /// Makes the node that is asked the home, in place of a lost one. Returns the definition then.
     TakeOver(StreamId),
     /// Returns the figures of one stream, once it is open.
     FiguresOf(StreamId),
+    /// Has a bucket end its values at their own ages from now on. Returns its definition then.
+    AllowAges(StreamId),
+    /// Returns whether the node is or was the home of a stream with this name.
+    WasHome(StreamName),
+    /// Returns a list of the deleted streams with this name, each with its last number if that is known.
+    Deleted(StreamName),
 }
 
 impl Question {
@@ -82,11 +90,31 @@ impl Question {
             | Self::Topics(id, _)
             | Self::Captured(id, _)
             | Self::HandOver(id, _)
+            | Self::AllowAges(id)
             | Self::FiguresOf(id) => Some(*id),
             _ => None,
         }
     }
 }
+
+/// The settings that a stream is to have.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Wanted {
+    #[serde(flatten)]
+    pub(super) settings: StreamSettings,
+    /// Earlier releases neither send nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) keeps: Option<Keeps>,
+}
+
+/// Whether a stream is new, its definition, and its settings before. Earlier releases neither send nor accept the third
+/// field, so it is only for a node that has sent [`Wanted::keeps`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SetAnswer(
+    pub(super) bool,
+    pub(super) Option<Definition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")] pub(super) Option<StreamSettings>,
+);
 
 /// An append without its messages.
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,6 +131,8 @@ pub(super) struct AppendHead {
     pub(super) expect_last_key: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) expect_newest: Option<(Vec<Pattern>, u64)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) max_age_ms: Option<u64>,
 }
 
 /// A page without its messages.
@@ -111,6 +141,12 @@ struct PageHead {
     through: u64,
     is_end: bool,
     pending: u64,
+    #[serde(default)]
+    last: Option<u64>,
+    #[serde(default)]
+    lineage: Option<Lineage>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    removed: Option<Removal>,
 }
 
 impl Home {
@@ -139,15 +175,16 @@ impl Home {
                 Err(_) if self.is_stopping() => return Err(StreamError::Stopping),
                 // A node refuses questions until its streams are there, and while one moves.
                 Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
-                Err(NoAnswer::Refused) if self.is_outdated(home) => return Err(outdated(home)),
+                Err(NoAnswer::Refused) if self.lacks(home, Feature::StreamCopies) => return Err(outdated(home)),
                 Err(_) => return Err(StreamError::HomeAway { home: home.clone() }),
             }
         }
     }
 
-    fn is_outdated(&self, node: &NodeId) -> bool {
+    /// Whether a node is known to run a release without a feature.
+    pub(super) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
         let features = self.surroundings().mesh.as_ref().and_then(|mesh| mesh.features(node));
-        features.is_some_and(|features| !features.has(Feature::StreamCopies))
+        features.is_some_and(|features| !features.has(feature))
     }
 
     /// Asks another node for something that it knows, without a second attempt.
@@ -185,6 +222,11 @@ impl Home {
         home: &NodeId,
         read: &ReadStream,
     ) -> Result<Page, StreamError> {
+        // A home of an earlier release does not look at it.
+        if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
+            let name = name.clone();
+            return Err(StreamError::OtherLineage { name, agreed: 0 });
+        }
         let question = Question::Read(id, read.clone());
         let (head, messages) = self
             .ask_with_messages::<Result<PageHead, Refused>>(home, &question)
@@ -193,12 +235,18 @@ impl Home {
             through,
             is_end,
             pending,
+            last,
+            lineage,
+            removed,
         } = head.map_err(|refused| refused.of_stream(name, home))?;
         Ok(Page {
             messages: messages.into_iter().map(StreamMessage::new).collect(),
             through,
             is_end,
             pending,
+            last,
+            lineage,
+            removed,
         })
     }
 
@@ -214,23 +262,33 @@ impl Home {
     /// `None` refuses the question: the other node asks again, perhaps elsewhere.
     async fn answer(self: &Arc<Self>, question: &[u8]) -> Option<Vec<u8>> {
         let (question, messages) = unframe::<Question>(question)?;
-        let with_definition = |name: &StreamName, is_new: bool| (is_new, self.known(name).ok().flatten());
+        let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
+            let before = set.before.filter(|_| keeps.is_some());
+            SetAnswer(set.is_new, self.known(name).ok().flatten(), before)
+        };
         match question {
             Question::Reserve(name, id, home) => Some(frame(&self.on_reserve(&name, id, home), &[])),
             Question::Find(name) => Some(frame(&self.known(&name).ok().flatten(), &[])),
             Question::Known(id) => Some(frame(&self.by_id(id), &[])),
-            Question::Set(name, settings, is_known) => {
-                let is_there = !is_known || matches!(self.known(&name), Ok(Some(_)));
+            Question::Set(name, wanted, is_known) => {
+                let (keeps, is_there) = (wanted.keeps, !is_known || matches!(self.known(&name), Ok(Some(_))));
                 let set = match is_there {
-                    true => self.set_here(&name, None, settings).await.map_err(Refused::from),
+                    true => self.set_here(&name, None, wanted).await.map_err(Refused::from),
                     false => Err(Refused::Unknown),
                 };
-                Some(frame(&set.map(|is_new| with_definition(&name, is_new)), &[]))
+                Some(frame(&set.map(|set| answer_to_set(&name, keeps, set)), &[]))
             }
-            Question::Create(name, settings) => {
-                let set = self.set(&name, settings).await;
-                outcome(set.map(|is_new| with_definition(&name, is_new)), &[])
+            Question::Create(name, wanted) => {
+                let keeps = wanted.keeps;
+                let set = self.set(&name, wanted, true).await;
+                outcome(set.map(|set| answer_to_set(&name, keeps, set)), &[])
             }
+            Question::AllowAges(id) => outcome(self.allow_ages(id).await, &[]),
+            Question::WasHome(name) => {
+                let was_home = self.with_table(|table| table.definitions.was_home(self.own(), &name));
+                Some(frame(&was_home, &[]))
+            }
+            Question::Deleted(name) => Some(frame(&self.with_table(|table| table.definitions.deleted(&name)), &[])),
             Question::Delete(id) => {
                 let deleted = self.delete_here(id, false).await;
                 outcome(deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
@@ -248,6 +306,9 @@ impl Home {
                         through: page.through,
                         is_end: page.is_end,
                         pending: page.pending,
+                        last: page.last,
+                        lineage: page.lineage,
+                        removed: page.removed,
                     }
                 });
                 outcome(head, &messages)
@@ -287,7 +348,7 @@ fn outcome(outcome: Result<impl Serialize, impl Into<Refused>>, messages: &[Enve
     }
 }
 
-fn outdated(home: &NodeId) -> StreamError {
+pub(super) fn outdated(home: &NodeId) -> StreamError {
     StreamError::Refused {
         home: home.clone(),
         words: "it runs an earlier release, which does not know this request: update it".to_owned(),
@@ -376,6 +437,18 @@ mod tests {
     use bellwether_message::{Draft, Epoch, Instance, Sealer, Timestamp, Topic};
 
     use super::*;
+
+    #[test]
+    fn a_change_of_settings_has_the_form_that_earlier_releases_read() {
+        let earlier = r#"{"instance":"events","patterns":["a"],"max_age_ms":2000,"when_full":"refuse"}"#;
+        let mut wanted: Wanted = serde_json::from_str(earlier).unwrap();
+        assert_eq!(serde_json::to_string(&wanted).unwrap(), earlier);
+        wanted.keeps = Some(Keeps::default());
+        let sent = serde_json::to_string(&wanted).unwrap();
+        assert_eq!(serde_json::from_str::<StreamSettings>(&sent).unwrap(), wanted.settings);
+        let answer: SetAnswer = serde_json::from_str("[true,null]").unwrap();
+        assert_eq!(serde_json::to_string(&answer).unwrap(), "[true,null]");
+    }
 
     #[test]
     fn messages_of_several_sources_arrive_with_the_head() {

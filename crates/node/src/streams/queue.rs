@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use bellwether_streams::{Appended, Purge, StreamSettings, Written};
+use bellwether_streams::{Appended, Definition, Purge, Written};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
@@ -49,10 +49,8 @@ struct Awaited {
 pub(super) enum Request {
     Append(Waiting),
     Purge(Purge, oneshot::Sender<Result<u64, PurgeError>>),
-    Change {
-        settings: StreamSettings,
-        answer: oneshot::Sender<Result<(), SetStreamError>>,
-    },
+    /// Stores the next definition and follows it, between two appends. Answered like [`Home::store`](super::Home::store).
+    Change(Box<Definition>, oneshot::Sender<Result<bool, SetStreamError>>),
     /// Removes messages that have become too old.
     Expire,
     /// Enough copies have what was written last.

@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bellwether_mesh::on_disk;
-use bellwether_streams::Definition;
+use bellwether_streams::{Definition, Lineage, Removal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -50,18 +49,36 @@ impl Place {
     }
 }
 
+/// What a reader finds in a stream.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum StreamItem {
+    /// The next message.
+    Message(StreamMessage),
+    /// Messages were removed before the reader came to them.
+    Removed(Removal),
+    /// The stream ends before the number after which the reader has begun, so that number may be of another stream.
+    /// Messages up to it are left out.
+    BeyondEnd {
+        /// Number of the last message.
+        last: u64,
+    },
+}
+
 /// Reads a stream and follows it. To continue later or at another node, read after the [last number](Self::through).
 #[derive(Debug)]
 pub struct StreamReader {
     place: Place,
     read: ReadStream,
-    ready: VecDeque<StreamMessage>,
+    ready: VecDeque<StreamItem>,
     /// Newest messages of topics that are not read yet.
     found: Found,
     through: u64,
     /// Whether the last page has come to the end.
     is_at_end: bool,
     stored: watch::Receiver<Stored>,
+    /// How far the stream was said to be when that was last looked at. `None` before the first page.
+    seen: Option<u64>,
 }
 
 impl StreamReader {
@@ -74,26 +91,49 @@ impl StreamReader {
             ready: VecDeque::new(),
             found: Found::default(),
             is_at_end: false,
+            seen: None,
         }
     }
 
-    /// Waits for the next message. `None` once the stream is deleted or this node stops. Cancel safe.
+    /// Waits for the next message, and passes over those that are removed: [`next_item`](Self::next_item) also tells of
+    /// these. `None` once the stream is deleted or this node stops. Cancel safe.
     ///
     /// # Errors
-    /// [`StreamError::Storage`], and [`StreamError::HomeAway`] if the home does not answer for some seconds. It can be
-    /// called again later.
+    /// [`StreamError::Storage`], and [`StreamError::HomeAway`] if the home does not answer for some seconds; it can be
+    /// called again later. [`StreamError::OtherLineage`] if the stream was set back to a backup.
     pub async fn next(&mut self) -> Result<Option<StreamMessage>, StreamError> {
-        loop {
-            if let Some(message) = self.ready.pop_front() {
-                self.through = message.number;
+        while let Some(item) = self.next_item().await? {
+            if let StreamItem::Message(message) = item {
                 return Ok(Some(message));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits for the next message, or for a notice about messages that the reader does not get. `None` once the stream is
+    /// deleted or this node stops. Cancel safe.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_item(&mut self) -> Result<Option<StreamItem>, StreamError> {
+        loop {
+            if let Some(item) = self.ready.pop_front() {
+                if let StreamItem::Message(message) = &item {
+                    self.through = message.number;
+                }
+                return Ok(Some(item));
             }
             self.through = self.read.after;
             let Some(stored) = self.present().await? else {
                 return Ok(None);
             };
             match self.page_of(stored).await? {
-                Some(page) => self.ready.extend(page.messages),
+                Some(page) => {
+                    self.ready
+                        .extend(page.beyond_end().map(|last| StreamItem::BeyondEnd { last }));
+                    self.ready.extend(page.removed.map(StreamItem::Removed));
+                    self.ready.extend(page.messages.into_iter().map(StreamItem::Message));
+                }
                 // Ends with the stream.
                 None if self.stored.changed().await.is_err() => return Ok(None),
                 None => {}
@@ -111,14 +151,9 @@ impl StreamReader {
             let Some(stored) = self.present().await? else {
                 return Ok(None);
             };
+            // Of a stream elsewhere, the news may not have arrived yet.
+            self.seen.take_if(|_| !self.is_at_end);
             if let Some(page) = self.page_of(stored).await? {
-                self.is_at_end = page.is_end;
-                return Ok(Some(page));
-            }
-            // Of a stream elsewhere, it is not known at first how far it is.
-            if !self.is_at_end {
-                let page = self.place.page(&self.read).await?;
-                self.read.after = page.through;
                 self.is_at_end = page.is_end;
                 return Ok(Some(page));
             }
@@ -157,7 +192,7 @@ impl StreamReader {
     /// Reads on without waiting. `None` if nothing was appended since.
     pub(super) async fn page(&mut self, max: usize) -> Result<Option<Page>, StreamError> {
         let stored = *self.stored.borrow_and_update();
-        self.read.max = max;
+        (self.read.max, self.seen) = (max, Some(stored.last));
         self.page_of(stored).await
     }
 
@@ -167,24 +202,36 @@ impl StreamReader {
     }
 
     async fn page_of(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
-        if stored.last <= self.read.after {
+        // Otherwise only the home knows whether the position is still right.
+        let has_not_shrunk = self.seen.is_some_and(|seen| seen <= stored.last);
+        if stored.last <= self.read.after && has_not_shrunk {
+            self.seen = Some(stored.last);
             return Ok(None);
-        }
-        if self.read.last_per_topic {
-            // First the newest of each topic, as they are now, and then everything.
-            self.read.until = self.read.until.min(stored.last);
-            if self.read.after >= self.read.until {
-                (self.read.last_per_topic, self.read.until) = (false, u64::MAX);
-            }
         }
         let page = match &self.place {
             Place::Here(stream) if self.read.last_per_topic => {
-                let stream = stream.clone();
-                self.next_newest(stream).await?
+                let found = std::mem::take(&mut self.found);
+                let page;
+                (page, self.found) = stream.page_of_newest(&self.read, found, TOPICS_AT_ONCE).await?;
+                page
             }
             place => place.page(&self.read).await?,
         };
-        self.read.after = page.through;
+        (self.read.after, self.seen) = (page.through, Some(stored.last));
+        if page.beyond_end().is_none() {
+            self.read.lineage = page.lineage;
+        }
+        if self.read.last_per_topic {
+            // First the newest of each topic, as they were at the first page, and then everything.
+            let last = page.last.or((stored.last > 0).then_some(stored.last));
+            if let Some(last) = last.filter(|_| self.read.until == u64::MAX) {
+                (self.read.until, self.read.is_as_of_until) = (last, true);
+            }
+            if page.is_end || page.through >= self.read.until {
+                (self.read.last_per_topic, self.read.is_as_of_until) = (false, false);
+                self.read.until = u64::MAX;
+            }
+        }
         Ok(Some(page))
     }
 
@@ -200,23 +247,9 @@ impl StreamReader {
         self.through
     }
 
-    /// Reads the next of the newest messages of all topics.
-    async fn next_newest(&mut self, stream: Arc<Stream>) -> Result<Page, StreamError> {
-        let (reading, read) = (stream.clone(), self.read.clone());
-        let mut found = std::mem::take(&mut self.found);
-        let next = move || {
-            if found.rows.is_empty() {
-                found = reading.newest_of_topics(&read, read.until, TOPICS_AT_ONCE)?;
-                found.pending = if read.counts { reading.count(&read)? } else { 0 };
-            }
-            let mut page = reading.read_found(&mut found, read.max, read.until)?;
-            found.pending = found.pending.saturating_sub(page.messages.len() as u64);
-            page.pending = found.pending;
-            Ok((page, found))
-        };
-        let next = on_disk(&*stream.node.disk, next).await;
-        let (page, found) = next.map_err(|err| stream.storage_error(err))?;
-        self.found = found;
-        Ok(page)
+    /// The lineage of the messages that were returned, to be kept with the position. `None` if the home runs an earlier
+    /// release.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.read.lineage
     }
 }

@@ -32,6 +32,8 @@ pub(super) enum Refused {
     UnknownOutcome,
     NotStored(StorageProblem),
     TooManyPurges,
+    /// Only for a reader that has sent a lineage: earlier releases do not know it.
+    OtherLineage(u64),
     /// Any other reason.
     Words(String),
 }
@@ -47,6 +49,7 @@ impl Refused {
             Self::Unknown => StreamError::Unknown { name },
             Self::Stopping => StreamError::HomeAway { home },
             Self::Lost => StreamError::Lost { name, home },
+            Self::OtherLineage(agreed) => StreamError::OtherLineage { name, agreed },
             Self::CopiesAway(holders, present) => StreamError::CopiesAway { name, holders, present },
             Self::Storage(words) => StreamError::Storage {
                 name,
@@ -110,6 +113,8 @@ impl From<StreamError> for Refused {
             StreamError::Lost { .. } => Self::Lost,
             StreamError::Storage { source, .. } => Self::Storage(source.to_string()),
             StreamError::Refused { words, .. } => Self::Words(words),
+            StreamError::OtherLineage { agreed, .. } => Self::OtherLineage(agreed),
+            StreamError::NotJoined { .. } => Self::words(&err),
         }
     }
 }

@@ -3,25 +3,26 @@
 use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bellwether_message::Timestamp;
 use bellwether_message::bucket::sets_value;
+use bellwether_message::{Timestamp, Topic};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, Retention, StreamLog, StreamScan};
-use bellwether_streams::{Purge, Removed, StreamId, StreamSettings, Usage, WhenFull};
+use bellwether_streams::{Protected, Purge, Removed, StreamId, Usage, WhenFull};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::expiry::MAX_MARKERS;
+use super::PurgeError;
+use super::expiry::{AGAIN_AFTER, MAX_MARKERS, MAX_PAUSE};
 use super::home::Surroundings;
 use super::queue::Request;
 use super::reading::{literal_beginning, version_of};
 use super::stream::{State, Stream};
 use super::writer::Writer;
-use super::{PurgeError, SetStreamError};
 
 /// Rows of a topic that are read together.
-const ROWS_AT_ONCE: usize = 1_024;
+pub(super) const ROWS_AT_ONCE: usize = 1_024;
 /// Number of purges that are kept for the copies. One that is further behind is sent everything that is removed.
 const RECENT_PURGES: usize = 1_024;
 
@@ -92,8 +93,11 @@ impl Stream {
         answered.await.unwrap_or_else(|_| Err(self.gone().into()))
     }
 
-    /// Stores a purge, and then removes the messages. `purged` is how many there are.
-    fn remove(&self, purge: Purge, purged: Usage) -> io::Result<()> {
+    /// Stores purges, and then removes the messages. `purged` is how many there are.
+    pub(super) fn remove(&self, new: Vec<Purge>, purged: Usage) -> io::Result<()> {
+        if new.is_empty() {
+            return Ok(());
+        }
         // Locked until the purge has its effect, so that the next one has the right state.
         let mut journal = self.journal.lock();
         let journal = journal
@@ -106,19 +110,22 @@ impl Stream {
             };
             (state.snapshot(), known)
         });
-        then.purges += 1;
+        then.purges += new.len() as u64;
         then.usage = then.usage.without(purged);
-        if purge.pattern.is_none() && purge.from.is_none() {
-            then.removed = then.removed.max(purge.through);
-        }
-        purges.push(purge.clone());
+        let of_all = new
+            .iter()
+            .filter(|purge| purge.pattern.is_none() && purge.from.is_none());
+        then.removed = of_all.fold(then.removed, |removed, purge| removed.max(purge.through));
+        purges.extend(new.iter().cloned());
         StoredPurge::write(journal, then, |_| purges)?;
         self.with_state(|state| {
-            if state.recent_purges.len() == RECENT_PURGES {
-                state.recent_purges.pop_front();
+            for purge in new {
+                if state.recent_purges.len() == RECENT_PURGES {
+                    state.recent_purges.pop_front();
+                }
+                state.recent_purges.push_back(purge.clone());
+                state.remove(purge);
             }
-            state.recent_purges.push_back(purge.clone());
-            state.removed.add(purge);
             (state.purges, state.noted) = (then.purges, then.removed);
             state.usage = state.usage.without(purged);
         });
@@ -135,7 +142,7 @@ impl Stream {
             through,
         };
         match through > noted {
-            true => self.remove(purge, Usage::default()),
+            true => self.remove(vec![purge], Usage::default()),
             false => Ok(()),
         }
     }
@@ -147,7 +154,8 @@ impl Stream {
         }
         self.note_removed()?;
         let noted = self.with_state(|state| state.noted);
-        while self.log.oldest_file().is_some_and(|(_, last)| last <= noted) {
+        while let Some((_, last)) = self.log.oldest_file().filter(|(_, last)| *last <= noted) {
+            self.with_state(|state| state.note_deleted(last));
             self.log.delete_oldest_file()?;
         }
         Ok(())
@@ -155,61 +163,99 @@ impl Stream {
 }
 
 impl Writer {
-    /// Removes the oldest messages as long as a limit is exceeded.
+    /// Removes the oldest messages as long as a limit is exceeded, and has that done again when the next one is too old.
     pub(super) fn apply_limits(&mut self, stream: &Arc<Stream>) {
-        // The log has messages then that do not count yet.
-        if self.uncopied.is_some() {
+        let (protections, ages) = stream.with_state(|state| (state.protections, state.ages));
+        if protections.is_sealed {
             return;
         }
-        if let Err(err) = self.remove_oldest(stream) {
-            tracing::warn!(stream = %stream.name(), %err, "the oldest messages of a stream cannot be read, and are not removed");
+        let now = stream.node.broker.timestamp();
+        let next = match self.uncopied {
+            // The log has messages that do not count yet.
+            Some(_) => Some(now.after(AGAIN_AFTER)),
+            None => self.remove_oldest(stream, now).unwrap_or_else(|err| {
+                tracing::warn!(stream = %stream.name(), %err, "the oldest messages of a stream cannot be read, and are not removed");
+                Some(now.after(MAX_PAUSE))
+            }),
+        };
+        if let Some(next) = next.filter(|_| ages.max_age.is_some()) {
+            stream.expire_by(next);
         }
     }
 
-    fn remove_oldest(&mut self, stream: &Arc<Stream>) -> io::Result<()> {
-        let settings = stream.settings();
-        let now = stream.node.broker.timestamp();
-        let max_age = settings.max_age.map(|age| {
-            let retention = Retention {
-                bytes: u64::MAX,
-                age,
-                messages: 0,
-            };
-            self.clock.limits(retention, now).age
-        });
-        loop {
-            let (usage, removed) = stream.with_state(|state| (state.usage, state.removed.through()));
-            let is_over = usage.exceeds(&settings).is_some() && settings.when_full == WhenFull::RemoveOldest;
-            if !is_over && max_age.is_none() {
-                return Ok(());
-            }
-            let Some(oldest) = self.oldest.first(&stream.log, removed)? else {
-                return Ok(());
-            };
-            let is_too_old = max_age.is_some_and(|age| now.since(oldest.time) > age);
-            if !is_over && (!is_too_old || self.markers.len() >= MAX_MARKERS) {
-                return Ok(());
-            }
-            let is_counted = stream.has(&oldest.topic, oldest.number, oldest.version)?;
+    /// Returns when there is more to do for `max_age`.
+    fn remove_oldest(&mut self, stream: &Arc<Stream>, now: Timestamp) -> io::Result<Option<Timestamp>> {
+        let mut cut = Cut::default();
+        let next = self.find_cut(stream, now, &mut cut);
+        // Also after an error: these messages are not read again.
+        if let Some(through) = cut.through {
             stream.with_state(|state| {
-                if is_counted {
-                    state.usage.remove(oldest.bytes);
-                }
-                state.removed.add(Purge {
-                    pattern: None,
-                    from: None,
-                    through: oldest.number,
-                });
+                state.usage = state.usage.without(cut.usage);
+                let (pattern, from) = (None, None);
+                state.remove(Purge { pattern, from, through });
             });
-            if is_counted && is_too_old && oldest.sets_value {
-                let topic = oldest.topic.clone();
-                self.on_too_old(stream, &topic)?;
+            stream.node.on_stored();
+        }
+        for topic in cut.aged {
+            self.on_too_old(stream, topic, |ages| ages.marker_by_max_age)?;
+        }
+        Ok(if self.markers.is_empty() { next? } else { Some(now) })
+    }
+
+    /// Finds the messages that exceed a limit. Returns when the next one is too old.
+    fn find_cut(&mut self, stream: &Stream, now: Timestamp, cut: &mut Cut) -> io::Result<Option<Timestamp>> {
+        let moment = stream.moment();
+        let (settings, ages) = (&moment.settings, moment.ages);
+        let age_limit = ages.max_age.map(|age| self.age_limit(stream, age, now));
+        loop {
+            let left = moment.usage.without(cut.usage);
+            let is_over = left.exceeds(settings).is_some() && settings.when_full == WhenFull::RemoveOldest;
+            if !is_over && age_limit.is_none() {
+                return Ok(None);
             }
+            let removed = cut.through.unwrap_or(moment.removed.through());
+            let Some(oldest) = self.oldest.first(&stream.log, removed)? else {
+                return Ok(None);
+            };
+            let is_too_old = age_limit.is_some_and(|age| now.since(oldest.time) >= age);
+            if !is_over && !is_too_old {
+                // While the clock is doubted, its time may have passed.
+                let due = ages.max_age.map(|age| oldest.time.after(age));
+                return Ok(due.map(|due| if due > now { due } else { now.after(AGAIN_AFTER) }));
+            }
+            if !is_over && self.markers.len() + cut.aged.len() >= MAX_MARKERS {
+                return Ok(Some(now));
+            }
+            if moment.has(&oldest.topic, oldest.number, oldest.version)? {
+                cut.usage.add(oldest.bytes);
+                let is_told = is_too_old && oldest.sets_value && ages.marker_by_max_age.is_some();
+                if is_told && moment.newest(&oldest.topic)?.number == oldest.number {
+                    cut.aged.extend(Topic::new(&oldest.topic));
+                }
+            }
+            cut.through = Some(oldest.number);
+        }
+    }
+
+    /// The age at which messages are removed: `max_age`, or more while the wall clock may be wrong.
+    fn age_limit(&mut self, stream: &Stream, max_age: Duration, now: Timestamp) -> Duration {
+        let retention = Retention {
+            bytes: u64::MAX,
+            age: max_age,
+            messages: 0,
+        };
+        let cautious = self.clock.limits(retention, now).age;
+        match self.steady_clock.is_steady(stream.node.uptime(), now, max_age) {
+            true => max_age,
+            false => cautious,
         }
     }
 
     /// Removes messages for good. Returns their number.
     pub(super) fn purge(&mut self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
+        if stream.with_state(|state| state.protections.is_sealed) {
+            return Err(stream.refusal(Protected::Sealed).into());
+        }
         let last = stream.with_state(|state| {
             state.removed.check(&purge)?;
             Ok::<_, PurgeError>(state.last)
@@ -222,7 +268,7 @@ impl Writer {
         let purged = self.count(stream, &purge).map_err(storage)?;
         // Work groups remove one message after the other. The files also show how far the topics were captured.
         let is_single = purge.from.is_some();
-        stream.remove(purge, purged).map_err(storage)?;
+        stream.remove(vec![purge], purged).map_err(storage)?;
         let is_empty = stream.with_state(|state| state.usage.messages == 0 && state.last > 0) && !is_single;
         if is_empty {
             self.delete_all(stream, last).map_err(storage)?;
@@ -240,8 +286,11 @@ impl Writer {
             from: None,
             through: last,
         };
-        stream.remove(all, Usage::default())?;
-        stream.with_state(State::drop_tail);
+        stream.remove(vec![all], Usage::default())?;
+        stream.with_state(|state| {
+            state.drop_tail();
+            state.note_deleted(last);
+        });
         self.log.delete_files()?;
         stream.topics.clear(last + 1)
     }
@@ -308,53 +357,17 @@ impl Writer {
         }
         Ok(usage)
     }
+}
 
-    /// Changes the settings, except those that cannot be changed.
-    pub(super) fn change(&mut self, stream: &Arc<Stream>, settings: StreamSettings) -> Result<(), SetStreamError> {
-        let before = stream.settings();
-        let storage = |err| stream.storage_error(err);
-        stream.note_removed().map_err(storage)?;
-        if let Some(limit) = settings.max_messages_per_topic
-            && before.max_messages_per_topic != Some(limit)
-        {
-            let replaced = self.count_above(stream, limit).map_err(storage)?;
-            stream.with_state(|state| state.usage = state.usage.without(replaced));
-        }
-        stream.with_state(|state| state.settings = Arc::new(settings));
-        self.remove_expired(stream);
-        stream.exchange.settings.send_replace(stream.node.broker.timestamp());
-        stream.node.on_stored();
-        self.apply_limits(stream);
-        Ok(())
-    }
-
-    /// Counts the messages that a lower limit for each topic removes.
-    fn count_above(&self, stream: &Arc<Stream>, limit: u64) -> io::Result<Usage> {
-        let (mut usage, mut topics) = (Usage::default(), Vec::new());
-        stream.topics.for_each_topic("", |topic, newest| {
-            if newest.version > limit {
-                topics.push((Box::<str>::from(topic), newest.version - limit));
-            }
-        })?;
-        for (topic, through) in topics {
-            let mut after = 0;
-            'topic: loop {
-                let rows = stream.topics.rows(&topic, after, ROWS_AT_ONCE)?;
-                let Some(last) = rows.last() else { break };
-                after = last.number;
-                for row in rows {
-                    let is_removed = stream.with_state(|state| state.removed.has(&topic, row.number));
-                    if !is_removed && row.version > through {
-                        break 'topic;
-                    }
-                    if !is_removed && stream.has(&topic, row.number, row.version)? {
-                        usage.add(row.bytes.into());
-                    }
-                }
-            }
-        }
-        Ok(usage)
-    }
+/// The oldest messages, which limits remove together.
+#[derive(Debug, Default)]
+struct Cut {
+    /// Number of the last one.
+    through: Option<u64>,
+    /// Those that were not removed before.
+    usage: Usage,
+    /// Topics that become empty by age.
+    aged: Vec<Topic>,
 }
 
 /// Reads a stream from its oldest message on, a part at a time. It has up to the messages of one stored group in memory.

@@ -4,22 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
-use bellwether_mesh::{Mesh, living, on_disk};
+use bellwether_mesh::{Feature, Mesh, living, on_disk};
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Digest, NodeId, Source};
-use bellwether_streams::{Definition, StreamId, StreamName, StreamSettings};
+use bellwether_streams::{Bucket, Definition, StreamId, StreamName};
+use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::home::{Home, new_id};
-use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER};
+use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER, SetAnswer, Wanted};
 use super::refused::Refused;
-use super::{SetStreamError, StreamError};
+use super::{SetOutcome, SetStreamError, StreamError};
 
 /// Name of the list of definitions.
 const STREAMS: &str = "streams";
 /// How long a name is kept for a node that is about to create a stream.
 const RESERVED_FOR: Duration = Duration::from_secs(10);
-/// Longest wait for the first join of this node, before it creates a stream. Without others, nobody can object.
+/// Longest wait for the first join of this node, before it says what it knows of a stream.
 const JOINED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The definitions, as the nodes exchange them: each change at once, and everything with nodes whose digest differs.
@@ -101,7 +103,7 @@ impl Home {
     /// Gives a stream of this node another name, because an older one has the same.
     async fn rename(self: &Arc<Self>, renamed: Definition) {
         let name = renamed.name.clone();
-        match self.store(renamed, None).await {
+        match self.store(renamed).await {
             Ok(true) => {
                 tracing::error!(stream = %name, "two nodes have created a stream of the same name while the mesh was divided: the one of this node has this name from now on");
                 let message = format!(
@@ -116,39 +118,48 @@ impl Home {
         }
     }
 
-    /// Creates a stream, or changes its settings. Returns whether it is new.
+    /// Creates a stream, or changes its settings. Only if a user has named this node as the home, it creates a stream
+    /// before it has joined.
     pub(super) async fn set(
         self: &Arc<Self>,
         name: &StreamName,
-        settings: StreamSettings,
-    ) -> Result<bool, SetStreamError> {
-        let (began, mut has_asked) = (Instant::now(), false);
+        mut wanted: Wanted,
+        is_named: bool,
+    ) -> Result<SetOutcome, SetStreamError> {
+        let (mut began, mut has_asked) = (Instant::now(), false);
         loop {
             let known = self.with_table(|table| {
                 table.check_running()?;
-                table.definitions.check(name, &settings)?;
+                table.definitions.check(name, &wanted.settings)?;
                 Ok::<_, SetStreamError>(table.definitions.get(name).map(|known| known.home.clone()))
             })?;
             let (home, is_known) = match known {
                 Some(home) => (home, true),
                 None => {
                     // This node may be its home, and have lost its disk.
-                    self.joined().await;
-                    if !std::mem::replace(&mut has_asked, true) && self.find(name).await.is_ok() {
-                        continue;
+                    if !std::mem::replace(&mut has_asked, true) {
+                        let found = self.find(name).await;
+                        began = Instant::now();
+                        match found {
+                            Ok(_) => continue,
+                            Err(StreamError::Unknown { .. }) => {}
+                            Err(StreamError::NotJoined { .. }) if is_named => {}
+                            Err(err) => return Err(err.into()),
+                        }
                     }
+                    self.continue_revisions(name, &mut wanted).await;
                     let id = new_id(name);
                     match self.reserve(name, id).await {
-                        None => return self.set_here(name, Some(id), settings).await,
+                        None => return self.set_here(name, Some(id), wanted).await,
                         Some(home) => (home, false),
                     }
                 }
             };
             let set = match home == *self.own() {
-                true => self.set_here(name, None, settings.clone()).await,
+                true => self.set_here(name, None, wanted.clone()).await,
                 false => {
-                    self.set_at(&home, name, &Question::Set(name.clone(), settings.clone(), is_known))
-                        .await
+                    let question = |wanted| Question::Set(name.clone(), wanted, is_known);
+                    self.set_at(&home, name, wanted.clone(), question).await
                 }
             };
             match set {
@@ -163,60 +174,133 @@ impl Home {
         }
     }
 
-    /// Has a node create or change a stream. Returns whether it is new.
+    /// Lets a new bucket begin above the revisions of deleted ones with its name, so that none of their ETags matches.
+    /// NATS clients expect theirs to begin with 1.
+    async fn continue_revisions(self: &Arc<Self>, name: &StreamName, wanted: &mut Wanted) {
+        let settings = &mut wanted.settings;
+        if settings.extra.is_some() || Bucket::of(name, settings).is_none() {
+            return;
+        }
+        // A node that has joined after the deletion may not know of it.
+        let asked = self.ask_others::<Vec<_>>(|| Question::Deleted(name.clone()));
+        let others = asked.join_all().await.into_iter().flatten().flatten();
+        let own = self.with_table(|table| table.definitions.deleted(name));
+        let now = self.surroundings().broker.timestamp();
+        settings.additions.begins_after = Bucket::begins_after(others.chain(own), now);
+    }
+
+    /// Has another node create or change a stream.
     pub(super) async fn set_at(
         self: &Arc<Self>,
         node: &NodeId,
         name: &StreamName,
-        question: &Question,
-    ) -> Result<bool, SetStreamError> {
-        let set: Result<(bool, Option<Definition>), Refused> = self.ask_home(node, question).await?;
-        let (is_new, definition) = set.map_err(|refused| refused.of_set(name, node))?;
+        mut wanted: Wanted,
+        question: impl FnOnce(Wanted) -> Question,
+    ) -> Result<SetOutcome, SetStreamError> {
+        // A home of an earlier release takes the settings as they come, and does not say what they were.
+        let known = self.get(name).map(|known| known.settings);
+        if let Some((keeps, known)) = wanted.keeps.zip(known.as_ref()) {
+            keeps.apply(&mut wanted.settings, known);
+        }
+        let sent = wanted.settings.clone();
+        let set: Result<SetAnswer, Refused> = self.ask_home(node, &question(wanted)).await?;
+        let SetAnswer(is_new, definition, before) = set.map_err(|refused| refused.of_set(name, node))?;
+        let settings = definition.as_ref().and_then(|stream| stream.settings.clone());
         self.learn(definition);
-        Ok(is_new)
+        Ok(SetOutcome {
+            is_new,
+            before: before.or(known).filter(|_| !is_new),
+            settings: settings.unwrap_or(sent),
+        })
+    }
+
+    /// Whether a node is or was the home of a stream with this name. If it cannot say, that is assumed.
+    pub(super) async fn was_home(self: &Arc<Self>, node: &NodeId, name: &StreamName) -> bool {
+        if self.with_table(|table| table.definitions.was_home(node, name)) {
+            return true;
+        }
+        // After a partition, its messages may arrive before its definitions.
+        if self.lacks(node, Feature::KeyAges) {
+            let found = self
+                .ask_once::<Option<Definition>>(node, &Question::Find(name.clone()))
+                .await;
+            return found.is_ok_and(|found| found.is_some_and(|found| found.home == *node));
+        }
+        self.ask_once(node, &Question::WasHome(name.clone()))
+            .await
+            .unwrap_or(true)
     }
 
     /// The latest definition of a stream that any member knows.
     pub(super) async fn latest(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
-        self.joined().await;
-        let mut asked = self.ask_others(|| Question::Known(id));
+        self.joined(JOINED_WITHIN).await;
+        let mut asked = self.ask_others::<Option<Definition>>(|| Question::Known(id));
         while let Some(answer) = asked.join_next().await {
-            self.learn(answer.ok().flatten());
+            self.learn(answer.ok().flatten().flatten());
         }
         self.present_definition(id)
     }
 
-    /// Asks all other members for a definition.
-    fn ask_others(self: &Arc<Self>, question: impl Fn() -> Question) -> JoinSet<Option<Definition>> {
+    /// Asks all other members. `None` stands for one that does not answer.
+    fn ask_others<T: DeserializeOwned + Send + 'static>(
+        self: &Arc<Self>,
+        question: impl Fn() -> Question,
+    ) -> JoinSet<Option<T>> {
         let members = living(self.surroundings().members()).into_iter();
         let mut asked = JoinSet::new();
         for (node, _) in members.filter(|(node, _)| node != self.own()) {
             let (this, question) = (self.clone(), question());
-            asked.spawn(async move { this.ask_once(&node, &question).await.ok().flatten() });
+            asked.spawn(async move { this.ask_once(&node, &question).await.ok() });
         }
         asked
     }
 
-    /// Waits for the first join of this node, some seconds at most.
-    async fn joined(&self) {
-        if let Some(mesh) = &self.surroundings().mesh {
-            let _ = timeout(JOINED_WITHIN, mesh.joined()).await;
+    /// Waits for the first join of this node. Returns false if that takes longer.
+    async fn joined(&self, within: Duration) -> bool {
+        match &self.surroundings().mesh {
+            Some(mesh) => timeout(within, mesh.joined()).await.is_ok(),
+            None => true,
         }
     }
 
     /// The definition of a stream. If this node does not know it, another one may have created it just now.
     pub(super) async fn find(self: &Arc<Self>, name: &StreamName) -> Result<Definition, StreamError> {
-        if let Some(known) = self.known(name)? {
-            return Ok(known);
+        let node = self.surroundings();
+        // Read first: the members that are asked must be all.
+        let had_joined = node.mesh.as_ref().is_none_or(Mesh::has_joined) || is_planted(Planted::CreatedBeforeJoin);
+        if let Some(found) = self.look_for(name).await? {
+            return Ok(found);
         }
-        let mut asked = self.ask_others(|| Question::Find(name.clone()));
+        let unknown = || StreamError::Unknown { name: name.clone() };
+        if had_joined {
+            return Err(unknown());
+        }
+        // A node that has been alone for a while answers at once.
+        let has_joined = self.joined(JOINED_WITHIN.saturating_sub(node.uptime())).await
+            || (node.members().len() > 1 && self.joined(JOINED_WITHIN).await);
+        match self.look_for(name).await? {
+            Some(found) => Ok(found),
+            None if has_joined => Err(unknown()),
+            None => Err(StreamError::NotJoined {
+                name: name.clone(),
+                node: self.own().clone(),
+            }),
+        }
+    }
+
+    /// The definition of a stream, if this node or a member knows one with this name.
+    async fn look_for(self: &Arc<Self>, name: &StreamName) -> Result<Option<Definition>, StreamError> {
+        if let Some(known) = self.known(name)? {
+            return Ok(Some(known));
+        }
+        let mut asked = self.ask_others::<Option<Definition>>(|| Question::Find(name.clone()));
         while let Some(answer) = asked.join_next().await {
-            if let Ok(Some(found)) = answer {
+            if let Ok(Some(Some(found))) = answer {
                 self.learn([found.clone()]);
-                return Ok(found);
+                return Ok(Some(found));
             }
         }
-        Err(StreamError::Unknown { name: name.clone() })
+        Ok(None)
     }
 
     /// Asks for the name of a new stream, at the node that all nodes ask for this name. Returns the home of the stream if

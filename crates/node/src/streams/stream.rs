@@ -6,9 +6,11 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use bellwether_lock::Mutex;
-use bellwether_message::{Batch, Timestamp};
+use bellwether_message::{Batch, Epoch, Timestamp};
 use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
-use bellwether_streams::{Definition, Newest, Purge, Removed, StreamId, StreamName, StreamSettings, Usage};
+use bellwether_streams::{
+    Ages, Definition, Lineage, Protections, Purge, Removed, StreamId, StreamName, StreamSettings, Usage,
+};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
@@ -32,6 +34,10 @@ const TAIL_BYTES: usize = 256 * 1024;
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(super) id: StreamId,
+    /// What readers get with their pages.
+    pub(super) lineage: Lineage,
+    /// The epochs of the log when it was opened, and the present one, each with its first number.
+    pub(super) epochs: Vec<(Epoch, u64)>,
     pub(super) log: StreamLog,
     pub(super) topics: StreamTopics,
     pub(super) home: Weak<Home>,
@@ -68,10 +74,19 @@ pub(super) struct Stored {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) settings: Arc<StreamSettings>,
-    pub(super) removed: Removed,
+    /// Derived from the settings.
+    pub(super) protections: Protections,
+    /// Derived from the settings.
+    pub(super) ages: Ages,
+    /// Shared with the reads that are under way.
+    pub(super) removed: Arc<Removed>,
     pub(super) usage: Usage,
     /// Number of the last message.
     pub(super) last: u64,
+    /// `last` and `usage` before the messages that are being added to the index: readers see all of these or none.
+    pub(super) before_batch: Option<(u64, Usage)>,
+    /// Files and rows of the index may be deleted up to this number.
+    pub(super) deleted: u64,
     /// Number of purges that were stored.
     pub(super) purges: u64,
     /// The last ones of these, for the copies.
@@ -91,13 +106,21 @@ impl Stream {
         (journal, exchange): (Journal, Exchange),
         state: State,
         writer: Writer,
+        (epoch, first): (Epoch, u64),
     ) -> Self {
+        let mut epochs = log.epochs();
+        epochs.push((epoch, first));
         let stored = Stored {
             last: state.last,
             ..Stored::default()
         };
         Self {
             id: definition.id,
+            lineage: Lineage {
+                stream: definition.id,
+                epoch,
+            },
+            epochs,
             log,
             topics,
             home: Arc::downgrade(home),
@@ -148,65 +171,14 @@ impl Stream {
 
     pub(super) fn figures(&self) -> StreamFigures {
         let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.missing());
-        self.with_state(|state| StreamFigures {
-            messages: state.usage.messages,
-            bytes: state.usage.bytes,
-            first: state.removed.through() + 1,
-            last: state.last,
+        let moment = self.moment();
+        StreamFigures {
+            messages: moment.usage.messages,
+            bytes: moment.usage.bytes,
+            first: moment.removed.through() + 1,
+            last: moment.last,
             file_bytes,
             missing_copies,
-        })
-    }
-
-    /// The newest message of a topic. Its version is that of the last one, also if that was removed alone.
-    pub(super) fn newest(&self, topic: &str) -> io::Result<Newest> {
-        let through = self.with_state(|state| state.removed.through_of(topic));
-        let last = self.topics.newest(topic)?.filter(|row| row.number > through);
-        let Some(last) = last else {
-            return Ok(Newest::default());
-        };
-        Ok(Newest {
-            number: self.newest_kept(topic, last)?.map_or(0, |row| row.number),
-            version: last.version,
-        })
-    }
-
-    /// The newest message of a topic that is not removed. `last` is the last one of the topic.
-    pub(super) fn newest_kept(&self, topic: &str, last: Row) -> io::Result<Option<Row>> {
-        let limit = self.settings().max_messages_per_topic.unwrap_or(u64::MAX);
-        let mut row = Some(last);
-        while let Some(candidate) = row {
-            let (is_removed, removed_from) = self.with_state(|state| {
-                let removed = &state.removed;
-                let is_removed = removed.has(topic, candidate.number);
-                // Otherwise it was removed with all before it.
-                let is_alone = removed.through_of(topic) < candidate.number;
-                let first = removed.single().first_of(candidate.number).filter(|_| is_alone);
-                (is_removed, first)
-            });
-            if last.version.saturating_sub(candidate.version) >= limit {
-                return Ok(None);
-            }
-            if !is_removed {
-                return Ok(row);
-            }
-            row = match removed_from {
-                Some(first) => self.topics.newest_before(topic, first)?,
-                None => None,
-            };
-        }
-        Ok(None)
-    }
-
-    /// Whether a message is neither purged nor replaced by newer ones on its topic.
-    pub(super) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
-        let (is_removed, limit) = self.with_state(|state| {
-            let is_removed = state.removed.has(topic, number);
-            (is_removed, state.settings.max_messages_per_topic)
-        });
-        match limit {
-            Some(limit) if !is_removed => Ok(self.newest(topic)?.version < version.saturating_add(limit)),
-            _ => Ok(!is_removed),
         }
     }
 
@@ -269,7 +241,8 @@ impl Stream {
 
     pub(super) fn write_frozen(&self) -> io::Result<()> {
         self.topics.write()?;
-        self.topics.merge(self.with_state(|state| state.removed.through()))
+        let removed = self.with_state(|state| state.note_deleted(state.removed.through()));
+        self.topics.merge(removed)
     }
 
     /// Removes what exceeds a limit.
@@ -293,6 +266,14 @@ impl Stream {
         }
     }
 
+    /// A request is refused for this reason. It is sent as text, which nodes of all releases read.
+    pub(super) fn refusal(&self, why: impl ToString) -> StreamError {
+        StreamError::Refused {
+            home: self.node.broker.source().node.clone(),
+            words: why.to_string(),
+        }
+    }
+
     pub(super) fn storage_error(&self, source: io::Error) -> StreamError {
         StreamError::Storage {
             name: self.name(),
@@ -303,10 +284,15 @@ impl Stream {
 
 impl State {
     /// Continues from a known state.
-    pub(super) fn new(settings: StreamSettings, removed: Removed, known: Snapshot) -> Self {
+    pub(super) fn new(name: &StreamName, settings: StreamSettings, removed: Removed, known: Snapshot) -> Self {
+        let protections = Protections::of(&settings);
         Self {
+            protections,
+            ages: Ages::of(name, &settings, &protections),
             settings: Arc::new(settings),
-            removed,
+            removed: Arc::new(removed),
+            before_batch: None,
+            deleted: 0,
             usage: known.usage,
             last: known.last,
             purges: known.purges,
@@ -315,6 +301,28 @@ impl State {
             tail: VecDeque::new(),
             tail_bytes: 0,
         }
+    }
+
+    pub(super) fn set_settings(&mut self, name: &StreamName, settings: StreamSettings) {
+        self.protections = Protections::of(&settings);
+        self.ages = Ages::of(name, &settings, &self.protections);
+        self.settings = Arc::new(settings);
+    }
+
+    /// The last number and the usage that readers see.
+    pub(super) fn readable(&self) -> (u64, Usage) {
+        self.before_batch.unwrap_or((self.last, self.usage))
+    }
+
+    /// Removes messages for all reads that begin from now on.
+    pub(super) fn remove(&mut self, purge: Purge) {
+        Arc::make_mut(&mut self.removed).add(purge);
+    }
+
+    /// Called before files or rows are deleted up to a number. Returns that number.
+    pub(super) fn note_deleted(&mut self, through: u64) -> u64 {
+        self.deleted = self.deleted.max(through);
+        through
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {

@@ -10,10 +10,11 @@ use std::time::Duration;
 use bellwether_broker::StorageProblem;
 use bellwether_message::bucket::sets_value;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, BatchBuilder, Draft, Sealer, Timestamp, Topic};
+use bellwether_message::{Batch, BatchBuilder, Draft, EXPIRES_AT, Sealer, Timestamp, Topic};
 use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
 use bellwether_streams::{
-    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Newest, Numbering, StreamSettings, Usage,
+    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, SteadyClock,
+    StreamSettings, Usage,
 };
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -32,13 +33,16 @@ pub(super) struct Writer {
     keys: AppendedKeys,
     pub(super) oldest: Oldest,
     pub(super) clock: AgeClock,
+    pub(super) steady_clock: SteadyClock,
     pub(super) expiring: Expiring,
     /// Topics that have become empty by age, and are to get a marker.
-    pub(super) markers: Vec<Topic>,
+    pub(super) markers: Vec<(Topic, Marker)>,
     /// What was written last, as long as too few copies have it.
     pub(super) uncopied: Option<Uncopied>,
     /// Set after an error after which it is unknown what the disk has.
     has_failed: bool,
+    /// Set once the definition of a deleted bucket has its last revision. Further appends are dropped.
+    pub(super) is_deleted: bool,
     sealer: Arc<Sealer>,
 }
 
@@ -125,10 +129,12 @@ impl Writer {
             keys,
             oldest: Oldest::default(),
             clock,
+            steady_clock: SteadyClock::default(),
             expiring: Expiring::default(),
             markers: Vec::new(),
             uncopied: None,
             has_failed: false,
+            is_deleted: false,
         }
     }
 
@@ -148,7 +154,7 @@ impl Writer {
                     Ok(purged) if stream.await_copies() => self.uncopied = Some(Uncopied::Purge(answer, purged)),
                     purged => drop(answer.send(purged)),
                 },
-                Request::Change { settings, answer } => drop(answer.send(self.change(stream, settings))),
+                Request::Change(definition, answer) => drop(answer.send(self.change(stream, *definition))),
                 Request::Expire => {
                     self.remove_expired(stream);
                     self.apply_limits(stream);
@@ -224,7 +230,7 @@ impl Writer {
 
     /// Stores appends together, and answers them.
     pub(super) fn append(&mut self, stream: &Arc<Stream>, appends: Vec<Waiting>) {
-        if appends.is_empty() {
+        if appends.is_empty() || self.is_deleted {
             return;
         }
         if self.uncopied.is_some() {
@@ -349,14 +355,28 @@ impl Writer {
         } else if append.first_sent.is_some() {
             return Err(AppendError::UnknownOutcome);
         }
+        let (protections, ages) = stream.with_state(|state| (state.protections, state.ages));
+        for (draft, _) in &append.messages {
+            protections.check_message(draft).map_err(|rule| stream.refusal(rule))?;
+        }
         self.check_last(stream, group, &append)?;
         Self::check_newest(stream, group, &append)?;
-        for (draft, _) in &append.messages {
+        for (draft, expect) in &append.messages {
             if !group.numbering.knows(&draft.topic) || is_planted(Planted::NewestMissingInCheck) {
                 let newest = stream
                     .newest(draft.topic.as_str())
                     .map_err(|err| stream.storage_error(err))?;
                 group.numbering.learn(&draft.topic, newest);
+            }
+            if let Expect::Number(expected) = *expect
+                && ages.is_bucket
+                && ages.has_limit()
+            {
+                let newest = group.numbering.newest(&draft.topic);
+                let has_ended = stream.has_key_ended(&draft.topic, newest.number, expected, group.time);
+                if has_ended.map_err(|err| stream.storage_error(err))? {
+                    group.numbering.learn(&draft.topic, Newest { number: 0, ..newest });
+                }
             }
         }
         if let Some(limit) = settings
@@ -418,6 +438,10 @@ impl Writer {
         for ((mut draft, _), placed) in append.messages.into_iter().zip(placed) {
             // There is space for it: the request was checked.
             let _ = draft.headers.push(STREAM_VERSION, &placed.version.to_string());
+            if let Some(age) = append.max_age {
+                // By the clock that ends the value.
+                let _ = draft.headers.replace(EXPIRES_AT, &time.after(age).to_string());
+            }
             let is_large = BatchBuilder::is_large(&draft.payload);
             if is_large || group.open.is_full() {
                 group.batches.extend(group.open.finish());
@@ -428,7 +452,7 @@ impl Writer {
             if is_large {
                 group.batches.extend(group.open.finish());
             }
-            if settings.additions.removes_expired {
+            if ages.has_own {
                 group
                     .expiring
                     .extend(draft.headers.view().expires_at().map(|time| (time, placed.number)));
@@ -495,7 +519,7 @@ impl Writer {
         let last = match group.placed.iter().rfind(|(topic, _)| read.selects(topic.as_str())) {
             Some((_, placed)) => placed.number,
             None => {
-                let found = stream.newest_of_topics(&read, u64::MAX, usize::MAX);
+                let found = stream.moment().newest_of_topics(&read, usize::MAX);
                 let rows = found.map_err(|err| stream.storage_error(err))?.rows;
                 rows.back().map_or(0, |row| row.number)
             }
@@ -595,6 +619,7 @@ impl Writer {
         if places.is_empty() {
             return Ok(());
         }
+        stream.with_state(|state| state.before_batch = Some(state.readable()));
         for ((topic, placed), place) in group.placed.iter().zip(places) {
             let row = place.row(placed.number, placed.version);
             if let Err(err) = stream.add(topic.as_str(), row) {
@@ -604,9 +629,13 @@ impl Writer {
             }
         }
         for (time, number) in &group.expiring {
-            self.on_expiring(stream, *time, *number);
+            self.expiring.add(*time, *number);
+            stream.expire_by(*time);
         }
-        stream.with_state(|state| state.keep(group.batches.clone()));
+        stream.with_state(|state| {
+            state.keep(group.batches.clone());
+            state.before_batch = None;
+        });
         let last = group.numbering.last();
         stream.stored.send_modify(|stored| stored.last = last);
         stream.node.on_stored();

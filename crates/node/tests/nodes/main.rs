@@ -4,6 +4,7 @@
 
 mod alerts;
 mod apply_config;
+mod buckets;
 mod consumers;
 mod copies;
 mod emitters;
@@ -24,6 +25,7 @@ mod reporting;
 mod spans;
 mod storage;
 mod stream_copies;
+mod stream_readers;
 mod streams;
 mod streams_of_the_mesh;
 mod subscription_health;

@@ -42,7 +42,7 @@ async fn start_copy(folder: &Path) -> (Lab, Node, Streams) {
     (lab, node, streams)
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, name) = entry.map(|entry| (entry.path(), entry.file_name())).unwrap();
@@ -394,8 +394,8 @@ async fn limits_remove_the_oldest_messages_for_good() {
     assert_eq!(streams.figures(&orders()).await.unwrap().messages, 4);
 
     limits.max_messages = None;
-    let err = streams.set(&orders(), settings(&["orders:*"])).await.unwrap_err();
-    assert!(matches!(err, SetStreamError::MoreOnEachTopic { limit: 2, .. }), "{err}");
+    assert!(!streams.set(&orders(), settings(&["orders:*"])).await.unwrap());
+    assert_eq!(read(&streams, everything()).await, expected);
     assert!(!streams.set(&orders(), limits.clone()).await.unwrap());
     node.shutdown().await;
     let node = lab.without_secret("a").start().await.unwrap();

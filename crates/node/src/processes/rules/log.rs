@@ -10,7 +10,7 @@
 //! An append is stored whole or not at all. So each event starts one run, and a run never lacks its next job.
 
 use bellwether_message::{Draft, EXPIRES_AT, Envelope, Headers, IDEMPOTENCY_KEY, Pattern, Timestamp, Topic};
-use bellwether_streams::{StreamId, StreamName};
+use bellwether_streams::{Lineage, StreamId, StreamName};
 use serde::{Deserialize, Serialize};
 
 use super::run::{Continuation, Run, StepOutcome};
@@ -38,6 +38,8 @@ const HEADER_BYTES: usize = 3_800;
 /// two have the payload of the event; an append has up to 1,000 messages and 16 MiB.
 const BATCH_MESSAGES: usize = 980;
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// Restores of a stream that a position remembers. Events from before the oldest find their runs only by their numbers.
+const MAX_EARLIER_BASES: usize = 16;
 
 /// Something that has happened to a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,14 +105,47 @@ pub(crate) struct Position {
     /// The stream with the events, and the number up to which these have their runs.
     pub(crate) source: StreamId,
     pub(crate) after: u64,
-    /// Added to the number of an event gives that of its run. Above 0 once the stream was deleted and created again.
+    /// Added to the number of an event gives that of its run. Above 0 once numbers of events were given again.
     pub(crate) base: u64,
+    /// For events that a stream has kept when it was set back to a backup: the last number to which each earlier `base`
+    /// applies, and that base. The lowest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier_bases: Vec<(u64, u64)>,
+    /// Which events `after` means.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<Lineage>,
     /// The runs that have not ended need the log from this number on.
     pub(crate) from: u64,
     pub(crate) done: u64,
     pub(crate) undone: u64,
     /// Messages that were removed from the stream before they were read.
     pub(crate) missed: u64,
+}
+
+impl Position {
+    /// The number of the run for an event of a stream.
+    pub(crate) fn run_of(&self, source: StreamId, event: u64) -> u64 {
+        if source != self.source {
+            return self.base + self.after + event;
+        }
+        let earlier = self.earlier_bases.iter().find(|(through, _)| event <= *through);
+        earlier.map_or(self.base, |(_, base)| *base) + event
+    }
+
+    /// Goes back to the number `agreed` of a stream: later ones are of other events now, and get other runs.
+    pub(crate) fn go_back(&mut self, source: StreamId, agreed: u64) {
+        self.earlier_bases.push((self.after, self.base));
+        let kept = self.earlier_bases.partition_point(|(through, _)| *through < agreed);
+        self.earlier_bases.truncate(kept + usize::from(agreed > 0));
+        if let Some((through, _)) = self.earlier_bases.last_mut() {
+            *through = agreed;
+        }
+        if self.earlier_bases.len() > MAX_EARLIER_BASES {
+            self.earlier_bases.remove(0);
+        }
+        self.base += self.after.saturating_sub(agreed);
+        (self.source, self.after) = (source, agreed);
+    }
 }
 
 /// A message of a log.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bellwether_message::{Draft, Envelope, Timestamp, Topic};
-use bellwether_streams::StreamId;
+use bellwether_streams::{Lineage, StreamId};
 use bellwether_work::rules::dispatcher::JobEnd;
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,10 @@ pub struct RunFigures {
     pub undone: u64,
     /// The events of the stream up to this number have their runs.
     pub started_through: u64,
+    /// Added to the number of a new event gives that of its run. Above 0 once the stream has given numbers again, because
+    /// it was created again or set back to a backup.
+    #[serde(default)]
+    pub run_offset: u64,
     /// Messages that were removed from the stream before the process has read them. They have started no runs.
     pub missed: u64,
     /// When the oldest run was started that has not ended.
@@ -113,6 +117,8 @@ impl Replay {
             source: definition.source,
             after: definition.after,
             base: 0,
+            earlier_bases: Vec::new(),
+            lineage: None,
             from: 1,
             done: 0,
             undone: 0,
@@ -164,20 +170,28 @@ impl Runs {
         is_below_limits && running < definition.settings.max_running as usize
     }
 
-    /// Records that a stream has no further message up to this number. Another stream than before has been created under
-    /// the same name, and is read from its beginning.
-    pub(crate) fn pass(&mut self, source: StreamId, through: u64) {
-        let position = &mut self.position;
-        if source != position.source {
-            (position.source, position.base, position.after) = (source, position.base + position.after, 0);
+    /// Begins a page of events that follows the number `after` of a stream. If that is not the position, the stream was
+    /// created again or set back. Returns whether that is so.
+    pub(crate) fn on_page(&mut self, source: StreamId, after: u64, lineage: Option<Lineage>) -> bool {
+        let is_other = source != self.position.source || after < self.position.after;
+        if is_other {
+            self.position.go_back(source, after);
+            self.stored = None;
         }
+        self.position.lineage = lineage;
+        is_other
+    }
+
+    /// Records that the stream has no further message up to this number.
+    pub(crate) fn pass(&mut self, through: u64) {
+        let position = &mut self.position;
         position.missed += through.saturating_sub(position.after);
         position.after = position.after.max(through);
     }
 
     /// Takes the next message of the stream, and starts its run if it has the event of the process.
-    pub(crate) fn on_event(&mut self, source: StreamId, event: &Envelope, definition: &Definition, out: &mut Batch) {
-        self.pass(source, event.seq().saturating_sub(1));
+    pub(crate) fn on_event(&mut self, event: &Envelope, definition: &Definition, out: &mut Batch) {
+        self.pass(event.seq().saturating_sub(1));
         self.position.after = event.seq();
         let topic = Topic::new(event.topic()).ok();
         let Some(topic) = topic.filter(|_| event.head().event == definition.settings.start) else {
@@ -383,6 +397,7 @@ impl Runs {
             done: self.position.done,
             undone: self.position.undone,
             started_through: self.position.after,
+            run_offset: self.position.base,
             missed: self.position.missed,
             oldest: self.after(0).next().map(|run| run.started_at),
             problem: None,

@@ -314,7 +314,7 @@ impl Home {
             is_branch: true,
             ..Definition::new(name, id, self.own().clone(), now).changed(Some(settings))
         };
-        match self.store(branch.clone(), None).await {
+        match self.store(branch.clone()).await {
             Ok(true) => Ok(branch),
             Ok(false) => Err(refused(format!("`{}` was created at the same time", branch.name))),
             Err(err) => Err(refused(err.to_string())),

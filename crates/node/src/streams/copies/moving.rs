@@ -131,7 +131,7 @@ impl Home {
         holders.push(self.own().clone());
         holders.truncate(known.copies());
         let moved = known.moved(to.clone(), holders, written.last);
-        match self.store(moved.clone(), None).await {
+        match self.store(moved.clone()).await {
             Ok(true) => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
             Ok(false) => return Err(CopyError::failed("the stream was changed at the same time")),
             Err(err) => {
@@ -202,7 +202,7 @@ impl Home {
                 .await
                 .map_err(|source| storage(&stream, source))?;
             let moved = stream.moved(self.own().clone(), stream.holders.clone(), u64::MAX);
-            let stored = self.store(moved.clone(), None).await;
+            let stored = self.store(moved.clone()).await;
             if stored.map_err(|err| MoveError::Failed(err.to_string()))? {
                 tracing::warn!(stream = %moved.name, lost = %stream.home, "this node takes over a stream from its lost home");
                 return Ok(moved);

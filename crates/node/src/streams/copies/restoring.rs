@@ -208,7 +208,7 @@ impl Home {
         self.update_copy(id, own.session, end, Bytes::new()).await?;
         self.close_copy(id).await;
         let restored = stream.moved(self.own().clone(), holders, last);
-        match self.store(restored.clone(), None).await.map_err(CopyError::failed)? {
+        match self.store(restored.clone()).await.map_err(CopyError::failed)? {
             true => {
                 tracing::warn!(stream = %stream.name, from = %source.node, last, "a stream was restored from its copies")
             }

@@ -113,7 +113,7 @@ impl Home {
             let next = copying.holders.lock().next_list(&known.holders, copies, written);
             let is_list_stale = next.is_some();
             if let Some(holders) = next
-                && self.list_holders(&stream, &known, holders).await
+                && self.list_holders(&known, holders).await
             {
                 continue;
             }
@@ -186,12 +186,12 @@ impl Home {
     }
 
     /// Stores another list of holders. Returns whether that has succeeded.
-    async fn list_holders(self: &Arc<Self>, stream: &Arc<Stream>, known: &Definition, holders: Vec<NodeId>) -> bool {
+    async fn list_holders(self: &Arc<Self>, known: &Definition, holders: Vec<NodeId>) -> bool {
         let changed = Definition {
             holders,
             ..known.changed(known.settings.clone())
         };
-        let stored = self.store(changed.clone(), Some(stream.clone())).await;
+        let stored = self.store(changed.clone()).await;
         match &stored {
             Ok(true) => {
                 tracing::info!(stream = %known.name, holders = ?changed.holders, "other nodes keep the copies of a stream")

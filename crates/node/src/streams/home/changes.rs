@@ -6,29 +6,27 @@ use std::sync::Arc;
 use bellwether_mesh::on_disk;
 use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
-use bellwether_streams::{Definition, StreamId, StreamName, StreamSettings};
+use bellwether_streams::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
 use tokio::sync::oneshot;
 
 use super::{Home, new_id};
 use crate::streams::definitions::DefinitionFile;
 use crate::streams::opening::TOPICS;
-use crate::streams::questions::Question;
-use crate::streams::queue::Request;
+use crate::streams::questions::{Question, Wanted};
 use crate::streams::refused::Refused;
-use crate::streams::stream::Stream;
-use crate::streams::{SetStreamError, StreamError};
+use crate::streams::{SetOutcome, SetStreamError, StreamError};
 
 impl Home {
-    /// Creates a stream of this node with this id, or changes the settings of one. Returns whether it is new.
+    /// Creates a stream of this node with this id, or changes the settings of one.
     pub(in crate::streams) async fn set_here(
         self: &Arc<Self>,
         name: &StreamName,
         id: Option<StreamId>,
-        settings: StreamSettings,
-    ) -> Result<bool, SetStreamError> {
+        wanted: Wanted,
+    ) -> Result<SetOutcome, SetStreamError> {
         let (this, name) = (self.clone(), name.clone());
         // Otherwise a new stream would not read its topics until somebody uses it.
-        self.complete(async move { this.set_to_end(&name, id, settings).await })
+        self.complete(async move { this.set_to_end(&name, id, &wanted).await })
             .await
     }
 
@@ -36,114 +34,140 @@ impl Home {
         self: &Arc<Self>,
         name: &StreamName,
         id: Option<StreamId>,
-        mut settings: StreamSettings,
-    ) -> Result<bool, SetStreamError> {
+        wanted: &Wanted,
+    ) -> Result<SetOutcome, SetStreamError> {
+        // Repeated if another caller was faster.
         loop {
             let known = {
                 let table = self.table.lock();
                 table.check_running()?;
-                table.definitions.check(name, &settings)?;
+                table.definitions.check(name, &wanted.settings)?;
                 table.definitions.get(name).cloned()
             };
-            let before = known.as_ref().and_then(|known| known.settings.as_ref());
-            if let Some(before) = before {
-                settings.additions = match settings.extra {
-                    Some(_) => settings.additions.with_beginning_of(&before.additions),
-                    None => before.additions.clone(),
-                };
-                self.keep_process(name, &mut settings, before)?;
-            }
-            if settings.extra.is_none() {
-                // Who does not know it keeps it.
-                settings.extra = before.and_then(|before| before.extra.clone());
-            }
-            let limit = before.and_then(|before| before.max_messages_per_topic);
-            if let Some(limit) = limit.filter(|limit| settings.max_messages_per_topic.is_none_or(|new| new > *limit)) {
-                let name = name.clone();
-                return Err(SetStreamError::MoreOnEachTopic { name, limit });
-            }
+            let before = known.as_ref().and_then(|known| known.settings.clone());
+            let settings = match &before {
+                Some(before) => self.next_settings(name, wanted, before)?,
+                None => wanted.settings.clone(),
+            };
             let (copies, nodes) = (settings.copies, self.candidates(StreamId(0)).len());
-            if copies > nodes && copies > before.map_or(0, |before| before.copies) {
+            if copies > nodes && copies > before.as_ref().map_or(0, |before| before.copies) {
                 return Err(SetStreamError::TooFewNodes { copies, nodes });
             }
-            let stream = match &known {
-                Some(known) => Some(self.open(known).await?),
-                None => None,
+            let is_set = match known {
+                Some(known) => {
+                    let stream = self.open(&known).await?;
+                    before.as_ref() == Some(&settings) || stream.change(known.changed(Some(settings.clone()))).await?
+                }
+                None => self.create(name, id.unwrap_or_else(|| new_id(name)), &settings).await?,
             };
-            let definition = known.unwrap_or_else(|| {
-                let (id, now) = (id.unwrap_or_else(|| new_id(name)), self.node.broker.timestamp());
-                Definition::new(name.clone(), id, self.own().clone(), now)
-            });
-            let changed = definition.changed(Some(settings.clone()));
-            if !self.store(changed.clone(), stream.clone()).await? {
-                // Another caller was faster.
-                continue;
+            if is_set {
+                let is_new = before.is_none();
+                return Ok(SetOutcome {
+                    is_new,
+                    before,
+                    settings,
+                });
             }
-            let Some(stream) = stream else {
-                // From then on, nothing that is published on its topics is missing.
-                self.open(&changed).await?.exchange.live().await;
-                return Ok(true);
-            };
-            let (answer, answered) = oneshot::channel();
-            stream.ask(Request::Change { settings, answer });
-            // If the stream was deleted meanwhile, this was the last change before that. If it has moved, it is opened with
-            // these settings.
-            answered.await.unwrap_or(Ok(()))?;
-            return Ok(false);
         }
     }
 
-    /// Stores a definition, and before that what `stream` has removed by its limits so far. Returns false, and does
-    /// nothing, if the stream was changed since.
-    pub(in crate::streams) async fn store(
+    /// The settings that a stream has after a request, with all that stays as it was `before`.
+    fn next_settings(
+        &self,
+        name: &StreamName,
+        wanted: &Wanted,
+        before: &StreamSettings,
+    ) -> Result<StreamSettings, StreamError> {
+        let mut settings = wanted.settings.clone();
+        wanted.keeps.unwrap_or_default().apply(&mut settings, before);
+        settings.additions = match settings.extra {
+            Some(_) => settings.additions.following(&before.additions),
+            None => before.additions.clone(),
+        };
+        self.keep_process(name, &mut settings, before)?;
+        if settings.extra.is_none() {
+            // A client that does not know it keeps it.
+            settings.extra.clone_from(&before.extra);
+        }
+        let checked = Protections::check_change(before, &settings);
+        checked.map_err(|rule| self.refusal(name, rule.to_string()))?;
+        Ok(settings)
+    }
+
+    /// Returns false if the name is no longer free.
+    async fn create(
         self: &Arc<Self>,
-        definition: Definition,
-        stream: Option<Arc<Stream>>,
+        name: &StreamName,
+        id: StreamId,
+        settings: &StreamSettings,
     ) -> Result<bool, SetStreamError> {
-        let this = self.clone();
-        on_disk(&*self.node.disk, move || {
-            let mut file = this.file.lock();
-            {
-                let table = this.table.lock();
-                let known = table.definitions.by_id(definition.id);
-                let is_next = known.map_or(0, |known| known.change) + 1 == definition.change
-                    && known.is_none_or(|known| known.has_term_of(&definition) || known.term < definition.term);
-                let is_free = known.is_some() || table.definitions.get(&definition.name).is_none();
-                if !is_next || !is_free {
-                    return Ok(false);
-                }
-                // A stream that only gets another name keeps its topics, also if an older one has them.
-                let has_changed = known.map_or(!definition.is_branch, |known| known.settings != definition.settings);
-                if let Some(settings) = definition.settings.as_ref().filter(|_| has_changed) {
-                    table.definitions.check(&definition.name, settings)?;
-                }
-            }
-            let (disk, folder) = (&this.node.disk, this.node.folder_of(definition.id));
-            let noted = match (stream, definition.change) {
-                (Some(stream), _) => stream.note_removed(),
-                // Without its folder, a stream counts as lost.
-                (None, 1) => disk.create_folder(&folder),
-                (None, _) => Ok(()),
+        let new = Definition::new(name.clone(), id, self.own().clone(), self.node.broker.timestamp());
+        let new = new.changed(Some(settings.clone()));
+        if !self.store(new.clone()).await? {
+            return Ok(false);
+        }
+        // From then on, nothing that is published on its topics is missing.
+        self.open(&new).await?.exchange.live().await;
+        Ok(true)
+    }
+
+    /// Has a bucket of this node end its values at their own ages. Returns its definition then.
+    pub(in crate::streams) async fn allow_ages(self: &Arc<Self>, id: StreamId) -> Result<Definition, SetStreamError> {
+        loop {
+            let known = self.own_definition(id)?;
+            let Some(mut settings) = known.settings.clone().filter(|has| !has.additions.removes_expired) else {
+                return Ok(known);
             };
-            let name = definition.name.clone();
-            let storage = |source| StreamError::Storage { name, source };
-            noted
-                .and_then(|()| usable(&mut file))
-                .and_then(|file| file.store([definition.clone()]))
-                .map_err(storage)?;
-            let mut table = this.table.lock();
-            table.definitions.learn([definition.clone()]);
-            // Under the lock: an open stream with another definition than the table is opened again.
-            if let Some(stream) = table.open.get(&definition.id).and_then(|cell| cell.get()) {
-                stream.on_definition(&definition);
+            settings.additions.removes_expired = true;
+            self.open(&known).await?.change(known.changed(Some(settings))).await?;
+        }
+    }
+
+    /// Stores a definition. Returns false, and does nothing, if the stream was changed since.
+    pub(in crate::streams) async fn store(self: &Arc<Self>, definition: Definition) -> Result<bool, SetStreamError> {
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || this.store_now(definition)).await
+    }
+
+    /// Like [`store`](Self::store), on a thread that may block.
+    pub(in crate::streams) fn store_now(&self, definition: Definition) -> Result<bool, SetStreamError> {
+        let mut file = self.file.lock();
+        {
+            let table = self.table.lock();
+            let known = table.definitions.by_id(definition.id);
+            let is_next = known.map_or(0, |known| known.change) + 1 == definition.change
+                && known.is_none_or(|known| known.has_term_of(&definition) || known.term < definition.term);
+            let is_free = known.is_some() || table.definitions.get(&definition.name).is_none();
+            if !is_next || !is_free {
+                return Ok(false);
             }
-            table.to_publish.push(definition);
-            drop(table);
-            this.changed_here.notify_one();
-            this.changed.send_replace(());
-            Ok(true)
-        })
-        .await
+            // A stream that only gets another name keeps its topics, also if an older one has them.
+            let has_changed = known.map_or(!definition.is_branch, |known| known.settings != definition.settings);
+            if let Some(settings) = definition.settings.as_ref().filter(|_| has_changed) {
+                table.definitions.check(&definition.name, settings)?;
+            }
+        }
+        let has_folder = match definition.change {
+            // Without its folder, a stream counts as lost.
+            1 => self.node.disk.create_folder(&self.node.folder_of(definition.id)),
+            _ => Ok(()),
+        };
+        let name = definition.name.clone();
+        has_folder
+            .and_then(|()| usable(&mut file))
+            .and_then(|file| file.store([definition.clone()]))
+            .map_err(|source| StreamError::Storage { name, source })?;
+        let mut table = self.table.lock();
+        table.definitions.learn([definition.clone()]);
+        // Under the lock: an open stream with another definition than the table is opened again.
+        if let Some(stream) = table.open.get(&definition.id).and_then(|cell| cell.get()) {
+            stream.on_definition(&definition);
+        }
+        table.to_publish.push(definition);
+        drop(table);
+        self.changed_here.notify_one();
+        self.changed.send_replace(());
+        Ok(true)
     }
 
     /// Stores the definitions of other nodes.
@@ -187,8 +211,18 @@ impl Home {
                     return Err(StreamError::HomeAway { home: definition.home });
                 }
                 let deleted = definition.changed(None);
+                let is_bucket = |settings| Bucket::of(&definition.name, settings).is_some();
+                let bucket = match definition.settings.as_ref().is_some_and(is_bucket) {
+                    true => this.open(&definition).await.ok(),
+                    false => None,
+                };
                 // From here on it is gone, also if the node ends before its files are.
-                match this.store(deleted.clone(), None).await {
+                let stored = match bucket {
+                    // Only its writer knows its last revision.
+                    Some(bucket) => bucket.change(deleted.clone()).await,
+                    None => this.store(deleted.clone()).await,
+                };
+                match stored {
                     Err(SetStreamError::Stream(err)) => return Err(err),
                     // It was changed or deleted at the same time.
                     Ok(false) => {}
