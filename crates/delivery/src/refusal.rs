@@ -19,8 +19,18 @@ pub struct Refusal {
     reason: Reason,
     #[serde(skip_serializing_if = "Option::is_none")]
     fields: Option<Box<[String]>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<u64>,
+    #[serde(flatten)]
+    hint: Option<Hint>,
+}
+
+/// A number with which a program can go on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Hint {
+    /// The version that the topic has.
+    Version(u64),
+    /// The last number that a reader and its stream agree on.
+    After(u64),
 }
 
 impl Refusal {
@@ -30,7 +40,7 @@ impl Refusal {
             words: words.into().into(),
             reason,
             fields: (reason.status() == 422).then(Box::default),
-            version: None,
+            hint: None,
         }
     }
 
@@ -190,6 +200,10 @@ reasons! {
     UnknownDeadLetter 404 "unknown_dead_letter"
     /// There is no stream with this name.
     UnknownStream 404 "unknown_stream"
+    /// This node has not joined its mesh, and cannot tell whether there is such a stream. Nothing has changed.
+    NotJoined 503 "not_joined"
+    /// The position of a reader is not of the stream as it is now.
+    OtherLineage 409 "other_lineage"
     /// The node that keeps the stream does not answer. Nothing has changed.
     HomeAway 503 "home_away"
     /// The node that keeps the stream has none of its files, and cannot fetch them from copies.

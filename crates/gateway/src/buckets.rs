@@ -1,12 +1,14 @@
 //! `/v1/kv`: key-value buckets. Each is a stream, which NATS clients use as a bucket, too.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::messages::MessageJson;
 use bellwether::streams::{
-    Append, Appended, Bucket, BucketError, Expect, MAX_MESSAGES_PER_TOPIC, ReadStream, StreamError, StreamFigures,
-    StreamInfo, StreamMessage, StreamSettings,
+    Append, Appended, Bucket, BucketError, Expect, Keeps, MAX_MESSAGES_PER_TOPIC, Protected, Protections, ReadStream,
+    StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings,
 };
 use bellwether::{ContentType, Draft, Pattern, Topic};
 use bellwether_delivery::{
@@ -14,7 +16,7 @@ use bellwether_delivery::{
 };
 use bellwether_message::bucket::{BUCKET_OPERATION, sets_value};
 use bellwether_message::json::JsonWriter;
-use bellwether_text::{excerpt, with_causes};
+use bellwether_text::{excerpt, quantity, with_causes};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -27,8 +29,7 @@ use crate::publish::content_type;
 use crate::request::{Call, InPath, path_parameters, query_flag};
 use crate::response::{json, push_list};
 use crate::routes::list_routes;
-use crate::streams::HomeQuery;
-use crate::streams::parse_limits;
+use crate::streams::{HomeQuery, changes_of, parse_limits};
 
 /// Maximum size of a bucket's settings.
 const SETTINGS_BYTES: usize = 64 * 1024;
@@ -63,7 +64,7 @@ list_routes! {
     /// The key-value buckets of the mesh
     /// 200 Bucket[] - all buckets, by name
     /// Bucket = {bucket home: text, created_at: time, history? max_age_ms? max_bytes? copies? values? bytes?: count,
-    ///   problem?: text}
+    ///   problem?: text, changed?: object}
     GET "/v1/kv" buckets = list, errors BadQuery;
 
     /// One bucket
@@ -72,6 +73,7 @@ list_routes! {
 
     /// Create a bucket, or replace its settings
     /// This node becomes its home, and all nodes can use it.
+    /// A bucket keeps its `history` and `copies` if they are left out. `changed` has each setting before and after.
     /// ?home text (host2) - the node that is to keep a new bucket, in place of this one
     /// body? {history?: 1..1000, max_age_ms?: count|text (30d)|null, max_bytes?: count|text (1GiB)|null, copies?: 0..4}
     /// 200 Bucket - the bucket as it is now
@@ -104,20 +106,21 @@ list_routes! {
 
     /// Set a value
     /// The Content-Type is kept. Without one, it is detected. The answer comes once the value is on disk.
+    /// ?max_age text (10s) - the value ends after this time: from 1 s up to the `max_age_ms` of the bucket
     /// header if-none-match '*' - only if the key has no value
     /// body application/octet-stream binary
     /// body text/plain text
     /// body any
     /// 200 {key: text, revision: count, duplicate?: boolean} - its number in the bucket
     PUT "/v1/kv/{bucket}/keys/{*key}" set_bucket_value = set, with BUCKET_NAME KEY CONDITIONS,
-        errors BadQuery BadField BadContentType UnknownBucket WrongRevision HomeAway StreamLost StreamFull UnknownOutcome
+        errors BadQuery BadField BadContentType UnknownBucket WrongRevision HomeAway StreamLost StreamFull StreamConflict UnknownOutcome
             TooFewCopies NotStored StorageFailed Stopping;
 
     /// Remove a value
     /// ?purge boolean - also removes earlier values for good
     /// 200 {key: text, removed: boolean, revision?: count, duplicate?: boolean} - `removed` is false if there was none
     DELETE "/v1/kv/{bucket}/keys/{*key}" delete_bucket_value = unset, with BUCKET_NAME KEY CONDITIONS,
-        errors BadQuery BadField UnknownBucket WrongRevision HomeAway StreamLost StreamFull TooManyPurges UnknownOutcome
+        errors BadQuery BadField UnknownBucket WrongRevision HomeAway StreamLost StreamFull StreamConflict TooManyPurges UnknownOutcome
             TooFewCopies NotStored StorageFailed Stopping;
 }
 
@@ -202,18 +205,28 @@ pub(crate) async fn put(
 ) -> Result<Response, Refusal> {
     client.may_administer()?;
     let bucket = Bucket::new(&path_parameters(path)?).map_err(|err| bad_name(&err))?;
-    let settings = parse_settings(&bucket, parse_optional(&read_within(body, SETTINGS_BYTES).await?)?)?;
-    let streams = api.node.streams();
-    let is_new = query.set(&api, bucket.stream(), settings).await?;
+    let fields: Map<String, Value> = parse_optional(&read_within(body, SETTINGS_BYTES).await?)?;
+    let (is_left_out, mut keeps) = (|field| fields.get(field).is_none_or(Value::is_null), Keeps::default());
+    (keeps.copies, keeps.max_messages_per_topic) = (is_left_out("copies"), is_left_out("history"));
+    let (settings, streams) = (parse_settings(&bucket, fields)?, api.node.streams());
+    let set = query.set(&api, bucket.stream(), settings, keeps).await?;
+    let (is_new, mut changed) = (set.is_new, changes_of(&set));
+    if let Some(history) = changed.remove("max_messages_per_topic") {
+        changed.insert("history".to_owned(), history);
+    }
     tracing::info!(
         bucket = bucket.name(),
         by = client.name(),
         is_new,
         "a client has set a bucket"
     );
-    client.audit(BUCKET, bucket.name(), if is_new { "create" } else { "update" });
+    client.audit_set(BUCKET, bucket.name(), is_new, &changed);
     let info = streams.find(bucket.stream()).await?;
-    let mut response = json(&view(&bucket, &info, streams.figures(&info.name).await));
+    let mut view = view(&bucket, &info, streams.figures(&info.name).await);
+    if !changed.is_empty() {
+        view["changed"] = changed.into();
+    }
+    let mut response = json(&view);
     if is_new {
         *response.status_mut() = StatusCode::CREATED;
     }
@@ -227,7 +240,7 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
         let words = "`bucket` differs from the name in the path; leave it out";
         return Err(refused(words.to_owned()));
     }
-    let state = ["bucket", "home", "created_at", "values", "bytes", "problem"];
+    let state = ["bucket", "home", "created_at", "values", "bytes", "problem", "changed"];
     fields.retain(|field, value| !(state.contains(&field.as_str()) || value.is_null()));
     let history = match fields.remove("history").map(|history| history.as_u64()) {
         None => 1,
@@ -384,6 +397,7 @@ impl Condition {
 pub(crate) struct ChangeQuery {
     idempotency_key: Option<OptionText>,
     first_attempt: Option<OptionText>,
+    max_age: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -401,6 +415,7 @@ struct Change {
     draft: Draft,
     condition: Condition,
     assurance: Assurance,
+    max_age: Option<Duration>,
 }
 
 impl Change {
@@ -413,6 +428,11 @@ impl Change {
     ) -> Result<Self, Refusal> {
         let (name, key) = path_parameters(path)?;
         let condition = Condition::of(headers)?;
+        let max_age = query.max_age.map(|age| {
+            let words = "`max_age` must be a number with a unit, such as 10s or 2m";
+            quantity::duration(&age).ok_or_else(|| Refusal::new(Reason::BadQuery, words))
+        });
+        let max_age = max_age.transpose()?;
         let options = PublishOptions {
             idempotency_key: query.idempotency_key,
             first_attempt: query.first_attempt,
@@ -430,6 +450,7 @@ impl Change {
             draft,
             condition,
             assurance,
+            max_age,
         })
     }
 
@@ -454,7 +475,7 @@ impl Change {
             };
             let mut append = Append::new(self.draft.clone(), expect);
             append.key.clone_from(&self.assurance.key);
-            append.first_sent = self.assurance.first_attempt;
+            (append.first_sent, append.max_age) = (self.assurance.first_attempt, self.max_age);
             match bellwether_delivery::append(&api.node, client.session(), &self.found.info, append).await {
                 // Another program has set or removed the value meanwhile.
                 Err(err) if err.reason() == Reason::WrongVersion && may_have_changed => {}
@@ -506,8 +527,13 @@ pub(crate) async fn unset(
     let query = ChangeQuery {
         idempotency_key: query.idempotency_key,
         first_attempt: query.first_attempt,
+        max_age: None,
     };
     let mut change = Change::parse(&api, &client, query, path, &headers).await?;
+    // The home would refuse the purge, too, but only after the value is removed.
+    if purges && Protections::of(&change.found.info.settings).denies_purge {
+        return Err(Refusal::new(Reason::StreamConflict, Protected::NoPurge.to_string()));
+    }
     let operation = if purges { "PURGE" } else { "DEL" };
     change
         .draft

@@ -13,6 +13,7 @@ use bellwether::Node;
 use bellwether::catalogue::families::audit::DataChange;
 use bellwether_access::{Access, Caller, Credentials, LimitExceeded, Session};
 use bellwether_delivery::{Reason, Refusal, Transport};
+use serde_json::{Map, Value};
 
 use crate::credentials::take_token;
 
@@ -43,6 +44,13 @@ impl Client {
     /// Records on `audit` what the client has done to a resource.
     pub(crate) fn audit(&self, resource: &str, id: &str, action: &str) {
         self.node.audit(&DataChange::new(self.name(), resource, id, action));
+    }
+
+    /// Records on `audit` that the client has created a resource, or has made these changes to it.
+    pub(crate) fn audit_set(&self, resource: &str, id: &str, is_new: bool, changes: &Map<String, Value>) {
+        let mut change = DataChange::new(self.name(), resource, id, if is_new { "create" } else { "update" });
+        change.changes.clone_from(changes);
+        self.node.audit(&change);
     }
 }
 

@@ -8,10 +8,10 @@ use axum::response::Response;
 use bellwether::processes::{
     Continuation, MAX_LISTED_RUNS, ProcessInfo, ProcessSettings, Processes, RunFigures, RunState, Step,
 };
-use bellwether::streams::{StreamInfo, StreamName};
+use bellwether::streams::{Keeps, StreamInfo, StreamName};
 use bellwether::work::GroupName;
 use bellwether::{NodeId, Topic};
-use bellwether_delivery::{Reason, Refusal, may_receive_all};
+use bellwether_delivery::{Reason, Refusal, changed_fields, may_receive_all};
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ const SETTINGS: [&str; 7] = ["stream", "start", "steps", "begin", "max_running",
 const STEP_SETTINGS: [&str; 6] = ["name", "undo", "within", "ack_wait", "max_deliveries", "retry_delays"];
 const COUNTS: [&str; 3] = ["max_running", "copies", "max_deliveries"];
 /// What `GET` and `PUT` return beside the settings and the figures.
-const STATE: [&str; 6] = ["process", "home", "version", "groups", "problem", "warning"];
+const STATE: [&str; 7] = ["process", "home", "version", "groups", "problem", "warning", "changed"];
 
 const NAME: &str = " {process} text<32> (checkout) - letters, digits, `_` and `-`";
 const RUN: &str = " {run} text (4711) - the number of a run, or the topic of its event: then the newest run there";
@@ -48,8 +48,8 @@ list_routes! {
     /// The processes of the mesh
     /// 200 Process[] - all processes, by name
     /// Process = {process home stream start keep: text, version max_running copies: count, steps: Step[], groups: text[],
-    ///   begin: 'now'|'earliest', running? stuck? done? undone? started_through? missed?: count, oldest?: time|null,
-    ///   problem? warning?: text}
+    ///   begin: 'now'|'earliest', running? stuck? done? undone? started_through? run_offset? missed?: count,
+    ///   oldest?: time|null, problem? warning?: text, changed?: object}
     /// Step = {name: text (charge), undo?: boolean|'skip', within? ack_wait?: count|text (30s)|null,
     ///   max_deliveries?: count|null, retry_delays?: (count|text (1s))[]|null}
     GET "/v1/processes" processes = list, errors BadQuery;
@@ -61,6 +61,7 @@ list_routes! {
     /// Create a process, or replace its definition
     /// Each message of the `stream` with the event tag `start` starts a run. Runs that have begun keep their steps.
     /// What `GET` returns can be sent back: the state in it is ignored.
+    /// `keep` and `copies` stay as they are if they are left out. `changed` has each setting before and after.
     /// body {stream: text (orders), start: text (order_placed), steps: Step[], begin?: 'now'|'earliest',
     ///   max_running?: 1..100000, keep?: count|text (30d), copies?: 0..4}
     /// 200 Process - the process as it is now
@@ -118,6 +119,9 @@ struct ProcessView {
     problem: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    /// The settings that a request has changed, each as `[before, after]`.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    changed: Map<String, Value>,
 }
 
 impl ProcessView {
@@ -138,6 +142,7 @@ impl ProcessView {
             figures,
             problem,
             warning: None,
+            changed: Map::new(),
         }
     }
 }
@@ -178,15 +183,30 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
 pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
     client.may_administer()?;
     let (name, processes) = (parse_name(&path_parameters(path)?)?, api.node.processes());
-    let settings = parse_settings(&name, read_json(body, DEFINITION_BYTES).await?)?;
+    let (body, mut keeps) = (read_json::<Value>(body, DEFINITION_BYTES).await?, Keeps::default());
+    let is_left_out = |field| body.get(field).is_none_or(Value::is_null);
+    let has_no_keep;
+    (keeps.copies, has_no_keep) = (is_left_out("copies"), is_left_out("keep"));
+    let mut settings = parse_settings(&name, body)?;
     // The jobs have the events, on other topics.
     may_read(&client, &api.node.streams().find(&settings.stream).await?)?;
+    let before = processes.find(&name).await.ok().map(|known| known.settings);
+    if let Some(before) = before.as_ref().filter(|_| has_no_keep) {
+        settings.keep = before.keep;
+    }
     let warning = settings.warning();
-    let is_new = processes.set(&name, settings).await?;
+    let is_new = processes.set_with(&name, settings, keeps).await?;
+    let info = processes.find(&name).await?;
+    let changed = before.map(|before| changed_fields(&json!(before), &json!(info.settings)));
+    let changed = changed.unwrap_or_default();
     tracing::info!(process = %name, by = client.name(), is_new, "a client has set a process");
-    client.audit(PROCESS, name.as_str(), if is_new { "create" } else { "update" });
-    let view = ProcessView::of(processes.clone(), processes.find(&name).await?).await;
-    let mut response = json(&ProcessView { warning, ..view });
+    client.audit_set(PROCESS, name.as_str(), is_new, &changed);
+    let view = ProcessView::of(processes, info).await;
+    let mut response = json(&ProcessView {
+        warning,
+        changed,
+        ..view
+    });
     if is_new {
         *response.status_mut() = StatusCode::CREATED;
     }

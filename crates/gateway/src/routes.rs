@@ -166,7 +166,7 @@ fn common_schemas() -> Map<String, Value> {
         ),
         (
             "Error",
-            schema::read("{error reason: text, fields?: text[], version?: count}").0,
+            schema::read("{error reason: text, fields?: text[], version? after?: count}").0,
         ),
     ];
     schemas

@@ -6,9 +6,12 @@ pub(crate) mod messages;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::streams::{Additions, StreamError, StreamFigures, StreamInfo, StreamName, StreamSettings, Streams};
+use bellwether::streams::{
+    Additions, Keeps, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName, StreamSettings,
+    Streams,
+};
 use bellwether::{NodeId, Timestamp};
-use bellwether_delivery::{Reason, Refusal, pattern_warning};
+use bellwether_delivery::{Reason, Refusal, changed_fields, pattern_warning};
 use bellwether_text::quantity::Unit;
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::{Deserialize, Serialize};
@@ -39,7 +42,7 @@ const SETTINGS: [&str; 9] = [
     "copies",
 ];
 /// What `GET` and `PUT` return beside the settings.
-const STATE: [&str; 12] = [
+const STATE: [&str; 13] = [
     "stream",
     "home",
     "holders",
@@ -52,6 +55,7 @@ const STATE: [&str; 12] = [
     "missing_copies",
     "problem",
     "warning",
+    "changed",
 ];
 
 /// Line for all routes of a stream.
@@ -63,7 +67,7 @@ list_routes! {
     /// Stream = {stream home: text, created_at: time, instance: Instance, patterns: text[],
     ///   max_age_ms? max_bytes? max_messages? max_messages_per_topic?: count, when_full: 'remove_oldest'|'refuse',
     ///   when_done?: 'keep'|'remove', copies?: count, holders?: text[],
-    ///   messages? bytes? first? last? file_bytes? missing_copies?: count, problem? warning?: text}
+    ///   messages? bytes? first? last? file_bytes? missing_copies?: count, problem? warning?: text, changed?: object}
     GET "/v1/streams" streams = list, errors BadQuery;
 
     /// One stream
@@ -73,6 +77,7 @@ list_routes! {
     /// Create a stream, or replace its settings
     /// This node becomes its home, and all nodes can use it.
     /// What `GET` returns can be sent back: the state in it is ignored.
+    /// A stream keeps its `copies` and `when_full` if they are left out. `changed` has each setting before and after.
     /// ?home text (host2) - the node that is to keep a new stream, in place of this one
     /// body {instance: Instance, patterns: text (orders:*)[], max_age_ms?: count|text (365d)|null,
     ///   max_bytes?: count|text (10GiB)|null, max_messages? max_messages_per_topic?: count|null,
@@ -132,6 +137,9 @@ struct StreamView {
     /// About patterns that match next to nothing, when they are set.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    /// The settings that a request has changed, each as `[before, after]`.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    changed: Map<String, Value>,
 }
 
 #[derive(Debug, Serialize)]
@@ -174,6 +182,7 @@ impl StreamView {
                 missing_copies: has_copies.then_some(figures.missing_copies),
             }),
             warning: None,
+            changed: Map::new(),
         }
     }
 }
@@ -212,8 +221,14 @@ pub(crate) struct HomeQuery {
 }
 
 impl HomeQuery {
-    /// Creates a stream on the node that is asked for, or changes its settings. Returns whether it is new.
-    pub(crate) async fn set(&self, api: &Api, name: &StreamName, settings: StreamSettings) -> Result<bool, Refusal> {
+    /// Creates a stream on the node that is asked for, or changes its settings.
+    pub(crate) async fn set(
+        &self,
+        api: &Api,
+        name: &StreamName,
+        settings: StreamSettings,
+        keeps: Keeps,
+    ) -> Result<SetOutcome, Refusal> {
         let home = self.home.as_deref().map(|home| parse_node(home, "home")).transpose()?;
         let (streams, asked) = (api.node.streams(), home.as_ref());
         let present = match asked {
@@ -224,8 +239,24 @@ impl HomeQuery {
             let words = format!("`{present}` keeps the stream `{name}` already: leave out `home`, or move the stream");
             return Err(Refusal::new(Reason::StreamConflict, words));
         }
-        Ok(streams.set_on(asked.unwrap_or(api.node.id()), name, settings).await?)
+        let mut options = SetOptions::default();
+        (options.home, options.keeps) = (home, keeps);
+        Ok(streams.set_with(name, settings, options).await?)
     }
+}
+
+/// The settings that a request has changed, each as `[before, after]`.
+pub(crate) fn changes_of(set: &SetOutcome) -> Map<String, Value> {
+    let written = |settings: &StreamSettings| {
+        let mut fields = json!(settings);
+        // Their defaults are left out there.
+        (fields["copies"], fields["when_done"]) = (json!(settings.copies), json!(settings.when_done));
+        fields
+    };
+    let before = set.before.as_ref().unwrap_or(&set.settings);
+    let mut changed = changed_fields(&written(before), &written(&set.settings));
+    changed.retain(|field, _| SETTINGS.contains(&field.as_str()));
+    changed
 }
 
 fn parse_node(name: &str, parameter: &str) -> Result<NodeId, Refusal> {
@@ -239,13 +270,20 @@ pub(crate) async fn put(
 ) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = parse_name(&path_parameters(path)?)?;
-    let settings = parse_settings(&name, read_json(body, SETTINGS_BYTES).await?)?;
+    let (body, mut keeps) = (read_json::<Value>(body, SETTINGS_BYTES).await?, Keeps::default());
+    (keeps.copies, keeps.when_full) = (body.get("copies").is_none(), body.get("when_full").is_none());
+    let settings = parse_settings(&name, body)?;
     let (warning, streams) = (pattern_warning(&settings.patterns), api.node.streams());
-    let is_new = query.set(&api, &name, settings).await?;
+    let set = query.set(&api, &name, settings, keeps).await?;
+    let (is_new, changed) = (set.is_new, changes_of(&set));
     tracing::info!(stream = %name, by = client.name(), is_new, "a client has set a stream");
-    client.audit(STREAM, name.as_str(), if is_new { "create" } else { "update" });
+    client.audit_set(STREAM, name.as_str(), is_new, &changed);
     let view = StreamView::of(&streams, api.node.streams().find(&name).await?).await;
-    let mut response = json(&StreamView { warning, ..view });
+    let mut response = json(&StreamView {
+        warning,
+        changed,
+        ..view
+    });
     if is_new {
         *response.status_mut() = StatusCode::CREATED;
     }
@@ -399,6 +437,7 @@ mod tests {
             state: Some(state),
             problem: Some("of the disk".to_owned()),
             warning: Some("about a pattern".to_owned()),
+            changed: changed_fields(&json!({"copies": 0}), &json!({"copies": 1})),
         };
         let view = serde_json::to_value(view).unwrap();
         let fields = view.as_object().unwrap().keys();

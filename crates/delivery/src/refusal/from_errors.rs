@@ -13,7 +13,7 @@ use bellwether::{DraftError, PublishConfirmedError, PublishError, PublishTypedEr
 use bellwether_access::{AuthenticateError, Denied, LimitExceeded};
 use bellwether_text::with_causes;
 
-use super::{Reason, Refusal};
+use super::{Hint, Reason, Refusal};
 
 impl From<AuthenticateError> for Refusal {
     fn from(err: AuthenticateError) -> Self {
@@ -245,6 +245,13 @@ impl From<StreamError> for Refusal {
     fn from(err: StreamError) -> Self {
         let reason = match err {
             StreamError::Unknown { .. } => Reason::UnknownStream,
+            StreamError::NotJoined { .. } => Reason::NotJoined,
+            StreamError::OtherLineage { agreed, .. } => {
+                return Self {
+                    hint: Some(Hint::After(agreed)),
+                    ..Self::new(Reason::OtherLineage, err.to_string())
+                };
+            }
             StreamError::Storage { .. } => Reason::StorageFailed,
             StreamError::Stopping => Reason::Stopping,
             StreamError::HomeAway { .. } => Reason::HomeAway,
@@ -280,13 +287,14 @@ impl From<AppendError> for Refusal {
             AppendError::Stream(err) => return err.into(),
             AppendError::WrongVersion(err) => {
                 return Self {
-                    version: Some(err.newest.version),
+                    hint: Some(Hint::Version(err.newest.version)),
                     ..Self::new(Reason::WrongVersion, err.to_string())
                 };
             }
             AppendError::Headers(_) | AppendError::ReservedHeader { .. } | AppendError::Count { count: 0 } => {
                 Reason::BadField
             }
+            AppendError::MaxAge { .. } => Reason::BadField,
             AppendError::OtherTopic { .. } => Reason::BadTopic,
             AppendError::Count { .. } => Reason::TooManyCalls,
             AppendError::TooLarge { .. } => Reason::TooLarge,

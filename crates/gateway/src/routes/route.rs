@@ -170,6 +170,16 @@ impl Route {
             }
         }
         reasons.extend(self.errors);
+        // Each request that names a stream may find this node unable to say whether it exists.
+        let of_streams = [
+            Reason::UnknownStream,
+            Reason::UnknownBucket,
+            Reason::UnknownProcess,
+            Reason::TooManyStreams,
+        ];
+        if self.errors.iter().any(|reason| of_streams.contains(reason)) {
+            reasons.push(Reason::NotJoined);
+        }
         if !body.is_empty() {
             reasons.extend(WITH_BODY);
         }

@@ -9,12 +9,14 @@ use axum::response::{IntoResponse, Response};
 use bellwether::Pattern;
 use bellwether::messages::MessageJson;
 use bellwether::streams::{
-    MAX_STREAM_PATTERNS, ReadStream, StreamError, StreamInfo, StreamMessage, StreamReader, Streams,
+    Lineage, MAX_STREAM_PATTERNS, Page, ReadStream, StreamError, StreamInfo, StreamItem, StreamMessage, StreamReader,
+    Streams,
 };
 use bellwether_access::{Caller, Permit};
 use bellwether_delivery::{Reason, Refusal, may_receive_all, may_receive_stored};
 use bellwether_message::json::JsonWriter;
 use serde::Serialize;
+use serde_json::json;
 use tokio_util::sync::ReusableBoxFuture;
 
 use super::{STREAM_NAME, parse_name};
@@ -36,20 +38,24 @@ list_routes! {
     /// Read a stream
     /// As JSON: one page of messages, and whether the stream has more. As JSON lines or server-sent events: an endless
     /// stream, each item a StreamMessage; `{"following"}` comes first, and again while there is nothing else. It ends
-    /// with `{"error","reason"}` if the stream is deleted or the client loses its access.
+    /// with `{"error","reason"}` if the stream is deleted or set back, or the client loses its access.
+    /// `removed` names messages that were removed before they were read, and `beyond_end` a position that the stream has
+    /// not reached: fields of a page, items of an endless stream.
     /// ?pattern text[] (orders:7) - only on these topics, at most 256 times
     /// ?after count (4711) - only after this number; default: from the first message on
+    /// ?lineage text (00000000000000a7-19b76daa800) - as it came with that number; refuses one that was given again
     /// ?last_per_topic boolean - only the newest message of each topic
     /// ?max 1..1000 - maximum number of messages in the page; default: 1,000
     /// ?format 'json'|'ndjson'|'sse' - default: by the Accept header, else json
     /// header last-event-id text - the `id:` of the last event received, its number; the stream continues after it
-    /// 200 {messages: StreamMessage[], through: count, end: boolean} - a page. The next one is `after` the number in
-    ///   `through`, unless this is the `end`
+    /// 200 {messages: StreamMessage[], through: count, end: boolean, lineage?: text, beyond_end?: {last: count},
+    ///   removed?: {first last: count, replaced: boolean}} - a page. The next one is `after` the number in `through`,
+    ///   unless this is the `end`
     /// 200 application/x-ndjson text - lines
     /// 200 text/event-stream text - server-sent events
-    /// StreamMessage = {number version: count, message: Message}
+    /// StreamMessage = {number version: count, message: Message, lineage?: text}
     GET "/v1/streams/{stream}/messages" read_stream = read, with STREAM_NAME,
-        errors BadPattern TooManyPatterns BadField BadToken UnknownStream HomeAway StreamLost StorageFailed Stopping;
+        errors BadPattern TooManyPatterns BadField BadToken UnknownStream OtherLineage HomeAway StreamLost StorageFailed Stopping;
 }
 
 pub(crate) async fn read(
@@ -70,10 +76,7 @@ pub(crate) async fn read(
         for message in &page.messages {
             may_receive_stored(client.caller(), &message.envelope)?;
         }
-        let mut body = br#"{"messages":"#.to_vec();
-        push_list(&mut body, &page.messages, write_message);
-        body.extend_from_slice(format!(r#","through":{},"end":{}}}"#, page.through, page.is_end).as_bytes());
-        return Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response());
+        return Ok(([(header::CONTENT_TYPE, "application/json")], write_page(&page)).into_response());
     };
     let permit = client.session().permit_subscription()?;
     let after = request.read.after;
@@ -81,6 +84,7 @@ pub(crate) async fn read(
     let following = Following {
         next: ReusableBoxFuture::new(next(reader)),
         after,
+        lineage: None,
         streams,
         info,
         patterns,
@@ -89,13 +93,38 @@ pub(crate) async fn read(
     Ok(stream::respond(following, format, &client))
 }
 
-/// Writes a message as `{"number","version","message"}`.
-fn write_message(message: &StreamMessage, out: &mut Vec<u8>) {
+fn write_page(page: &Page) -> Vec<u8> {
+    let mut body = br#"{"messages":"#.to_vec();
+    push_list(&mut body, &page.messages, |message, out| {
+        write_message(message, None, out)
+    });
+    body.extend_from_slice(format!(r#","through":{},"end":{}"#, page.through, page.is_end).as_bytes());
+    let beyond_end = page.beyond_end().map(|last| json!({"last": last}));
+    // It would vouch for a position that is not of this stream.
+    let lineage = page.lineage.filter(|_| beyond_end.is_none());
+    for (name, value) in [
+        ("lineage", lineage.map(|lineage| json!(lineage))),
+        ("removed", page.removed.map(|removed| json!(removed))),
+        ("beyond_end", beyond_end),
+    ] {
+        if let Some(value) = value {
+            body.extend_from_slice(format!(r#","{name}":{value}"#).as_bytes());
+        }
+    }
+    body.push(b'}');
+    body
+}
+
+/// Writes a message as `{"number","version","message"}`, with `"lineage"` if that is given.
+fn write_message(message: &StreamMessage, lineage: Option<&str>, out: &mut Vec<u8>) {
     let mut json = JsonWriter(out);
     json.raw(r#"{"number":"#).number(message.number);
     json.raw(r#","version":"#).number(message.version);
     json.raw(r#","message":"#);
     MessageJson::new(&message.envelope).write(out);
+    if let Some(lineage) = lineage {
+        JsonWriter(out).raw(r#","lineage":"#).string(lineage);
+    }
     out.push(b'}');
 }
 
@@ -119,6 +148,7 @@ impl ReadRequest {
                     let words = "`after` must be the number of a message, or 0";
                     read.after = value.parse().map_err(|_| refused(words.to_owned()))?;
                 }
+                "lineage" => read.lineage = Some(value.parse().map_err(|words: &str| refused(words.to_owned()))?),
                 "last_per_topic" => read.last_per_topic = query_flag(name, Some(value))?,
                 "max" => {
                     let messages = value.parse().ok().filter(|messages| (1..=MAX_PAGE).contains(messages));
@@ -128,7 +158,7 @@ impl ReadRequest {
                 "format" => format = Some(value.as_str()),
                 other => {
                     let words = format!(
-                        "unknown parameter `{}`; this path takes pattern, after, last_per_topic, max and format",
+                        "unknown parameter `{}`; this path takes pattern, after, lineage, last_per_topic, max and format",
                         other.escape_debug()
                     );
                     return Err(refused(words));
@@ -161,6 +191,8 @@ impl ReadRequest {
             let number = id.to_str().ok().and_then(|id| id.parse().ok());
             let words = "the header Last-Event-ID is not the number of a message";
             read.after = number.ok_or_else(|| Refusal::new(Reason::BadToken, words))?;
+            // The home may have been restarted since the number in the query. The lineage still names the stream.
+            read.lineage = read.lineage.map(Lineage::of_any_epoch);
         }
         Ok(Self { read, follows })
     }
@@ -177,12 +209,12 @@ fn parse_topics(text: &str) -> Result<Pattern, Refusal> {
     }
 }
 
-/// A message, or `None` at the end, and the reader that continues after it.
-type Read = (StreamReader, Result<Option<StreamMessage>, StreamError>);
+/// An item, or `None` at the end, and the reader that continues after it.
+type Read = (StreamReader, Result<Option<StreamItem>, StreamError>);
 
 async fn next(mut reader: StreamReader) -> Read {
-    let message = reader.next().await;
-    (reader, message)
+    let item = reader.next_item().await;
+    (reader, item)
 }
 
 /// The messages of a stream for one client, which waits for new ones. They are read from the disk as fast as the client
@@ -191,6 +223,8 @@ struct Following {
     next: ReusableBoxFuture<'static, Read>,
     /// Number of the last message that was sent.
     after: u64,
+    /// The lineage of that message, also as text.
+    lineage: Option<(Lineage, String)>,
     streams: Streams,
     info: StreamInfo,
     /// Patterns of everything that may be sent.
@@ -232,12 +266,28 @@ impl Items for Following {
             let Poll::Ready((reader, read)) = self.next.poll(context) else {
                 return;
             };
-            let message = match read {
-                Ok(Some(message)) => message,
+            let item = match read {
+                Ok(Some(item)) => item,
                 Ok(None) => return out.refuse(&self.ended()),
                 Err(err) => return out.refuse(&err.into()),
             };
+            if reader.lineage() != self.lineage.as_ref().map(|(known, _)| *known) {
+                self.lineage = reader.lineage().map(|lineage| (lineage, lineage.to_string()));
+            }
             self.next.set(next(reader));
+            let message = match item {
+                StreamItem::Message(message) => message,
+                StreamItem::Removed(removed) => {
+                    out.format.notice("removed", removed, None, &mut out.chunk);
+                    continue;
+                }
+                StreamItem::BeyondEnd { last } => {
+                    out.format
+                        .notice("beyond_end", json!({"last": last}), None, &mut out.chunk);
+                    continue;
+                }
+                _ => continue,
+            };
             if let Err(refusal) = may_receive_stored(out.watch.session().caller(), &message.envelope) {
                 return out.refuse(&refusal);
             }
@@ -247,7 +297,8 @@ impl Items for Following {
                 out.chunk
                     .extend_from_slice(format!("id: {}\n", message.number).as_bytes());
             }
-            let write = |chunk: &mut Vec<u8>| write_message(&message, chunk);
+            let lineage = self.lineage.as_ref().map(|(_, text)| text.as_str());
+            let write = |chunk: &mut Vec<u8>| write_message(&message, lineage, chunk);
             out.format.event("message", None, &mut out.chunk, write);
         }
     }

@@ -1,6 +1,8 @@
 //! Key-value buckets over HTTP: values with revisions, conditions on them, and what is left after a removal.
 
+use bellwether::Instance;
 use bellwether_tests::Client;
+use bellwether_tests::embedded::{next_json, subscribe};
 use bellwether_tests::json::AssertHas;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -60,7 +62,8 @@ async fn buckets_are_resources_with_settings_and_state() {
         PUT /v1/kv/settings {"history":0}                     | 400 bad_field       | 1 to 1000
         PUT /v1/kv/settings {"ttl":5}                         | 400 bad_field       | no setting `ttl`
         PUT /v1/kv/settings {"max_age_ms":"soon"}             | 400 bad_field       | such as 500ms
-        PUT /v1/kv/settings {"history":9}                     | 409 stream_conflict | lowered
+        PUT /v1/kv/settings/keys/a?max_age=soon x             | 400 bad_query       | such as 10s
+        PUT /v1/kv/settings/keys/a?max_age=31d x              | 400 bad_field       | from 1 s up to
         GET /v1/kv/settings/keys/ui.theme                     | 404 unknown_key     | has no value
         GET /v1/kv/settings/keys/ui%20theme                   | 400 bad_field       | contains ' '
         GET /v1/kv/settings/keys?key=ui*                      | 400 bad_field       | contains '*'
@@ -184,4 +187,43 @@ async fn earlier_values_of_a_removed_key_can_be_purged() {
     assert_eq!(purged["removed"], false);
     let left = client.get("/v1/streams/KV_settings/messages").await;
     assert!(!left.body.contains("secret"), "{left:?}");
+}
+
+#[tokio::test]
+async fn what_a_request_leaves_out_costs_no_data_or_copies_and_changes_are_named() {
+    let [a, b] = TestServer::pair().await;
+    let (mut operator, mut program) = (a.client().await, b.client().await);
+    let (shop, steps) = (
+        r#""instance":"events","patterns":["shop:*"],"max_messages":9"#,
+        r#""stream":"shop","start":"placed","steps":[{"name":"ship"}]"#,
+    );
+    for (path, given, more) in [
+        ("kv/settings", r#""max_bytes":9000"#, json!({"history": 5, "copies": 1})),
+        ("streams/shop", shop, json!({"when_full": "refuse", "copies": 1})),
+        ("processes/checkout", steps, json!({"keep": "365d", "copies": 1})),
+    ] {
+        let request = format!("PUT /v1/{path} {{{given}}}");
+        assert_eq!(program.call(&request).await.status, 201);
+        let all = format!("PUT /v1/{path} {{{given},{}", &more.to_string()[1..]);
+        let mut audit = subscribe(&a.node, Instance::Audit, "data_changes").await;
+        let changed = operator.call(&all).await.json()["changed"].clone();
+        assert_eq!(
+            (changed.as_object().unwrap().len(), &changed["copies"]),
+            (2, &json!([0, 1]))
+        );
+        let record = loop {
+            let (_, record) = next_json(&mut audit).await;
+            if record["action"] == "update" {
+                break record;
+            }
+        };
+        assert_eq!(record["changes"], changed);
+        for client in [&mut program, &mut operator] {
+            let again = client.call(&request).await.json();
+            again.assert_has(more.clone());
+            assert_eq!(again.get("changed"), None);
+        }
+    }
+    let lowered = program.call(r#"PUT /v1/kv/settings {"copies":0}"#).await.json();
+    assert_eq!(lowered["changed"], json!({"copies": [1, 0], "max_bytes": [9000, null]}));
 }

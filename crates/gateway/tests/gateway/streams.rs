@@ -284,6 +284,52 @@ async fn a_reader_follows_a_stream_and_continues_after_a_number() {
 }
 
 #[tokio::test]
+async fn a_reader_is_told_what_was_removed_and_when_its_position_is_of_another_stream() {
+    let (server, mut client) = with_orders().await;
+    for text in ["one", "two", "three"] {
+        append(&mut client, "orders:1", "text/plain", text).await;
+    }
+    client.call("DELETE /v1/streams/orders/messages?through=2").await;
+    let path = "/v1/streams/orders/messages";
+    let page = client.get(&format!("{path}?after=1")).await.json();
+    let removed = json!({"first": 2, "last": 2, "replaced": false});
+    assert_eq!(page["removed"], removed);
+    let mut lines = server
+        .client()
+        .await
+        .open_path(&format!("{path}?after=1&format=ndjson"))
+        .await;
+    lines.next_json().await;
+    assert_eq!(lines.next_json().await, json!({"removed": removed}));
+    lines
+        .next_json()
+        .await
+        .assert_has(json!({"number": 3, "lineage": page["lineage"]}));
+
+    client.call("DELETE /v1/streams/orders").await;
+    client.call(CREATE).await;
+    append(&mut client, "orders:1", "text/plain", "new").await;
+    let beyond = client.get(&format!("{path}?after=3")).await.json();
+    assert_eq!(
+        beyond,
+        json!({"messages": [], "through": 3, "end": true, "beyond_end": {"last": 1}})
+    );
+    let mut lines = server
+        .client()
+        .await
+        .open_path(&format!("{path}?after=3&format=ndjson"))
+        .await;
+    lines.next_json().await;
+    assert_eq!(lines.next_json().await, json!({"beyond_end": {"last": 1}}));
+    let lineage = page["lineage"].as_str().unwrap();
+    let refused = client.get(&format!("{path}?after=1&lineage={lineage}")).await;
+    refused.expect_error("409 other_lineage", "created again");
+    assert_eq!(refused.json()["after"], 0);
+    let wrong = client.get(&format!("{path}?lineage=7")).await;
+    wrong.expect_error("400 bad_query", "the text that the stream has sent");
+}
+
+#[tokio::test]
 async fn every_node_serves_all_streams() {
     let [a, b] = TestServer::pair().await;
     let created = a.client().await.call(CREATE).await;

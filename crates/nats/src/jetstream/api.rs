@@ -7,7 +7,7 @@ mod stream_consumer;
 use std::sync::Arc;
 
 use bellwether::catalogue::families::audit::DataChange;
-use bellwether::streams::StreamName;
+use bellwether::streams::{StreamError, StreamName};
 use bellwether::{Envelope, Node, ReplayFrom, Timestamp};
 use bellwether_access::Session;
 use bellwether_delivery::may_receive_all;
@@ -112,6 +112,7 @@ impl Call {
     pub(crate) async fn answer(self, to: String, frames: mpsc::Sender<Frame>) -> Option<(String, Vec<u8>)> {
         let kind = self.request.kind;
         let answered = match kind {
+            _ if let Err(err) = self.look_for_stream().await => Err(err),
             Kind::DirectGet => match self.stream() {
                 Ok(
                     ref stream @ Stream {
@@ -132,6 +133,19 @@ impl Call {
         // A status ends a batch, and must not overtake its messages. A client that is gone needs none.
         let _ = frames.send(Frame::Response(Response { to, headers, payload })).await;
         None
+    }
+
+    /// Asks the other nodes for a stream that this one does not know. Fails if this node has not joined them: a client
+    /// that hears "not found" creates the stream.
+    async fn look_for_stream(&self) -> Result<(), ApiError> {
+        let name = StreamName::new(self.request.stream()).ok();
+        let Some(name) = name.filter(|_| self.request.kind != Kind::StreamCreate && self.stream().is_err()) else {
+            return Ok(());
+        };
+        match self.server.node.streams().find(&name).await {
+            Err(err @ StreamError::NotJoined { .. }) => Err(ApiError::of_stream(err)),
+            _ => Ok(()),
+        }
     }
 
     async fn result(&self) -> Result<Value, ApiError> {
@@ -170,8 +184,14 @@ impl Call {
 
     /// Records on `audit` what the client has done to a stream with a home, and tells subscribers of advisories.
     pub(in crate::jetstream) fn audit(&self, stream: &StreamName, action: &str) {
+        self.audit_changes(stream, action, Map::new());
+    }
+
+    /// Like [`audit`](Self::audit), with the fields of the configuration that have changed.
+    pub(in crate::jetstream) fn audit_changes(&self, stream: &StreamName, action: &str, changes: Map<String, Value>) {
         let by = self.session.caller().name();
-        let change = DataChange::new(by, "stream", stream.as_str(), action);
+        let mut change = DataChange::new(by, "stream", stream.as_str(), action);
+        change.changes = changes;
         self.server.node.audit(&change);
         self.server.advise_stream(stream.as_str(), action);
     }

@@ -101,7 +101,8 @@ impl ApiError {
             SetStreamError::TooFewNodes { .. } => Self::TOO_FEW_NODES,
             SetStreamError::Definition(_)
             | SetStreamError::MoreOnEachTopic { .. }
-            | SetStreamError::NoSuchNode { .. } => Self::stream_config(err.to_string()),
+            | SetStreamError::NoSuchNode { .. }
+            | SetStreamError::Stream(StreamError::Refused { .. }) => Self::stream_config(err.to_string()),
             err => Self::unavailable(with_causes(err)),
         }
     }

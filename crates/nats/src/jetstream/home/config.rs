@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether::streams::{Additions, Bucket, MAX_COPIES, StreamInfo, StreamSettings, WhenDone, WhenFull};
+use bellwether::streams::{Additions, Bucket, Keeps, MAX_COPIES, StreamInfo, StreamSettings, WhenDone, WhenFull};
 use bellwether::{Instance, NodeId, Pattern};
 use serde_json::{Map, Value, json};
 
@@ -54,6 +54,25 @@ fn defaults() -> Map<String, Value> {
 pub(crate) struct HomeConfig(Map<String, Value>);
 
 impl HomeConfig {
+    /// Adds to a request what it has left out and must not cost data or copies, as a stream has it. Returns what that is.
+    pub(crate) fn complete(request: &mut Map<String, Value>, known: Option<&StreamInfo>) -> Keeps {
+        let known = known.map(Self::of);
+        let mut keep = |field: &str| {
+            let is_left_out = request.get(field).is_none_or(is_empty);
+            if let Some(value) = known
+                .as_ref()
+                .and_then(|known| known.0.get(field))
+                .filter(|_| is_left_out)
+            {
+                request.insert(field.to_owned(), value.clone());
+            }
+            is_left_out
+        };
+        let mut keeps = Keeps::default();
+        (keeps.copies, keeps.when_full) = (keep("num_replicas"), keep("discard"));
+        keeps
+    }
+
     /// Reads the configuration of a request, and the settings of its stream.
     pub(crate) fn read(request: Map<String, Value>) -> Result<(Self, StreamSettings), ApiError> {
         let refused = |why: String| Err(ApiError::stream_config(why));

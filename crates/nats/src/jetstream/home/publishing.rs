@@ -35,6 +35,7 @@ pub(crate) struct Target {
     is_silent: bool,
     allows_rollup: bool,
     is_sealed: bool,
+    denies_purge: bool,
     has_max_age: bool,
     pub(super) allows_atomic: bool,
     pub(super) allows_fast: bool,
@@ -123,6 +124,7 @@ impl Targets {
                 is_silent: config.flag("no_ack"),
                 allows_rollup: config.flag("allow_rollup_hdrs"),
                 is_sealed: config.flag("sealed"),
+                denies_purge: config.flag("deny_purge"),
                 has_max_age: config.flag("allow_msg_ttl") && config.number("max_age") > 0,
                 allows_atomic: config.flag("allow_atomic"),
                 allows_fast: config.flag("allow_batched"),
@@ -160,6 +162,10 @@ impl Target {
             return Err(ApiError::SEALED);
         }
         let wishes = self.wishes(message)?;
+        // The home would refuse the purge, too, but only after the message is appended.
+        if wishes.rollup.is_some() && self.denies_purge {
+            return Err(ApiError::NO_PURGE);
+        }
         if wishes.rollup == Some(Rollup::Stream) && !may_purge() {
             return Err(ApiError::denied(
                 "`Nats-Rollup: all` needs the right to purge the stream",

@@ -1,8 +1,10 @@
 //! Requests about streams with a home and their messages.
 
 use bellwether::Pattern;
-use bellwether::streams::{ReadStream, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings};
-use bellwether_delivery::{may_receive_all, may_receive_stored};
+use bellwether::streams::{
+    ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings,
+};
+use bellwether_delivery::{changed_fields, may_receive_all, may_receive_stored};
 use serde_json::{Map, Value, json};
 
 use super::config::HomeConfig;
@@ -28,7 +30,14 @@ impl Call {
 
     /// Creates a stream, or changes it.
     pub(in crate::jetstream) async fn set_home_stream(&self) -> Result<Value, ApiError> {
-        let (config, settings) = HomeConfig::read(read(&self.payload)?)?;
+        let (streams, mut request) = (self.server.node.streams(), read(&self.payload)?);
+        let known = match StreamName::new(self.request.stream()) {
+            Ok(name) => streams.find(&name).await.ok(),
+            Err(_) => None,
+        };
+        let mut options = SetOptions::default();
+        options.keeps = HomeConfig::complete(&mut request, known.as_ref());
+        let (config, settings) = HomeConfig::read(request)?;
         let name = StreamName::new(&config.summary().name).map_err(|err| ApiError::stream_config(err.to_string()))?;
         if name.as_str() != self.request.stream() {
             return Err(ApiError::STREAM_NAME);
@@ -40,8 +49,6 @@ impl Call {
         if self.server.definitions().streams().iter().any(is_overlapping) {
             return Err(ApiError::SUBJECTS_OVERLAP);
         }
-        let streams = self.server.node.streams();
-        let known = streams.find(&name).await.ok();
         let is_update = self.request.kind == Kind::StreamUpdate;
         if settings.additions.republish.is_some() {
             // The home publishes whatever the stream gets, with no client's rights.
@@ -61,13 +68,20 @@ impl Call {
             }
             _ => {
                 known.iter().try_for_each(|known| config.check_update(known))?;
-                let home = config.home()?.unwrap_or_else(|| self.server.node.id().clone());
-                let is_new = streams.set_on(&home, &name, settings).await.map_err(|err| match err {
-                    SetStreamError::TooFewNodes { .. } if self.server.is_alone() => ApiError::TOO_MANY_REPLICAS,
-                    err => ApiError::not_set(&err),
-                })?;
-                self.audit(&name, if is_new { "create" } else { "update" });
-                is_new
+                options.home = config.home()?;
+                let set = streams
+                    .set_with(&name, settings, options)
+                    .await
+                    .map_err(|err| match err {
+                        SetStreamError::TooFewNodes { .. } if self.server.is_alone() => ApiError::TOO_MANY_REPLICAS,
+                        err => ApiError::not_set(&err),
+                    })?;
+                let config_of = |info: &StreamInfo| HomeConfig::of(info).into_json();
+                let both = known.as_ref().zip(streams.get(&name));
+                let changes = both.map(|(before, after)| changed_fields(&config_of(before), &config_of(&after)));
+                let action = if set.is_new { "create" } else { "update" };
+                self.audit_changes(&name, action, changes.unwrap_or_default());
+                set.is_new
             }
         };
         let mut info = self.home_info(&name, &Map::new()).await?;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use bellwether::streams::{Bucket, ReadStream};
+use bellwether::streams::{Append, Bucket, Expect, ReadStream, StreamName};
 use bellwether::{Instance, Pattern};
 use bellwether_message::bucket::sets_value;
-use bellwether_tests::embedded::wait_until_linked;
-use bellwether_tests::json::AssertHas;
+use bellwether_tests::embedded::{draft, wait_until_linked};
+use bellwether_tests::json::{AssertHas, with};
 use serde_json::{Value, json};
 
 use super::{ONE, asking, with_orders};
@@ -312,4 +312,74 @@ async fn a_stream_republishes_what_it_has_stored() {
         let headers = ["Nats-Subject", "Nats-Sequence", "Nats-Last-Sequence"].map(|name| message.header(name));
         assert_eq!(headers, ["orders.a:b.eu.new.7", number, before].map(Some));
     }
+}
+
+#[tokio::test]
+async fn the_home_keeps_the_rules_of_a_stream_for_all_clients_and_for_what_is_published() {
+    let a = TestServer::single().await;
+    let b = TestServer::start("b", &[&a], |_| {}).await;
+    wait_until_linked([&a.node, &b.node]).await;
+    let (mut wire, streams, name) = (asking(&a).await, b.node.streams(), StreamName::new("LEDGER").unwrap());
+    let append = async |text: &str| {
+        let appended = streams
+            .append(&name, Append::new(draft("ledger:1", text), Expect::Any))
+            .await;
+        appended.map(|appended| appended.last).map_err(|err| err.to_string())
+    };
+    let publish = async |text: &str| {
+        let id = b.node.publish(Instance::Events, &draft("ledger:1", text)).unwrap();
+        assert!(streams.captured(&name, &id).await.unwrap());
+        streams.figures(&name).await.unwrap().messages
+    };
+    let open = json!({"name": "LEDGER", "subjects": ["events.ledger.*"], "max_msg_size": 5, "allow_rollup_hdrs": true});
+    let mut config = with(open.clone(), &json!({"deny_purge": true, "deny_delete": true}));
+    wire.ask("STREAM.CREATE.LEDGER", &config).await;
+    assert_eq!(append("short").await, Ok(1));
+    assert!(append("longer").await.unwrap_err().contains("up to 5"));
+    assert_eq!((publish("longer").await, publish("short").await), (1, 2));
+    let purged = streams.purge(&name, None, None).await.unwrap_err().to_string();
+    assert!(purged.contains("`deny_purge`"), "{purged}");
+    let removed = streams.remove_message(&name, 1).await.unwrap_err().to_string();
+    assert!(removed.contains("`deny_delete`"), "{removed}");
+    let rollup = wire.publish("events.ledger.1", "Nats-Rollup: sub").await;
+    assert_eq!(rollup["error"]["err_code"], 10110, "{rollup}");
+    wire.expect_error("STREAM.UPDATE.LEDGER", &open, 10052).await;
+
+    // The messages are younger than this age now, or older: it removes none of them.
+    config = with(
+        config,
+        &json!({"sealed": true, "max_age": 1_000_000_000, "max_msgs": 1}),
+    );
+    wire.ask("STREAM.UPDATE.LEDGER", &config).await["config"].assert_has(json!({"sealed": true}));
+    assert!(append("late").await.unwrap_err().contains("sealed"));
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    assert_eq!(publish("late").await, 2);
+    let mut fewer = a.node.streams().get(&name).unwrap().settings;
+    (fewer.extra, fewer.max_messages_per_topic) = (None, Some(1));
+    assert!(
+        streams
+            .set(&name, fewer)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("sealed")
+    );
+}
+
+#[tokio::test]
+async fn a_configuration_without_replicas_keeps_the_copies() {
+    let a = TestServer::single().await;
+    let b = TestServer::start("b", &[&a], |_| {}).await;
+    wait_until_linked([&a.node, &b.node]).await;
+    let (mut wire, config) = (asking(&b).await, json!({"name": "S", "num_replicas": 0}));
+    let copied = with(config.clone(), &json!({"num_replicas": 2}));
+    asking(&a).await.ask("STREAM.CREATE.S", &copied).await;
+    for request in ["STREAM.CREATE.S", "STREAM.UPDATE.S"] {
+        let answer = wire.ask(request, &config).await;
+        assert_eq!(answer["config"]["num_replicas"], 2, "{answer}");
+    }
+    let alone = wire
+        .ask("STREAM.UPDATE.S", &with(config, &json!({"num_replicas": 1})))
+        .await;
+    assert_eq!(alone["config"]["num_replicas"], 1, "{alone}");
 }
