@@ -1,5 +1,6 @@
 //! Key-value buckets.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
@@ -19,7 +20,7 @@ use crate::error::CallError;
 use crate::message::Message;
 use crate::publish::PublishError;
 use crate::query::{Path, Query};
-use crate::streams::StreamReader;
+use crate::streams::{StreamItem, StreamReader};
 
 /// What the answer of a node has as its reason if a key is not as expected.
 const WRONG_REVISION: &str = "wrong_revision";
@@ -41,6 +42,7 @@ impl Client {
         BucketHandle {
             client: self.clone(),
             name: name.into(),
+            max_age: None,
         }
     }
 }
@@ -50,6 +52,7 @@ impl Client {
 pub struct BucketHandle {
     client: Client,
     name: String,
+    max_age: Option<Duration>,
 }
 
 /// A value of a bucket.
@@ -78,6 +81,14 @@ pub enum BucketChange {
         /// The number of this change.
         revision: u64,
     },
+    /// Changes were removed from the bucket before they were read, such as the end of a key while the connection was
+    /// lost. [Read](BucketHandle::read) the keys that matter again.
+    Missed {
+        /// No change before this revision is meant.
+        first: u64,
+        /// No change after this revision is meant.
+        last: u64,
+    },
 }
 
 #[derive(Deserialize)]
@@ -88,6 +99,14 @@ struct Changed {
 }
 
 impl BucketHandle {
+    /// Gives the values that are set through this handle an age of their own: each ends after this time, unless its key
+    /// is set again. From 1 s up to the `max_age` of the bucket.
+    #[must_use]
+    pub fn max_age(mut self, age: Duration) -> Self {
+        self.max_age = Some(age);
+        self
+    }
+
     /// The value of a key, if it has one.
     ///
     /// # Errors
@@ -132,6 +151,13 @@ impl BucketHandle {
                 all.push(BucketValue { key, revision, message });
             }
             if page.end {
+                if after > 0 {
+                    // A key that was set between two pages is on both.
+                    let mut keys = HashSet::new();
+                    all.reverse();
+                    all.retain(|value| keys.insert(value.key.clone()));
+                    all.reverse();
+                }
                 return Ok(all);
             }
             after = page.through;
@@ -154,15 +180,8 @@ impl BucketHandle {
     /// # Errors
     /// [`PublishError`]
     pub async fn set_if(&self, key: &str, revision: u64, value: impl Into<Bytes>) -> Result<Option<u64>, PublishError> {
-        let condition = match revision {
-            0 => (hyper::header::IF_NONE_MATCH, "*".to_owned()),
-            revision => (hyper::header::IF_MATCH, format!("\"{revision}\"")),
-        };
-        match self.change(Method::PUT, key, Some(condition), value.into()).await {
-            Ok(changed) => Ok(changed.revision),
-            Err(err) if err.call().and_then(CallError::reason) == Some(WRONG_REVISION) => Ok(None),
-            Err(err) => Err(err),
-        }
+        let changed = self.change_if(Method::PUT, key, revision, value.into()).await?;
+        Ok(changed.and_then(|changed| changed.revision))
     }
 
     /// Removes a value. Returns whether there was one. Earlier ones stay, as many as the bucket keeps.
@@ -171,6 +190,15 @@ impl BucketHandle {
     /// [`PublishError`]
     pub async fn remove(&self, key: &str) -> Result<bool, PublishError> {
         Ok(self.change(Method::DELETE, key, None, Bytes::new()).await?.removed)
+    }
+
+    /// Removes a value if the key still has this revision. Returns whether it had.
+    ///
+    /// # Errors
+    /// [`PublishError`]
+    pub async fn remove_if(&self, key: &str, revision: u64) -> Result<bool, PublishError> {
+        let changed = self.change_if(Method::DELETE, key, revision, Bytes::new()).await?;
+        Ok(changed.is_some_and(|changed| changed.removed))
     }
 
     /// Returns the present values of the bucket, and then all changes.
@@ -204,6 +232,24 @@ impl BucketHandle {
         Path::new("/v1/kv").segment(&self.name)
     }
 
+    /// `None` if the key has another revision.
+    async fn change_if(
+        &self,
+        method: Method,
+        key: &str,
+        revision: u64,
+        value: Bytes,
+    ) -> Result<Option<Changed>, PublishError> {
+        let condition = match revision {
+            0 => (hyper::header::IF_NONE_MATCH, "*".to_owned()),
+            revision => (hyper::header::IF_MATCH, format!("\"{revision}\"")),
+        };
+        match self.change(method, key, Some(condition), value).await {
+            Err(err) if err.call().and_then(CallError::reason) == Some(WRONG_REVISION) => Ok(None),
+            changed => changed.map(Some),
+        }
+    }
+
     async fn change(
         &self,
         method: Method,
@@ -211,7 +257,12 @@ impl BucketHandle {
         condition: Option<(HeaderName, String)>,
         value: Bytes,
     ) -> Result<Changed, PublishError> {
-        let query: Query = self.path().segment("keys").segment(key).query();
+        let mut query: Query = self.path().segment("keys").segment(key).query();
+        let max_age = self.max_age.filter(|_| method == Method::PUT);
+        query.add_given(
+            "max_age",
+            max_age.map(|age| format!("{}ms", age.as_millis())).as_deref(),
+        );
         let mut attempts = Attempts::begin(&self.client);
         loop {
             let mut request: Builder = attempts.request(&query).method(method.clone());
@@ -251,18 +302,23 @@ impl BucketWatch {
     /// The next change; `None` after the end. Cancel safe.
     ///
     /// # Errors
-    /// [`CallError`], once, as the last item: the bucket was deleted, or the node no longer serves this client.
+    /// [`CallError`], once, as the last item: the bucket was deleted or set back, or the node no longer serves this client.
     pub async fn next(&mut self) -> Option<Result<BucketChange, CallError>> {
         poll_fn(|context| self.poll_change(context)).await
     }
 
     fn poll_change(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<BucketChange, CallError>>> {
         loop {
-            let Some(changed) = ready!(self.reader.poll_message(context)) else {
+            let Some(changed) = ready!(self.reader.poll_item(context)) else {
                 return Poll::Ready(None);
             };
             let changed = match changed {
-                Ok(changed) => changed,
+                Ok(StreamItem::Message(changed)) => changed,
+                Ok(StreamItem::Removed(removed)) if !removed.is_replaced => {
+                    let (first, last) = (removed.first, removed.last);
+                    return Poll::Ready(Some(Ok(BucketChange::Missed { first, last })));
+                }
+                Ok(_) => continue,
                 Err(err) => return Poll::Ready(Some(Err(err))),
             };
             let (revision, message) = (changed.number, changed.message);

@@ -99,7 +99,8 @@ pub use self::publish::{PublishError, Published, PublishedTyped, TypedDraft};
 pub use self::query::{Path, Query};
 pub use self::request::{Asked, Inbox, ReplyError, RequestError};
 pub use self::streams::{
-    AppendError, Appended, Expect, ReadStream, StreamHandle, StreamMessage, StreamPage, StreamReader,
+    AppendError, Appended, Expect, ReadStream, Removal, StreamHandle, StreamItem, StreamMessage, StreamPage,
+    StreamReader,
 };
 pub use self::subscription::{Item, StreamError, Subscribe, SubscribeError, Subscription};
 pub use self::work::{Job, MessageOutcome, Work, WorkItem, Worker};

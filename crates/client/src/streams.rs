@@ -11,7 +11,7 @@ use bytes::Bytes;
 use hyper::header::CONTENT_TYPE;
 use serde::Deserialize;
 
-pub use self::reading::{ReadStream, StreamMessage, StreamPage, StreamReader};
+pub use self::reading::{ReadStream, Removal, StreamItem, StreamMessage, StreamPage, StreamReader};
 use crate::attempts::Attempts;
 use crate::client::{Client, Retry};
 use crate::draft_line::{NDJSON, write_event};

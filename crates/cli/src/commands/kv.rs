@@ -1,5 +1,7 @@
 //! `bellwether kv`: key-value buckets.
 
+use std::time::Duration;
+
 use bellwether_client::{BucketChange, BucketValue, Path};
 use bellwether_message::NodeId;
 use bellwether_text::quantity::Unit;
@@ -8,9 +10,10 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::request::write_payload;
-use super::streams::{age, copies, failure, is_outdated, limit, outdated, with_home};
-use crate::ask::{Answer, Method, NodeOptions, given, print_fields};
-use crate::failure::Failure;
+use super::streams::{age, copies, failure, is_outdated, limit, outdated, print_settings, with_home};
+use crate::ask::{Answer, Fields, Method, NodeOptions, given};
+use crate::duration;
+use crate::failure::{Failure, print_warnings};
 use crate::input::Input;
 use crate::output::{Format, Output, print, printable};
 use crate::runtime::block_on;
@@ -20,6 +23,8 @@ const PATH: &str = "/v1/kv";
 const COLUMNS: Columns = Columns("BUCKET HISTORY VALUES BYTES HOME");
 /// The fields shown of one bucket, in this order.
 const SHOWN: &str = "bucket home created_at history max_age_ms max_bytes copies values bytes problem";
+/// The settings that a node removes if a request leaves them out. Earlier releases do so with all four.
+const SETTINGS: [&str; 4] = ["history", "max_age_ms", "max_bytes", "copies"];
 
 /// Keep the newest value of each key in buckets: set, get, watch
 #[derive(Debug, Args)]
@@ -34,7 +39,7 @@ pub(crate) struct Kv {
 enum Action {
     /// List all buckets; the default command
     List,
-    /// Create a bucket, or replace its settings
+    /// Create a bucket, or change the settings that are given
     Create(Create),
     /// Set the value of a key
     Set(Set),
@@ -54,6 +59,9 @@ enum Action {
         /// Also remove earlier values for good
         #[arg(long)]
         purge: bool,
+        /// Only if the key still has this revision
+        #[arg(long, value_name = "N", conflicts_with = "purge")]
+        revision: Option<u64>,
     },
     /// Print all keys with their values
     Read {
@@ -110,26 +118,25 @@ struct Set {
     /// Only if the key still has this revision, which `get --format json` shows; 0: only if it has no value
     #[arg(long, value_name = "N")]
     revision: Option<u64>,
+    /// The value ends after this time, such as `10s`, unless the key is set again
+    #[arg(long, value_name = "AGE", value_parser = duration::parse)]
+    max_age: Option<Duration>,
 }
 
 impl Kv {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
             None | Some(Action::List) => self.ask(Method::Get, PATH, "")?.print_list(COLUMNS),
-            Some(Action::Create(create)) => {
-                let settings = given([
-                    ("history", create.history.map(Value::from)),
-                    ("max_age_ms", create.max_age.clone()),
-                    ("max_bytes", create.max_bytes.clone()),
-                    ("copies", create.copies.clone()),
-                ]);
-                let path = with_home(path_of(&create.bucket), create.home.as_ref());
-                let answer = self.ask(Method::Put, &path, Value::from(settings).to_string())?;
-                answer.print(|| print_fields(&answer.parse()?, SHOWN))
-            }
+            Some(Action::Create(create)) => self.create(create),
             Some(Action::Set(set)) => self.set(set),
             Some(Action::Get { bucket, key }) => self.get(bucket, key),
-            Some(Action::Unset { bucket, key, purge }) => {
+            Some(Action::Unset {
+                bucket,
+                key,
+                revision: Some(revision),
+                ..
+            }) => self.unset_if(bucket, key, *revision),
+            Some(Action::Unset { bucket, key, purge, .. }) => {
                 let mut query = path_of(bucket).segment("keys").segment(key).query();
                 query.add_given("purge", purge.then_some("true"));
                 let answer = self.ask(Method::Delete, &query, "")?;
@@ -159,6 +166,45 @@ impl Kv {
         self.node.ask_with(method, path_and_query, body, failure)
     }
 
+    fn create(&self, create: &Create) -> Result<(), Failure> {
+        let answer = block_on(async {
+            let client = self.node.connect().await?;
+            let mut settings: Fields = match client.get(&path_of(&create.bucket)).await {
+                Ok(known) => known,
+                // The next request says what is wrong, if anything is.
+                Err(err) if err.reason().is_some() => Fields::new(),
+                Err(err) => return Err(err.into()),
+            };
+            settings.retain(|field, _| SETTINGS.contains(&field.as_str()));
+            settings.extend(given([
+                ("history", create.history.map(Value::from)),
+                ("max_age_ms", create.max_age.clone()),
+                ("max_bytes", create.max_bytes.clone()),
+                ("copies", create.copies.clone()),
+            ]));
+            let (path, body) = (
+                with_home(path_of(&create.bucket), create.home.as_ref()),
+                Value::from(settings),
+            );
+            let answer = self.node.send(&client, Method::Put, &path, body.to_string()).await;
+            answer.map_err(|err| failure(err, &client))
+        })?;
+        answer.print(|| print_settings(&answer.parse()?, SHOWN))
+    }
+
+    fn unset_if(&self, bucket: &str, key: &str, revision: u64) -> Result<(), Failure> {
+        let is_removed = block_on(async {
+            let client = self.node.connect().await?;
+            client.reach().await?;
+            Ok(client.bucket(bucket).remove_if(key, revision).await?)
+        })?;
+        match (is_removed, self.node.format()) {
+            (false, _) => Err(other_revision(bucket, key)),
+            (true, Format::Json) => print(json!({"key": key, "removed": true}).to_string()),
+            (true, Format::Text) => print(format!("removed {key}")),
+        }
+    }
+
     fn set(&self, set: &Set) -> Result<(), Failure> {
         let Set {
             bucket, key, revision, ..
@@ -167,7 +213,10 @@ impl Kv {
         let changed = block_on(async {
             let client = self.node.connect().await?;
             client.reach().await?;
-            let settings = client.bucket(bucket);
+            let mut settings = client.bucket(bucket);
+            if let Some(age) = set.max_age {
+                settings = settings.max_age(age);
+            }
             let changed = match revision {
                 Some(revision) => settings.set_if(key, *revision, value).await,
                 None => settings.set(key, value).await.map(Some),
@@ -177,10 +226,7 @@ impl Kv {
                 _ => err.into(),
             })
         })?;
-        let Some(changed) = changed else {
-            let hint = format!("`bellwether kv get {bucket} {key} --format json` shows its revision.");
-            return Err(Failure::new(format!("nothing has changed: `{key}` has another revision")).hint(hint));
-        };
+        let changed = changed.ok_or_else(|| other_revision(bucket, key))?;
         match self.node.format() {
             Format::Json => print(json!({"key": key, "revision": changed}).to_string()),
             Format::Text => print(format!("revision {changed}")),
@@ -212,7 +258,14 @@ impl Kv {
             let (mut output, mut printed) = (Output::stdout(), 0);
             while count != Some(printed) {
                 let Some(change) = changes.next().await else { break };
-                self.line(&mut output, &change?)?;
+                let change = change?;
+                if let BucketChange::Missed { first, last } = change {
+                    print_warnings([format!(
+                        "changes between revision {first} and {last} were removed before they were read"
+                    )]);
+                    continue;
+                }
+                self.line(&mut output, &change)?;
                 output.flush()?;
                 printed += 1;
             }
@@ -260,4 +313,9 @@ fn path_of(bucket: &str) -> Path {
 
 fn no_value(bucket: &str, key: &str) -> Failure {
     Failure::new(format!("the key `{key}` has no value in the bucket `{bucket}`"))
+}
+
+fn other_revision(bucket: &str, key: &str) -> Failure {
+    let hint = format!("`bellwether kv get {bucket} {key} --format json` shows its revision.");
+    Failure::new(format!("nothing has changed: `{key}` has another revision")).hint(hint)
 }

@@ -10,8 +10,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::streams::print_settings;
 use super::streams::{is_outdated, outdated};
-use crate::ask::{Answer, Method, NodeOptions, print_fields, print_table};
+use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
 use crate::input::Input;
@@ -23,7 +24,7 @@ const PATH: &str = "/v1/processes";
 const COLUMNS: Columns = Columns("PROCESS STREAM START RUNNING STUCK DONE UNDONE OLDEST HOME PROBLEM");
 /// The fields shown of one process, in this order.
 const SHOWN: &str = "process version stream start max_running keep copies home running stuck done undone oldest \
-                     started_through missed problem";
+                     started_through run_offset missed problem";
 const STEPS: Columns = Columns("STEP=name WITHIN WORK_GROUP=group UNDO");
 const RUNS: Columns = Columns("RUN TOPIC STATE STEP STARTED=started_at REASON");
 const TREE: Columns = Columns("STEP OUTCOME BEGAN TOOK REASON");
@@ -224,7 +225,7 @@ fn failure(err: CallError, client: &Client) -> Failure {
 fn print_process(answer: &Answer) -> Result<(), Failure> {
     answer.print(|| {
         let process: Value = answer.parse()?;
-        print_fields(&process, SHOWN)?;
+        print_settings(&process, SHOWN)?;
         let mut groups = process["groups"].as_array().into_iter().flatten().cloned();
         let steps = process["steps"].as_array().into_iter().flatten().map(|step| {
             let group = groups.next();

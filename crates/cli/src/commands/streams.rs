@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bellwether::streams::{MAX_COPIES, StreamName};
-use bellwether_client::{AppendError, CallError, Client, Expect, Path, StreamMessage};
+use bellwether_client::{AppendError, CallError, Client, Expect, Path, Removal, StreamItem, StreamMessage};
 use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, NodeId, Pattern, Topic};
 use bellwether_text::quantity::{self, Unit};
 use clap::{Args, Subcommand};
@@ -14,7 +14,7 @@ use crate::arguments::publishing::DraftOptions;
 use crate::arguments::values::id;
 use crate::ask::{Answer, Fields, Method, NodeOptions, given, print_fields};
 use crate::duration;
-use crate::failure::Failure;
+use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::input::Input;
 use crate::message_line::Message;
 use crate::output::{self, Format, Output, printable};
@@ -123,7 +123,7 @@ struct Limits {
     /// Maximum number of events; `none`: no limit
     #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, Unit::Count))]
     max_messages: Option<Value>,
-    /// Maximum number of events on each topic, up to 1000; it can only be lowered later
+    /// Maximum number of events on each topic, up to 1000; `none`: no limit
     #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, Unit::Count))]
     max_messages_per_topic: Option<Value>,
     /// What happens to an event that exceeds `--max-bytes` or `--max-messages`: the oldest ones are removed, or it is
@@ -219,6 +219,9 @@ struct Read {
     /// Begin after the event with this number [default: with the first one]
     #[arg(long, value_name = "NUMBER", default_value = "0", hide_default_value = true)]
     after: u64,
+    /// The lineage that `--format json` has shown with that number: fails if the stream has given the number again
+    #[arg(long, value_name = "TEXT")]
+    lineage: Option<String>,
     /// Print only the newest event of each topic
     #[arg(long)]
     last_per_topic: bool,
@@ -283,7 +286,7 @@ impl Streams {
                     let hint = format!("To change its settings, use `bellwether streams set {stream}`.");
                     Err(Failure::new(format!("there is a stream `{stream}` already")).hint(hint))
                 }
-                Err(err) if err.reason() == Some("unknown_stream") => {
+                Err(err) if err.reason() == Some("unknown_stream") || err.reason() == Some("not_joined") => {
                     self.put(&client, &with_home(path_of(stream), create.home.as_ref()), settings)
                         .await
                 }
@@ -355,27 +358,37 @@ impl Streams {
             let client = self.node.connect().await?;
             let stream = client.stream(read.stream.as_str());
             let mut selected = stream.read().patterns(read.patterns.clone()).after(read.after);
+            if let Some(lineage) = &read.lineage {
+                selected = selected.resume_after(read.after, lineage);
+            }
             if read.last_per_topic {
                 selected = selected.last_per_topic();
             }
             if read.follow {
                 let mut reader = selected.follow().await.map_err(|err| failure(err, &client))?;
                 while printer.remaining != Some(0) {
-                    let mut next = reader.received();
+                    let mut next = reader.received_item();
                     if next.is_none() {
                         // Shows everything so far before it waits.
                         printer.output.flush()?;
-                        next = reader.next().await;
+                        next = reader.next_item().await;
                     }
-                    let Some(event) = next else { break };
-                    printer.print(&event?)?;
+                    let Some(item) = next else { break };
+                    match item? {
+                        StreamItem::Message(event) => printer.print(&event, reader.lineage())?,
+                        StreamItem::Removed(removed) => warn_of_removal(removed),
+                        StreamItem::BeyondEnd { last } => read.warn_of_end(last),
+                        _ => {}
+                    }
                 }
                 return printer.output.flush();
             }
             loop {
                 let page = selected.next_page().await.map_err(|err| failure(err, &client))?;
+                page.removed.into_iter().for_each(warn_of_removal);
+                page.beyond_end.into_iter().for_each(|last| read.warn_of_end(last));
                 for event in &page.messages {
-                    printer.print(event)?;
+                    printer.print(event, page.lineage.as_deref())?;
                 }
                 if page.is_end || printer.remaining == Some(0) {
                     return printer.output.flush();
@@ -422,6 +435,25 @@ impl Append {
     }
 }
 
+impl Read {
+    fn warn_of_end(&self, last: u64) {
+        let (stream, after) = (&self.stream, self.after);
+        print_warnings([format!(
+            "`{stream}` ends at number {last}, before {after}: it may have been created again, or set back to a backup"
+        )]);
+    }
+}
+
+fn warn_of_removal(removed: Removal) {
+    let how = if removed.is_replaced {
+        "replaced by newer ones"
+    } else {
+        "removed"
+    };
+    let (first, last) = (removed.first, removed.last);
+    print_warnings([format!("events between number {first} and {last} were {how}")]);
+}
+
 /// Prints events, up to a number.
 struct Printer {
     output: Output,
@@ -431,7 +463,7 @@ struct Printer {
 }
 
 impl Printer {
-    fn print(&mut self, event: &StreamMessage) -> Result<(), Failure> {
+    fn print(&mut self, event: &StreamMessage, lineage: Option<&str>) -> Result<(), Failure> {
         match &mut self.remaining {
             Some(0) => return Ok(()),
             Some(remaining) => *remaining -= 1,
@@ -445,7 +477,11 @@ impl Printer {
         } = event;
         if self.format == Format::Json {
             let before = format!(r#"{{"number":{number},"version":{version},"message":"#);
-            return self.output.line([before.as_bytes(), message.as_json(), b"}"].concat());
+            let behind = lineage.map(|lineage| format!(r#","lineage":{}"#, Value::from(lineage)));
+            let behind = behind.unwrap_or_default();
+            return self
+                .output
+                .line([before.as_bytes(), message.as_json(), behind.as_bytes(), b"}"].concat());
         }
         let shown: Message<'_> = serde_json::from_slice(message.as_json()).map_err(anyhow::Error::from)?;
         let (topic, event, payload) = (printable(&shown.topic), printable(&shown.event), shown.payload());
@@ -462,7 +498,20 @@ fn path_of(stream: &StreamName) -> Path {
 }
 
 fn print_stream(answer: &Answer) -> Result<(), Failure> {
-    answer.print(|| print_fields(&answer.parse()?, SHOWN))
+    answer.print(|| print_settings(&answer.parse()?, SHOWN))
+}
+
+/// Prints fields of a stream, a bucket or a process, and on stderr what the request has changed.
+pub(super) fn print_settings(answer: &Value, shown: &str) -> Result<(), Failure> {
+    let text = |value: &Value| match value {
+        Value::Null => "none".to_owned(),
+        value => value.to_string(),
+    };
+    for (setting, both) in answer["changed"].as_object().into_iter().flatten() {
+        let line = format!("changed {setting} from {} to {}", text(&both[0]), text(&both[1]));
+        print_stderr(printable(&line));
+    }
+    print_fields(answer, shown)
 }
 
 /// The failure of a request about streams or buckets. A node of an earlier release has no such path.

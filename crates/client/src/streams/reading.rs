@@ -30,6 +30,8 @@ pub struct ReadStream {
     name: String,
     patterns: Vec<Pattern>,
     after: u64,
+    /// As the node has sent it with the number `after`.
+    lineage: Option<String>,
     last_per_topic: bool,
     max: Option<u32>,
 }
@@ -56,6 +58,42 @@ pub struct StreamPage {
     pub through: u64,
     /// Whether the stream has no further message at present.
     pub is_end: bool,
+    /// Messages up to `through` that are missing, because they were removed.
+    pub removed: Option<Removal>,
+    /// The number of the last message, if the read has begun after a higher one. That may be of another stream.
+    pub beyond_end: Option<u64>,
+    /// To be kept with the position, for [`ReadStream::resume_after`]. Nodes of earlier releases send none.
+    pub lineage: Option<String>,
+}
+
+/// Messages that a reader has passed over, because they were removed before it came to them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Removal {
+    /// No message before this number is meant.
+    pub first: u64,
+    /// No message after this number is meant. Those in between that are still there are read as usual.
+    pub last: u64,
+    /// Whether all were only replaced by newer messages on their topics.
+    #[serde(rename = "replaced")]
+    pub is_replaced: bool,
+}
+
+/// What a reader finds in a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "nearly all items are messages")]
+pub enum StreamItem {
+    /// The next message.
+    Message(StreamMessage),
+    /// Messages were removed before the reader came to them.
+    Removed(Removal),
+    /// The stream ends before the number after which the reader has begun, so that number may be of another stream.
+    /// Messages up to it are left out.
+    BeyondEnd {
+        /// Number of the last message.
+        last: u64,
+    },
 }
 
 impl ReadStream {
@@ -65,6 +103,7 @@ impl ReadStream {
             name,
             patterns: Vec::new(),
             after: 0,
+            lineage: None,
             last_per_topic: false,
             max: None,
         }
@@ -78,7 +117,15 @@ impl ReadStream {
 
     /// Begins after the message with this number. Default: 0, with the first one.
     pub fn after(mut self, number: u64) -> Self {
-        self.after = number;
+        (self.after, self.lineage) = (number, None);
+        self
+    }
+
+    /// Like [`after`](Self::after), with the [lineage](StreamPage::lineage) that came with the number. If the stream has
+    /// given that number again, because it was created again or set back to a backup, reading fails with the reason
+    /// `other_lineage`.
+    pub fn resume_after(mut self, number: u64, lineage: impl Into<String>) -> Self {
+        (self.after, self.lineage) = (number, Some(lineage.into()));
         self
     }
 
@@ -127,6 +174,7 @@ impl ReadStream {
             .await?;
         let page = parse_page(&answer.body).map_err(|_| self.client.unexpected_json())?;
         self.after = page.through;
+        self.lineage.clone_from(&page.lineage);
         Ok(page)
     }
 
@@ -177,6 +225,7 @@ impl ReadStream {
             query.add("pattern", pattern.as_str());
         }
         query.add("after", &self.after.to_string());
+        query.add_given("lineage", self.lineage.as_deref());
         query.add_given("last_per_topic", self.last_per_topic.then_some("true"));
         query
     }
@@ -198,12 +247,25 @@ pub struct StreamReader {
 }
 
 impl StreamReader {
-    /// The next message; `None` after the end. Cancel safe.
+    /// The next message; `None` after the end. Passes over messages that are removed: [`next_item`](Self::next_item) also
+    /// tells of these. Cancel safe.
     ///
     /// # Errors
-    /// [`CallError`], once, as the last item: the stream was deleted, or the node no longer serves this client.
+    /// [`CallError`], once, as the last item: the stream was deleted or set back, or the node no longer serves this client.
     pub async fn next(&mut self) -> Option<Result<StreamMessage, CallError>> {
-        poll_fn(|context| self.poll_message(context)).await
+        loop {
+            if let Some(message) = message_in(self.next_item().await?) {
+                return Some(message);
+            }
+        }
+    }
+
+    /// The next message, or a notice about messages that the reader does not get; `None` after the end. Cancel safe.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_item(&mut self) -> Option<Result<StreamItem, CallError>> {
+        poll_fn(|context| self.poll_item(context)).await
     }
 
     /// A message that was received already, if there is one: for programs that write out everything they have before
@@ -212,18 +274,31 @@ impl StreamReader {
     /// # Errors
     /// As for [`next`](Self::next).
     pub fn received(&mut self) -> Option<Result<StreamMessage, CallError>> {
+        std::iter::from_fn(|| self.received_item()).find_map(message_in)
+    }
+
+    /// Like [`received`](Self::received), also with notices.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub fn received_item(&mut self) -> Option<Result<StreamItem, CallError>> {
         while let Some(event) = self.stream.received() {
-            if let Some(message) = self.on_json(&event.data) {
-                return Some(message);
+            if let Some(item) = self.on_json(&event.data) {
+                return Some(item);
             }
         }
         None
     }
 
-    pub(crate) fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<StreamMessage, CallError>>> {
+    /// The lineage of the last message, to be kept with its number for [`ReadStream::resume_after`].
+    pub fn lineage(&self) -> Option<&str> {
+        self.read.lineage.as_deref()
+    }
+
+    pub(crate) fn poll_item(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<StreamItem, CallError>>> {
         loop {
-            if let Some(message) = self.received() {
-                return Poll::Ready(Some(message));
+            if let Some(item) = self.received_item() {
+                return Poll::Ready(Some(item));
             }
             let change = self.stream.poll(context, || Box::pin(connect(self.read.clone())));
             match ready!(change) {
@@ -235,26 +310,32 @@ impl StreamReader {
     }
 
     /// Returns nothing for items that only confirm that the stream is open.
-    fn on_json(&mut self, json: &Bytes) -> Option<Result<StreamMessage, CallError>> {
+    fn on_json(&mut self, json: &Bytes) -> Option<Result<StreamItem, CallError>> {
         #[derive(Deserialize)]
-        struct Notice {
-            error: String,
-            reason: String,
+        #[serde(untagged)]
+        enum Notice {
+            Error { error: String, reason: String },
+            Removed { removed: Removal },
+            BeyondEnd { beyond_end: End },
         }
 
         let err = match json.starts_with(MESSAGE) {
             true => match parse_message(json) {
-                Ok(message) => {
+                Ok((message, lineage)) => {
                     self.read.after = message.number;
+                    if self.lineage() != lineage {
+                        self.read.lineage = lineage.map(str::to_owned);
+                    }
                     self.stream.on_progress();
-                    return Some(Ok(message));
+                    return Some(Ok(StreamItem::Message(message)));
                 }
                 Err(_) => self.read.client.unexpected_json(),
             },
-            false => {
-                let Notice { error, reason } = serde_json::from_slice(json).ok()?;
-                CallError::refused_line(&reason, &error)
-            }
+            false => match serde_json::from_slice(json).ok()? {
+                Notice::Error { error, reason } => CallError::refused_line(&reason, &error),
+                Notice::Removed { removed } => return Some(Ok(StreamItem::Removed(removed))),
+                Notice::BeyondEnd { beyond_end } => return Some(Ok(StreamItem::BeyondEnd { last: beyond_end.last })),
+            },
         };
         // A node that is stopping ends the stream, too.
         if err.may_heal() {
@@ -273,6 +354,21 @@ impl fmt::Debug for StreamReader {
     }
 }
 
+/// The message in an item, or the error.
+fn message_in(item: Result<StreamItem, CallError>) -> Option<Result<StreamMessage, CallError>> {
+    match item {
+        Ok(StreamItem::Message(message)) => Some(Ok(message)),
+        Ok(_) => None,
+        Err(err) => Some(Err(err)),
+    }
+}
+
+/// The end of a stream as nodes write it.
+#[derive(Deserialize)]
+struct End {
+    last: u64,
+}
+
 /// A message of a stream as nodes write it.
 #[derive(Deserialize)]
 struct JsonItem<'a> {
@@ -280,6 +376,7 @@ struct JsonItem<'a> {
     version: u64,
     #[serde(borrow)]
     message: &'a RawValue,
+    lineage: Option<&'a str>,
 }
 
 impl JsonItem<'_> {
@@ -293,8 +390,11 @@ impl JsonItem<'_> {
     }
 }
 
-fn parse_message(json: &Bytes) -> Result<StreamMessage, serde_json::Error> {
-    serde_json::from_slice::<JsonItem<'_>>(json)?.parse(json)
+/// Also returns the lineage.
+fn parse_message(json: &Bytes) -> Result<(StreamMessage, Option<&str>), serde_json::Error> {
+    let item: JsonItem<'_> = serde_json::from_slice(json)?;
+    let lineage = item.lineage;
+    Ok((item.parse(json)?, lineage))
 }
 
 fn parse_page(json: &Bytes) -> Result<StreamPage, serde_json::Error> {
@@ -304,6 +404,9 @@ fn parse_page(json: &Bytes) -> Result<StreamPage, serde_json::Error> {
         messages: Vec<JsonItem<'a>>,
         through: u64,
         end: bool,
+        removed: Option<Removal>,
+        beyond_end: Option<End>,
+        lineage: Option<String>,
     }
 
     let page: JsonPage<'_> = serde_json::from_slice(json)?;
@@ -312,5 +415,8 @@ fn parse_page(json: &Bytes) -> Result<StreamPage, serde_json::Error> {
         messages: messages.collect::<Result<_, _>>()?,
         through: page.through,
         is_end: page.end,
+        removed: page.removed,
+        beyond_end: page.beyond_end.map(|end| end.last),
+        lineage: page.lineage,
     })
 }
