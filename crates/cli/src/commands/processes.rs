@@ -10,8 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::streams::print_settings;
-use super::streams::{is_outdated, outdated};
+use super::streams::{is_outdated, outdated, print_settings};
 use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::duration;
 use crate::failure::{Failure, print_stderr};

@@ -323,8 +323,10 @@ async fn a_reader_is_told_what_was_removed_and_when_its_position_is_of_another_s
     assert_eq!(lines.next_json().await, json!({"beyond_end": {"last": 1}}));
     let lineage = page["lineage"].as_str().unwrap();
     let refused = client.get(&format!("{path}?after=1&lineage={lineage}")).await;
-    refused.expect_error("409 other_lineage", "created again");
-    assert_eq!(refused.json()["after"], 0);
+    assert_eq!(refused.status, 409);
+    refused
+        .json()
+        .assert_has(json!({"reason": "other_lineage", "after": 0}));
     let wrong = client.get(&format!("{path}?lineage=7")).await;
     wrong.expect_error("400 bad_query", "the text that the stream has sent");
 }
@@ -395,6 +397,7 @@ async fn appending_and_reading_need_the_rights_of_publishing_and_receiving() {
     let follow = "/v1/streams/orders/messages?format=ndjson&after=1000";
     let mut lines = server.client_with(&worker).await.open_path(follow).await;
     assert!(lines.next_json().await["following"].is_object());
+    assert!(lines.next_json().await["beyond_end"].is_object());
     let denied = Grant {
         deny_subscribe: permissions(&["events:orders:secret"]),
         ..Grant::default()

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether::streams::{
-    Append, AppendError, Expect, ReadStream, SetStreamError, StreamError, StreamName, StreamSettings, Streams, WhenFull,
+    Append, AppendError, Expect, ReadStream, StreamError, StreamName, StreamSettings, Streams, WhenFull,
 };
 use bellwether::{Instance, Node};
 use bellwether_tests::deadline::{soon, until};
