@@ -15,7 +15,7 @@ mod republishing;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::PublishError;
@@ -73,6 +73,8 @@ pub(super) struct Exchange {
     /// Numbers of the messages that the exchange has published in the feed of this node, and not received yet, in
     /// order. `None` while it captures none.
     published: Mutex<Option<VecDeque<u64>>>,
+    /// Published messages that a rule of the stream has kept out, since it was opened.
+    refused: AtomicUsize,
     has_progress: Notify,
     /// Notified when the positions have changed.
     has_captured: watch::Sender<()>,
@@ -118,6 +120,7 @@ impl Exchange {
             progress: Mutex::new(progress),
             journal: Mutex::new(Some(journal)),
             published: Mutex::new(Some(VecDeque::new())),
+            refused: AtomicUsize::new(0),
             has_progress: Notify::new(),
             has_captured: watch::Sender::new(()),
             is_needed: Notify::new(),
@@ -185,23 +188,22 @@ impl Exchange {
         self.has_progress.notify_one();
     }
 
-    /// Whether a message is one that the exchange has published itself.
-    fn has_published(&self, message: &Envelope, own: &Source) -> bool {
+    /// Whether the exchange has itself published a message of this node's present epoch.
+    fn has_published(&self, message: &Envelope) -> bool {
         if is_planted(Planted::OwnMessageCaptured) {
             return false;
-        }
-        if message.source().node != own.node {
-            return false;
-        }
-        if message.source().epoch != own.epoch {
-            let head = message.head();
-            return head.headers().get(APPENDED_AS).is_some();
         }
         let mut published = self.published.lock();
         published.as_mut().is_some_and(|published| {
             let reached = std::iter::from_fn(|| published.pop_front_if(|seq| *seq <= message.seq()));
             reached.last() == Some(message.seq())
         })
+    }
+
+    /// Counts refused messages. Returns the sum when it is to be logged: after 1, 10, 100, … of them.
+    fn count_refused(&self, more: usize) -> Option<usize> {
+        let before = self.refused.fetch_add(more, Ordering::Relaxed);
+        (before.checked_ilog10() != (before + more).checked_ilog10()).then_some(before + more)
     }
 
     fn raise(&self, to: State) {

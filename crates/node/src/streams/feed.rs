@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::home::Home;
 use super::reader::{Place, StreamReader};
 use super::reading::version_of;
-use super::stream::Stream;
+use super::stream::{State, Stream};
 use super::{PurgeError, ReadStream, StreamError};
 
 /// Reads a stream for a work group.
@@ -195,7 +195,8 @@ impl StreamFeed {
 
     /// Whether messages are removed once they are done.
     pub(crate) fn removes_done(&self) -> bool {
-        self.stream.settings().when_done == WhenDone::Remove
+        let removes = |state: &mut State| state.settings.when_done == WhenDone::Remove && !state.protections.is_sealed;
+        self.stream.with_state(removes)
     }
 
     /// Removes messages that are done.

@@ -1,5 +1,6 @@
 //! Adds the messages that are published on the topics of a stream.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -7,8 +8,8 @@ use std::time::Duration;
 use bellwether_broker::{Delivery, GapCause, SubscribeError};
 use bellwether_mesh::{CompleteSubscription, Received, ReplayFrom, on_disk, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, Pattern, Timestamp};
-use bellwether_streams::KEY_WINDOW;
+use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, NodeId, Pattern, Timestamp};
+use bellwether_streams::{KEY_WINDOW, StreamName};
 use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
@@ -158,10 +159,13 @@ impl Stream {
     /// Adds published messages to the stream, and waits until they are on disk. Returns false if the stream has ended.
     async fn add_captured(self: &Arc<Self>, messages: &[Envelope]) -> bool {
         let settings = self.settings();
-        let own = self.node.broker.source();
-        let others = messages
-            .iter()
-            .filter(|message| !self.exchange.has_published(message, own) && !self.is_of_earlier_home(message));
+        let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
+        for message in messages {
+            if !message.has_headers() || !self.is_appended(message, &mut homes).await {
+                others.push(message);
+            }
+        }
+        let others = others.into_iter();
         let (from, created_at) = (
             settings.additions.captures_from,
             self.copying.definition.borrow().created_at,
@@ -179,18 +183,40 @@ impl Stream {
         self.add_all(wanted.collect()).await
     }
 
-    /// Whether a message is one of this stream that a node has published on its topic when it was the home.
-    fn is_of_earlier_home(&self, message: &Envelope) -> bool {
-        let stream = self.copying.definition.borrow();
-        let mut homes = stream.earlier_homes.iter();
-        let Some((_, last)) = homes.find(|(node, _)| *node == message.source().node) else {
+    /// Whether a home has published a message because it was appended: to this stream, or to one that had the topic on the
+    /// other side of a partition. Its conditions were checked there, and must not be passed by. A program that forwards
+    /// messages sends the same header. `homes` has what nodes have answered.
+    async fn is_appended(&self, message: &Envelope, homes: &mut BTreeMap<(NodeId, StreamName), bool>) -> bool {
+        let (Some((name, number)), Some(home)) = (appended_as(message), self.home.upgrade()) else {
             return false;
         };
-        let head = message.head();
-        let appended = head.headers().get(APPENDED_AS).and_then(|text| text.split_once('/'));
-        appended.is_some_and(|(name, number)| {
-            name == stream.name.as_str() && number.parse().is_ok_and(|number: u64| number <= *last)
-        })
+        let (source, is_own_name) = (message.source(), name == self.name());
+        if source == self.node.broker.source() {
+            if self.exchange.has_published(message) {
+                return true;
+            }
+            if is_own_name {
+                // The stream may have moved away, and back.
+                let stream = self.copying.definition.borrow();
+                let mut earlier = stream.earlier_homes.iter();
+                return earlier.any(|(node, last)| *node == source.node && number <= *last);
+            }
+        }
+        let is_forwarded = !is_own_name
+            && home.get(&name).is_some_and(|other| {
+                let has_topic = |pattern: &Pattern| pattern.receives(message.topic());
+                other.settings.instance != message.instance() || !other.settings.patterns.iter().any(has_topic)
+            });
+        if is_forwarded {
+            return false;
+        }
+        let key = (source.node.clone(), name);
+        if let Some(was_home) = homes.get(&key) {
+            return *was_home;
+        }
+        let was_home = home.was_home(&key.0, &key.1).await;
+        homes.insert(key, was_home);
+        was_home
     }
 
     /// Adds messages of another stream, and waits until they are on disk. Returns false if this one has ended.
@@ -206,7 +232,7 @@ impl Stream {
     /// Adds messages in their order, however long the stream refuses them. Returns false if it has ended.
     async fn add_all(self: &Arc<Self>, mut left: Vec<Append>) -> bool {
         let mut is_first = true;
-        while !left.is_empty() {
+        while self.keep_allowed(&mut left) {
             let is_refused = Arc::new(AtomicBool::new(false));
             let (waiting, answers): (Vec<_>, Vec<_>) = left.iter().map(|append| waiting(append, &is_refused)).unzip();
             self.ask_together(waiting);
@@ -231,6 +257,23 @@ impl Stream {
             }
         }
         true
+    }
+
+    /// Drops the messages that a rule of the stream forbids: their publishers have asked for no answer. Returns whether any
+    /// are left.
+    fn keep_allowed(&self, appends: &mut Vec<Append>) -> bool {
+        let (protections, count, mut broken) = (self.with_state(|state| state.protections), appends.len(), None);
+        appends.retain(|append| {
+            let mut drafts = append.messages.iter();
+            let checked = drafts.try_for_each(|(draft, _)| protections.check_message(draft));
+            checked.map_err(|rule| broken = Some(rule)).is_ok()
+        });
+        if let Some(rule) = broken
+            && let Some(count) = self.exchange.count_refused(count - appends.len())
+        {
+            tracing::warn!(stream = %self.name(), count, %rule, "messages on the topics of a stream are not added to it");
+        }
+        !appends.is_empty()
     }
 
     /// Notes the position of the subscription, once all its messages are in the log.
@@ -259,6 +302,13 @@ fn waiting(append: &Append, is_refused: &Arc<AtomicBool>) -> (Waiting, Answered)
     let (mut waiting, answered) = Waiting::new(append.clone(), bytes.sum(), None);
     waiting.is_refused = Some(is_refused.clone());
     (waiting, answered)
+}
+
+/// The stream and the number in the header [`APPENDED_AS`].
+fn appended_as(message: &Envelope) -> Option<(StreamName, u64)> {
+    let head = message.head();
+    let (name, number) = head.headers().get(APPENDED_AS)?.split_once('/')?;
+    Some((StreamName::new(name).ok()?, number.parse().ok()?))
 }
 
 /// A published message, as it is added to a stream.
