@@ -206,6 +206,12 @@ async fn a_bucket_that_is_created_again_gives_no_revision_twice() {
     assert_eq!(page.removed, None, "the new bucket has never had the earlier ones");
 
     // Nobody knows the last revision of a bucket whose files are lost.
+    until("a knows the bucket", || {
+        a.streams()
+            .get(locks().stream())
+            .is_some_and(|bucket| bucket.home == *c.id())
+    })
+    .await;
     c.shutdown().await;
     fs::remove_dir_all(lab.folder().join("c")).unwrap();
     eventually("it is deleted", async || {
