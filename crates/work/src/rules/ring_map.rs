@@ -135,13 +135,18 @@ impl<K: RingKey, V> RingMap<K, V> {
         self.len() == 0
     }
 
-    /// All entries: first those in the ring, then the others, each in the order of their keys.
+    /// All entries, in the order of their keys.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
-        let in_ring = self.ring.iter().flatten().map(|(key, value)| (*key, value));
-        in_ring.chain(self.others.iter().map(|(key, value)| (*key, value)))
+        let mut in_ring = self.ring.iter().flatten().map(|(key, value)| (*key, value)).peekable();
+        let mut others = self.others.iter().map(|(key, value)| (*key, value)).peekable();
+        std::iter::from_fn(move || {
+            let other = others.peek().map(|(key, _)| *key);
+            let from_ring = in_ring.next_if(|(key, _)| other.is_none_or(|other| *key < other));
+            from_ring.or_else(|| others.next())
+        })
     }
 
-    /// All values, in the order of [`iter`](Self::iter).
+    /// All values, in the order of their keys.
     pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
@@ -206,8 +211,7 @@ mod tests {
                     },
                 }
                 let entry = |(key, value): (&Place, &usize)| (*key, *value);
-                let mut entries: Vec<_> = map.iter().map(|(key, value)| (key, *value)).collect();
-                entries.sort_unstable();
+                let entries: Vec<_> = map.iter().map(|(key, value)| (key, *value)).collect();
                 prop_assert_eq!(entries, expected.iter().map(entry).collect::<Vec<_>>());
                 prop_assert_eq!(map.first().map(|(key, value)| (key, *value)), expected.first_key_value().map(entry));
                 prop_assert_eq!(map.len(), expected.len());
