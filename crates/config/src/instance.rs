@@ -50,7 +50,8 @@ layer! {
     /// from the backlogs.
     overflow: String = "drop_oldest" => overflow {};
 
-    /// Where the messages that this node publishes are kept. "memory": in the backlog only, until the node stops.
+    /// Where the messages that this node publishes are kept. "memory": in the backlog, and lost in a crash. A clean stop
+    /// writes to data_dir what work groups and streams have yet to take; dead letters are written there, too.
     /// "disk": in data_dir too. They survive a restart, a publish is acknowledged once its message is synced to the
     /// disk, and the node does not start if data_dir cannot be written. By default alerts, audit and security are on
     /// disk, or in memory if data_dir cannot be written, and all others in memory, until a NATS client creates a stream

@@ -29,12 +29,14 @@ list_routes! {
     /// Hand over all messages and stop
     /// Same as SIGTERM: NATS clients are sent to other nodes, publishes are refused, peers confirm the remaining
     /// messages within the drain time, streams end, and the process exits. The answer comes when that is done.
-    /// 200 {unconfirmed: text (b)[]} - stopped; the nodes that had not confirmed everything when the time was up
+    /// 200 {unconfirmed: text (b)[], lost?: count} - stopped; the nodes that had not confirmed everything when the time was
+    ///   up, and the number of waiting messages that could not be written to the data directory, if any
     POST "/v1/drain" drain = drain, errors BadQuery NotControlled Stopping;
 
     /// Leave the mesh at once and stop
     /// Does not wait for clients, and at most one second for peers.
-    /// 200 {unconfirmed: text (b)[]} - stopped; the nodes that had not confirmed everything when the time was up
+    /// 200 {unconfirmed: text (b)[], lost?: count} - stopped; the nodes that had not confirmed everything when the time was
+    ///   up, and the number of waiting messages that could not be written to the data directory, if any
     POST "/v1/leave" leave = leave, errors BadQuery NotControlled Stopping;
 
     /// Progress of a stop
@@ -186,7 +188,10 @@ async fn stop(api: &Api, client: &Client, how: Stop) -> Result<Response, Refusal
         control.send(ControlRequest::Stop(how))?;
     }
     let unconfirmed = control.clone().stopped().await?;
-    Ok(json(&json!({"unconfirmed": unconfirmed})))
+    Ok(json(&match api.node.lost_at_stop() {
+        0 => json!({"unconfirmed": unconfirmed}),
+        lost => json!({"unconfirmed": unconfirmed, "lost": lost}),
+    }))
 }
 
 fn control(api: &Api) -> Result<&Control, Refusal> {

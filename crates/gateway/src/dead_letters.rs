@@ -1,6 +1,6 @@
 //! `GET /v1/groups/{group}/dead` and `POST /v1/groups/{group}/again`: the messages that workers could not finish.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::time::Duration;
 
@@ -96,7 +96,24 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
         false
     };
     // After a timeout, those that were received are returned.
-    let is_complete = timeout(WITHIN, reading).await.unwrap_or(false);
+    let (read, (kept, has_all_kept)) = tokio::join!(
+        timeout(WITHIN, reading),
+        api.node.kept_dead_letters(&name, last as usize)
+    );
+    let mut is_complete = read.unwrap_or(false) && has_all_kept;
+    let known: BTreeSet<MessageId> = letters.iter().map(Envelope::id).collect();
+    let others = kept.into_iter().rev();
+    for letter in others.filter(|letter| !known.contains(&letter.id()) && client.may_receive_message(letter)) {
+        is_complete &= bytes < most_bytes;
+        if bytes < most_bytes {
+            bytes += letter.payload().len();
+            letters.push(letter);
+        }
+    }
+    if letters.len() > known.len() {
+        letters.sort_by_key(|letter| (letter.timestamp(), letter.id()));
+        letters.drain(..letters.len().saturating_sub(last as usize));
+    }
     let mut response = json_list(&letters, |letter, out| MessageJson::new(letter).write(out));
     if !is_complete {
         let headers = response.headers_mut();

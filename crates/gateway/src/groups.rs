@@ -112,7 +112,7 @@ struct GroupView {
     changed_by: Option<NodeId>,
     /// Nodes that have not answered: their messages are not counted.
     missing: Vec<NodeId>,
-    /// About patterns that match next to nothing, when they are set.
+    /// About patterns that match next to nothing, when they are set; about an instance in memory, when it is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -183,7 +183,10 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         return Err(Refusal::new(Reason::BadField, words));
     }
     let warning = pattern_warning(&settings.patterns);
+    let in_memory = memory_warning(&api.node, &settings);
     let is_new = api.node.set_group(&name, settings)?;
+    let warnings = in_memory.filter(|_| is_new).into_iter().chain(warning);
+    let warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     tracing::info!(group = %name, by = client.name(), is_new, "a client has set a work group");
     client.audit(GROUP, name.as_str(), if is_new { "create" } else { "update" });
     let view = GroupView::find(&api.node, &name).await?;
@@ -192,6 +195,17 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         *response.status_mut() = StatusCode::CREATED;
     }
     Ok(response)
+}
+
+/// What a crash costs a group with these settings, if anything.
+fn memory_warning(node: &Node, settings: &GroupSettings) -> Option<String> {
+    let instance = settings.instance;
+    (settings.stream.is_none() && !node.is_on_disk(instance)).then(|| {
+        format!(
+            "`{instance}` is kept in memory: waiting messages survive a clean stop, but a crash loses those that the node \
+             has published; to prevent that, work on a stream, or set `storage = \"disk\"` in [instances.{instance}]"
+        )
+    })
 }
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {

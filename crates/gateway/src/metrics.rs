@@ -55,7 +55,7 @@ const GROUPS: [Metric<GroupFigures>; 9] = metrics! {
     bellwether_group_redelivered_total: |group| group.redelivered;
     /// Messages that became dead letters.
     bellwether_group_dead_letters_total: |group| group.dead;
-    /// Messages that were deleted by retention before they were done, at most.
+    /// Messages that were deleted by retention before they were done, at most, and those noted before a crash.
     bellwether_group_deleted_messages_total: |group| group.deleted;
     /// Age of the oldest message that is not done; 0 if all are.
     bellwether_group_oldest_seconds: |group| group.oldest.map_or(0.0, age);

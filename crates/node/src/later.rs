@@ -148,7 +148,8 @@ impl Node {
     /// Publishes a message when it is due. Until then it can be [cancelled](Self::cancel_later).
     ///
     /// If the instance is on disk, so is the message when this returns: it is published once, also if the node is
-    /// restarted. If it became due in the meantime, it is published at once. In memory, it is lost with the node.
+    /// restarted. If it became due in the meantime, it is published at once. In memory, it survives a clean stop,
+    /// but no crash.
     ///
     /// A message with an idempotency key is accepted once, as by [`publish_once`](Self::publish_once). Dropping the
     /// future does not cancel the message.
@@ -234,8 +235,9 @@ pub(crate) struct LaterMessages {
 enum Request {
     Add(LaterMessage, Option<Duration>, ResultSender<AcceptedLater, LaterError>),
     Cancel(LaterId, ResultSender<LaterMessage, CancelError>),
-    /// Answered once nothing is being written, and nothing more will be.
-    Stop(oneshot::Sender<()>),
+    /// Answered once nothing is being written, and nothing more will be. With the flag, the messages in memory are written
+    /// first; the answer is the number of those that could not be.
+    Stop(bool, oneshot::Sender<u64>),
 }
 
 type ResultSender<T, E> = oneshot::Sender<Result<T, E>>;
@@ -283,11 +285,18 @@ impl LaterMessages {
     }
 
     /// Ends the writing, so that the next epoch can read the journal. The messages of the present epoch must be stored.
-    pub(crate) async fn stop(&self) {
-        let stopping = tokio::time::timeout(STOP_WITHIN, self.ask(Request::Stop));
-        if stopping.await.is_err() {
+    /// With `keeps_waiting`, writes the messages in memory, too, and returns how many of these are lost.
+    pub(crate) async fn stop(&self, keeps_waiting: bool) -> u64 {
+        let stopping = tokio::time::timeout(STOP_WITHIN, self.ask(|answer| Request::Stop(keeps_waiting, answer)));
+        let Ok(lost) = stopping.await else {
             tracing::error!("the disk does not answer: messages that were published later may be published again");
-        }
+            let schedule = self.schedule.lock();
+            return schedule
+                .all()
+                .filter(|message| keeps_waiting && !message.is_on_disk)
+                .count() as u64;
+        };
+        lost.unwrap_or_default()
     }
 
     /// Sends a request to the task. `None` if the node has stopped.

@@ -53,6 +53,8 @@ struct Inner {
     former_names: Vec<NodeId>,
     /// In milliseconds; changes when a new configuration is [applied](Node::take_over).
     drain_timeout: AtomicU64,
+    /// See [`Node::lost_at_stop`].
+    lost_at_stop: AtomicU64,
     reporting: ReportingNode,
     spans: Spans,
     feeds: Feeds,

@@ -1,5 +1,7 @@
 //! The feeds that a node keeps on disk.
 
+mod uncaptured;
+
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -12,10 +14,11 @@ use bellwether_config::{Config, Origin};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{CopySettings, Supervisor};
 use bellwether_message::{Epoch, Instance};
-use bellwether_store::{CommitThread, Committer, Disk, FeedLog, Next, layout};
+use bellwether_store::{CommitThread, Committer, Disk, FeedLog, Next, kept, layout};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::uncaptured::delete_when_captured;
 use crate::node::{Node, StartError};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read when a node starts; up to one file more is
@@ -34,6 +37,8 @@ pub(crate) struct Feeds {
     in_memory: BTreeSet<Instance>,
     /// Feeds that are not stored yet.
     opened: Vec<(Instance, Committer)>,
+    /// Backlogs that earlier epochs have [kept](uncaptured) of instances in memory.
+    kept: Vec<(Instance, FeedLog)>,
     threads: Mutex<Vec<CommitThread>>,
     /// For the tasks that store feeds instead of threads, on a disk that never blocks. Set once they are to stop: when
     /// they give up messages that they cannot store.
@@ -62,7 +67,8 @@ impl Feeds {
         let (mut in_memory, mut copied) = (Vec::new(), Vec::new());
         for (instance, settings) in on_disk(&*disk, data_dir, config) {
             let folder = layout::folder(data_dir, instance, &config.name);
-            let log = FeedLog::open(disk.clone(), folder.clone(), broker.source().clone());
+            let moved = kept::move_to_feeds(&*disk, data_dir, instance, &config.name);
+            let log = moved.and_then(|()| FeedLog::open(disk.clone(), folder.clone(), broker.source().clone()));
             let log = log.and_then(|log| log.check_writable().map(|()| log));
             // Without a secret, there are no other nodes.
             let has_copies = settings.copies > 0 && !config.secrets.is_empty();
@@ -107,6 +113,7 @@ impl Feeds {
         let is_in_memory =
             |instance: &Instance| broker.store(*instance).is_none() && has_configured_storage(config, *instance);
         let feeds = Self {
+            kept: uncaptured::open(&disk, data_dir, broker),
             disk,
             data_dir: data_dir.to_owned(),
             cluster: config.cluster.clone(),
@@ -160,6 +167,7 @@ impl Feeds {
             folder: folder.clone(),
             source,
         };
+        kept::move_to_feeds(&*self.disk, &self.data_dir, instance, &broker.source().node).map_err(storage)?;
         let log = FeedLog::open(self.disk.clone(), folder.clone(), broker.source().clone()).map_err(storage)?;
         log.note_request().map_err(storage)?;
         let mut threads = self.threads.lock();

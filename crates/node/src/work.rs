@@ -19,6 +19,7 @@
 //! A group can also work on a [stream](crate::streams), whose home hands out the messages. Then `max_unacknowledged` and
 //! `order_by` hold for the whole mesh.
 
+mod losses;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
-use bellwether_message::{MessageId, NodeId, Timestamp};
+use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
 
@@ -44,6 +45,7 @@ pub use bellwether_work::rules::{
 #[doc(inline)]
 pub use bellwether_work::{Job, SendAgainError, Worker};
 
+pub(crate) use self::losses::report_losses;
 use self::streams::HomeStreams;
 use crate::node::Node;
 use crate::processes::Desks;
@@ -52,7 +54,8 @@ use crate::streams::{Home, is_done_before};
 
 impl Node {
     /// Creates a group, or changes its settings, except its instance. Returns whether it is new. Messages wait for the
-    /// group from then on, also while it has no workers.
+    /// group from then on, also while it has no workers. Those of an instance in memory survive a clean stop, but no
+    /// crash.
     ///
     /// # Errors
     /// [`GroupError`]; nothing has changed.
@@ -192,6 +195,12 @@ impl Node {
     /// about to end. Otherwise the worker gets a further job, which counts as delivered although it is not worked on.
     pub fn end_worker_of(&self, group: &GroupName, job: &JobId) {
         self.groups_state().end_worker_of(group, job);
+    }
+
+    /// The dead letters of a group that the nodes keep beyond the backlogs of instances in memory: up to `last` of each
+    /// node. The flag is false if a node has not answered in time.
+    pub async fn kept_dead_letters(&self, group: &GroupName, last: usize) -> (Vec<Envelope>, bool) {
+        self.groups_state().kept_dead_letters(group, last).await
     }
 
     /// Hands a dead letter out again, to the group that it comes from. Ready once its origin does so.

@@ -173,38 +173,10 @@ impl Committer {
         }
     }
 
-    /// Stores the first of the messages read: up to [`GROUP_BYTES`], signed with one key. Returns the last seq.
     fn store(&mut self, tails: &[BatchTail]) -> Result<Option<u64>, WriteError> {
-        let Some(first) = tails.first() else { return Ok(None) };
-        let key = first.batch.key();
-        let (mut frames, mut bytes): (Vec<Bytes>, usize) = (Vec::new(), 0);
-        let (mut last, mut latest) = (0, Timestamp::from_millis(i64::MIN));
-        for BatchTail { batch, from } in tails {
-            if bytes >= GROUP_BYTES || batch.key() != key {
-                break;
-            }
-            let shared = batch.frames(*from..batch.len());
-            bytes += shared.len();
-            frames.push(shared);
-            last = batch.last_seq();
-            let times = batch
-                .clone()
-                .range(*from..batch.len())
-                .map(|envelope| envelope.timestamp());
-            latest = times.fold(latest, Timestamp::max);
-        }
-        self.stream.key = key.unwrap_or(KeyId::NONE);
-        let group = Group {
-            stream: &self.stream,
-            first: self.next,
-            last,
-            latest,
-            frames: &frames,
-        };
-        let began = Instant::now();
-        self.writer.append(&group, self.retention().file_bytes())?;
-        self.log.on_synced(began.elapsed());
-        Ok(Some(last))
+        let (began, file_bytes) = (Instant::now(), self.retention().file_bytes());
+        let last = store_group(&mut self.writer, &mut self.stream, self.next, tails, file_bytes)?;
+        Ok(last.inspect(|_| self.log.on_synced(began.elapsed())))
     }
 
     fn on_error(&mut self, err: &WriteError) -> StorageProblem {
@@ -271,6 +243,46 @@ impl Committer {
             }
         }
     }
+}
+
+/// Stores the first of the messages that begin with the seq `first`: up to [`GROUP_BYTES`], signed with one key. Returns
+/// the last seq.
+pub(crate) fn store_group(
+    writer: &mut FeedWriter,
+    stream: &mut StreamHeader,
+    first: u64,
+    tails: &[BatchTail],
+    file_bytes: u64,
+) -> Result<Option<u64>, WriteError> {
+    let Some(key) = tails.first().map(|tail| tail.batch.key()) else {
+        return Ok(None);
+    };
+    let (mut frames, mut bytes): (Vec<Bytes>, usize) = (Vec::new(), 0);
+    let (mut last, mut latest) = (0, Timestamp::from_millis(i64::MIN));
+    for BatchTail { batch, from } in tails {
+        if bytes >= GROUP_BYTES || batch.key() != key {
+            break;
+        }
+        let shared = batch.frames(*from..batch.len());
+        bytes += shared.len();
+        frames.push(shared);
+        last = batch.last_seq();
+        let times = batch
+            .clone()
+            .range(*from..batch.len())
+            .map(|envelope| envelope.timestamp());
+        latest = times.fold(latest, Timestamp::max);
+    }
+    stream.key = key.unwrap_or(KeyId::NONE);
+    let group = Group {
+        stream,
+        first,
+        last,
+        latest,
+        frames: &frames,
+    };
+    writer.append(&group, file_bytes)?;
+    Ok(Some(last))
 }
 
 /// Waits until something was published, the thread is woken, or the time is over.

@@ -45,7 +45,7 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Deletes a file.
     fn remove(&self, file: &Path) -> io::Result<()>;
 
-    /// Renames a file within its folder, in place of one that has the new name. By default, copies and deletes it.
+    /// Renames a file within its file system, in place of one that has the new name. By default, copies and deletes it.
     fn rename(&self, file: &Path, to: &Path) -> io::Result<()> {
         let copy = self.create(to)?;
         copy.write_at(&read_file(self, file)?, 0)?;

@@ -24,6 +24,7 @@ mod file_name;
 mod format;
 mod groups;
 mod journal;
+pub mod kept;
 pub mod layout;
 mod log;
 mod lost;

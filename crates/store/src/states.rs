@@ -13,6 +13,7 @@ use crate::record_list::read_records;
 const LATER: &str = "later";
 const GROUPS: &str = "groups";
 const PROGRESS: &str = "states";
+const WAITING: &str = "waiting";
 const NATS: &str = "nats";
 const ENDPOINTS: &str = "endpoints";
 const TYPES: &str = "types";
@@ -61,6 +62,14 @@ impl StateFolder {
         Self {
             path: groups.join(PROGRESS),
             holds: "what is done of a work group",
+        }
+    }
+
+    /// The folder of what work groups have of instances in memory, inside the folder of the groups.
+    pub fn waiting(groups: &Path) -> Self {
+        Self {
+            path: groups.join(WAITING),
+            holds: "waiting messages and dead letters of work groups",
         }
     }
 
@@ -148,7 +157,7 @@ impl StateFolder {
         }
         for node in nodes(GROUPS)? {
             let groups = Self::groups(data_dir, &node);
-            all.extend([Self::progress(&groups.path), groups]);
+            all.extend([Self::progress(&groups.path), Self::waiting(&groups.path), groups]);
         }
         all.extend(nodes(NATS)?.iter().map(|node| Self::nats(data_dir, node)));
         Ok(all)

@@ -6,6 +6,7 @@
 //! - [`demand`], [`calls`] and [`frame`]: the messages between both.
 //! - [`definitions`]: which groups there are.
 //! - [`record`]: the state of an origin on disk.
+//! - [`letters`] and [`packed`]: dead letters and waiting messages of instances in memory, for the disk.
 //!
 //! All are plain state: time is passed in, and they return the next steps.
 
@@ -14,6 +15,8 @@ pub mod definitions;
 pub mod demand;
 pub mod dispatcher;
 pub mod frame;
+pub mod letters;
+pub mod packed;
 pub mod pool;
 pub mod record;
 

@@ -5,11 +5,14 @@ mod done;
 mod feed;
 mod group;
 mod groups;
+mod kept;
+mod letters;
 mod origins;
 mod questions;
 mod source;
 mod streams;
 mod takers;
+mod tally;
 mod task;
 mod worker;
 

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bellwether_client::Client;
-use bellwether_tests::deadline::{patiently, soon};
+use bellwether_tests::deadline::{patiently, soon, until};
 use bellwether_tests::environment::is_soak;
 use bellwether_tests::program::{self, Finished};
 use bellwether_tests::{Lab, Process, memory};
@@ -122,4 +122,90 @@ async fn jobs_that_wait_take_no_memory() {
     let more = memory::resident(node.pid()).saturating_sub(before);
     println!("{jobs} jobs wait, and take {} KiB", more / 1024);
     assert!(more < jobs * PAYLOAD_BYTES as u64 / 2, "{more} bytes");
+}
+
+/// Goal: with default settings, only a crash loses jobs, and never in silence. Method: a node with a group in memory is
+/// stopped, killed, and stopped while it cannot write.
+#[tokio::test]
+async fn jobs_in_memory_survive_a_stop_and_their_loss_is_reported() {
+    let lab = Lab::default();
+    let mut node = lab.node("a").start().await;
+    let created = node.run("groups set mail events letters:*").await;
+    created.expect(0, &["kept in memory", "a crash loses"]);
+    node.run("pub events letters:new kept").await.expect(0, &[]);
+    assert_eq!(node.terminate().await, 0);
+
+    let mut node = lab.node("a").start().await;
+    let has = async |node: &Process, field: &str, count: u64| node.ask("groups show mail").await[field] == count;
+    patiently("the job waits", async || has(&node, "pending", 1).await).await;
+    node.run("pub events letters:new lost").await.expect(0, &[]);
+    let waiting = find_folder(lab.folder(), "waiting").expect("the job is on disk");
+    let is_noted = || fs::read_dir(&waiting).is_ok_and(|files| files.flatten().filter(has_content).count() == 2);
+    until("the other job is noted", is_noted).await;
+    node.kill().await;
+
+    let mut node = lab.node("a").with_integration().start().await;
+    assert!(has(&node, "deleted", 1).await);
+    let is_raised = async || node.ask("alerts").await.to_string().contains("work groups: mail (1)");
+    patiently("there is an alert", is_raised).await;
+    node.run("groups rewind mail now").await.expect(0, &[]);
+    patiently("nothing waits", async || has(&node, "pending", 0).await).await;
+    let doctor = node.run("doctor").await;
+    assert!(doctor.stdout.contains("mail: messages were lost"), "{doctor:?}");
+
+    node.run("pub events letters:new unwritten").await.expect(0, &[]);
+    fs::rename(&waiting, waiting.with_extension("moved")).expect("it is there");
+    fs::write(&waiting, "a file in place of the folder").expect("the name is free");
+    node.run("drain").await.expect(1, &["up to 1 waiting messages"]);
+    assert_eq!(node.exit_code().await, 1);
+}
+
+/// Goal: the job of a queue that has failed is still listed after a crash, at any node, and can be sent again.
+#[tokio::test]
+async fn a_dead_letter_of_a_queue_survives_a_crash() {
+    let lab = Lab::default();
+    let [mut a, b] = lab.two().await;
+    let mut client = a.client().await;
+    for request in [
+        r#"PUT /v1/streams/parcels {"instance":"events","patterns":["parcels:*"],"when_done":"remove"}"#,
+        r#"PUT /v1/groups/couriers {"stream":"parcels","begin":"earliest"}"#,
+        r#"POST /v1/append/parcels/parcels:new?expect=any {"to":"Ghent"}"#,
+    ] {
+        assert!(client.call(request).await.status.is_success(), "{request}");
+    }
+    let take = "POST /v1/work/couriers/take?wait=20";
+    let job = &client.call(take).await.json()[0]["job"];
+    let give_up = json!({"op": "give_up", "job": job, "reason": "no such town"});
+    client.call(&format!("POST /v1/work/couriers/answer {give_up}")).await;
+    patiently("the job is removed", async || {
+        client.get("/v1/streams/parcels/messages").await.json()["messages"] == json!([])
+    })
+    .await;
+    let letters = client.get("/v1/groups/couriers/dead").await.json();
+    assert_eq!(letters.as_array().map(Vec::len), Some(1), "{letters}");
+    a.kill().await;
+
+    let a = lab.restart(&a, &b).await;
+    let mut client = b.client().await;
+    patiently("the other node lists it", async || {
+        client.get("/v1/groups/couriers/dead").await.json() == letters
+    })
+    .await;
+    let again = format!("POST /v1/groups/couriers/again {}", json!({"id": letters[0]["id"]}));
+    patiently("it is sent again", async || client.call(&again).await.status == 200).await;
+    let jobs = a.client().await.call(take).await.json();
+    assert_eq!(jobs[0]["message"]["topic"], "parcels:new", "{jobs}");
+}
+
+fn has_content(file: &fs::DirEntry) -> bool {
+    file.metadata().is_ok_and(|file| file.len() > 0)
+}
+
+/// A folder with this name, at any depth.
+fn find_folder(folder: &Path, name: &str) -> Option<PathBuf> {
+    let mut inner = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
+    inner.find_map(|path| match path.ends_with(name) {
+        true => Some(path),
+        false => find_folder(&path, name),
+    })
 }

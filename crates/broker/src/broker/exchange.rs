@@ -32,6 +32,8 @@ pub(crate) struct Exchange {
     pub(super) clock: WallClock,
     /// The feeds on disk; unset if the instance is in memory only.
     pub(super) store: OnceLock<Arc<dyn FeedStore>>,
+    /// Feeds of earlier epochs that were written when these stopped, although the instance is in memory.
+    pub(super) kept: OnceLock<Arc<dyn FeedStore>>,
     pub(super) progress: watch::Sender<StoredProgress>,
     /// First seq that replays take from this feed; see [`Broker::own_from`](super::Broker::own_from).
     pub(super) own_from: AtomicU64,
@@ -60,6 +62,7 @@ impl Exchange {
             interest,
             clock,
             store: OnceLock::new(),
+            kept: OnceLock::new(),
             progress: watch::Sender::default(),
             own_from: AtomicU64::new(1),
             keys: PublishedKeys::default(),

@@ -79,6 +79,18 @@ impl Broker {
         self.exchange(instance).store.get()
     }
 
+    /// Lets resumed subscriptions read feeds of earlier epochs from `kept`. The instance stays in memory.
+    pub fn attach_kept(&self, instance: Instance, kept: Arc<dyn FeedStore>) {
+        // Set once, when the node starts.
+        let _ = self.exchange(instance).kept.set(kept);
+    }
+
+    /// The [kept](Self::attach_kept) feeds of an instance in memory, as long as there are any.
+    pub fn kept(&self, instance: Instance) -> Option<&Arc<dyn FeedStore>> {
+        let kept = self.exchange(instance).kept.get();
+        kept.filter(|kept| kept.newest_epoch().is_some())
+    }
+
     /// Records that the messages of this node's feed up to `seq` are on disk, and that the disk takes more.
     pub fn set_stored(&self, instance: Instance, seq: u64) {
         let exchange = self.exchange(instance);

@@ -60,6 +60,8 @@ pub(crate) struct Leave {
 #[derive(Deserialize)]
 struct Outcome {
     unconfirmed: Vec<String>,
+    #[serde(default)]
+    lost: u64,
 }
 
 /// The progress of the node.
@@ -104,12 +106,25 @@ fn stop(node: &NodeOptions, path: &str, setting: Option<&str>) -> Result<(), Fai
         })?;
         let outcome: Outcome = answer.parse()?;
         let _ = timeout(EXIT_TIMEOUT, client.unreachable()).await;
-        if outcome.unconfirmed.is_empty() {
+        if outcome.unconfirmed.is_empty() && outcome.lost == 0 {
             return answer.print_as("stopped");
         }
         answer.print(|| Ok(()))?;
+        if outcome.lost > 0 {
+            return Err(not_kept(outcome.lost));
+        }
         Err(not_confirmed_by(&printable(&outcome.unconfirmed.join(", ")), setting))
     })
+}
+
+/// The failure of a node that stopped, and could not write this many of the messages that waited in its memory.
+pub(crate) fn not_kept(lost: u64) -> Failure {
+    let hint = "The log of the node has the cause, and what they waited for. Let it write its data directory, and leave \
+                space there for its backlogs.";
+    Failure::new(format!(
+        "stopped, but up to {lost} waiting messages could not be written, and are lost"
+    ))
+    .hint(hint)
 }
 
 /// The failure of a node that stopped before `nodes` had confirmed everything. `setting` names the setting that gives

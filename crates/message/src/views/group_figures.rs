@@ -21,7 +21,8 @@ pub struct GroupFigures {
     /// Messages that became dead letters.
     pub dead: u64,
     /// Messages that were deleted by retention, or dropped from memory, before they were done. It is an upper bound:
-    /// which of the deleted messages matched is no longer known.
+    /// which of the deleted messages matched is no longer known. After a crash, it begins with the number of messages
+    /// that were last noted as waiting in memory.
     pub deleted: u64,
     /// Publishing time of the oldest message that is not done.
     pub oldest: Option<Timestamp>,

@@ -134,7 +134,7 @@ impl Keeper {
                         Err(err) => drop(answer.send(Err(err))),
                     }
                 }
-                Request::Stop(answer) => stop = Some(answer),
+                Request::Stop(keeps_waiting, answer) => stop = Some((keeps_waiting, answer)),
                 Request::Cancel(id, answer) => {
                     let mut schedule = self.schedule.lock();
                     let message = schedule.waiting(id).is_some().then(|| schedule.remove(id)).flatten();
@@ -175,18 +175,44 @@ impl Keeper {
             };
             let _ = answer.send(outcome);
         }
-        if let Some(answer) = stop {
+        if let Some((keeps_waiting, answer)) = stop {
             if let Some(Storing(storing)) = self.storing.take()
                 && let Ok(stored) = tokio::time::timeout(SETTLE_WITHIN, storing).await
             {
                 self.on_stored(node, stored).await;
             }
-            let _ = answer.send(());
+            let _ = answer.send(if keeps_waiting {
+                self.keep_waiting(node).await
+            } else {
+                0
+            });
             // Refuses further requests, until the node drops this task.
             while let Some(request) = self.requests.recv().await {
                 drop(request);
             }
         }
+    }
+
+    /// Writes the messages of instances in memory, because the node stops. Returns their number if that fails.
+    async fn keep_waiting(&mut self, node: &Node) -> u64 {
+        let now = HostTime::at(node.broker().timestamp());
+        let records: Vec<Vec<u8>> = {
+            let mut schedule = self.schedule.lock();
+            let in_memory: Vec<_> = schedule.all().filter(|message| !message.is_on_disk).cloned().collect();
+            let records = in_memory.iter().map(|message| journal::added(message, &now)).collect();
+            for mut message in in_memory {
+                message.is_on_disk = true;
+                schedule.remove(message.id);
+                schedule.add(message, node.broker().timestamp(), node.uptime());
+            }
+            records
+        };
+        let messages = records.len() as u64;
+        let Err(err) = self.write(node, records).await else {
+            return 0;
+        };
+        tracing::error!(messages, %err, "cannot keep the messages to publish later: they are lost with this node");
+        messages
     }
 
     /// Adds a message to the schedule. Also returns the record that has to be written before it counts as accepted.

@@ -28,7 +28,7 @@ use crate::processes::{self, Desks};
 use crate::publishing::Elsewhere;
 use crate::snapshot;
 use crate::spans::Spans;
-use crate::storage::Feeds;
+use crate::storage::{self, Feeds};
 use crate::stored_names;
 use crate::streams::Home;
 use crate::witness::{self, Witness};
@@ -143,6 +143,7 @@ impl Node {
         let node = Self {
             inner: Arc::new(Inner {
                 drain_timeout: AtomicU64::new(config.drain_timeout.as_millis() as u64),
+                lost_at_stop: AtomicU64::new(0),
                 cluster: config.cluster,
                 broker,
                 supervisor,
@@ -166,6 +167,9 @@ impl Node {
             .spawn_forever("publish later", keeper.run(node.clone()));
         node.supervisor()
             .spawn("report former names", stored_names::report(node.clone()));
+        node.supervisor()
+            .spawn("report lost work", work::report_losses(node.clone()));
+        storage::delete_when_captured(&node);
         let publishing = snapshot::publish_on_request(node.clone());
         node.supervisor().spawn_forever("publish snapshots", publishing);
         let witnessing = witness::run(node.clone(), requests);

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_mesh::Mesh;
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId};
 use bellwether_reporting::ReportingNode;
 use serde::Serialize;
@@ -19,6 +20,9 @@ impl Node {
     /// Stops the node in order: refuses new messages, sends its backlog until the peers have confirmed it or the
     /// [drain timeout](crate::NodeBuilder::drain_timeout) is over, then ends all subscriptions. Each subscription still
     /// returns the deliveries in its buffer.
+    ///
+    /// Messages in memory that wait for a work group, a stream or their time are written to the data directory, for the
+    /// next start. If that fails, [`lost_at_stop`](Self::lost_at_stop) has their number.
     pub async fn shutdown(&self) -> Stopped {
         let within = self.inner.drain_timeout.load(Ordering::Relaxed);
         self.stop_within(Duration::from_millis(within)).await
@@ -34,6 +38,9 @@ impl Node {
     async fn stop_within(&self, within: Duration) -> Stopped {
         let inner = &self.inner;
         let starts_again = self.newer_epoch().is_some();
+        // The next epoch of a refused node takes over its memory. After an earlier stop, the files are not this node's.
+        let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
+        let keeps_others = keeps_waiting && !is_planted(Planted::WaitingWorkDropped);
         ReportingNode::report_stop(&inner.reporting);
         // Clients are refused at once. The node itself has one more message, for its witnesses.
         let others = Instance::ALL.into_iter().filter(|other| *other != Instance::Security);
@@ -45,13 +52,19 @@ impl Node {
         inner.broker.refuse_publishes_in(Instance::Security);
         let began = Instant::now();
         // The rest of the time is for the feeds.
-        inner.groups.drain(within / 2).await;
+        let uncaptured = async {
+            match keeps_others {
+                true => self.uncaptured(within / 2).await,
+                false => Vec::new(),
+            }
+        };
+        let ((), uncaptured) = tokio::join!(inner.groups.drain(within / 2), uncaptured);
         inner.streams.stop().await;
         let within = within.saturating_sub(began.elapsed());
         let began = Instant::now();
         // First, so that the copies on other nodes get the ends of the feeds.
         inner.feeds.stop(within / 2).await;
-        inner.later.stop().await;
+        let mut lost = inner.later.stop(keeps_others).await;
         // A full disk leaves half of the time to the peers.
         let within = within.saturating_sub(began.elapsed()).max(within / 2);
         let unconfirmed = match &inner.mesh {
@@ -65,9 +78,17 @@ impl Node {
         }
         inner.supervisor.stop().await;
         inner.event_types.stop().await;
-        inner.groups.close().await;
+        lost += self.keep_uncaptured(uncaptured).await;
+        lost += inner.groups.close(keeps_waiting).await;
+        inner.lost_at_stop.fetch_add(lost, Ordering::Relaxed);
         drop(inner.lock.lock().take());
         Stopped { unconfirmed }
+    }
+
+    /// Number of waiting messages in memory that a stop could not write to the data directory, at most. The log has the
+    /// cause.
+    pub fn lost_at_stop(&self) -> u64 {
+        self.inner.lost_at_stop.load(Ordering::Relaxed)
     }
 
     /// Peers that have not confirmed all of this node's messages during a [`shutdown`](Self::shutdown). Before a

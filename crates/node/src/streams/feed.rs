@@ -199,6 +199,10 @@ impl StreamFeed {
         self.stream.with_state(removes)
     }
 
+    pub(crate) fn has_copies(&self) -> bool {
+        self.stream.copying.definition.borrow().copies() > 0
+    }
+
     /// Removes messages that are done.
     pub(crate) async fn remove(&self, done: &Ranges) -> Result<(), PurgeError> {
         for (first, through) in done.iter() {

@@ -117,6 +117,10 @@ impl bellwether_work::StreamFeed for Feed {
         self.stream.removes_done()
     }
 
+    fn has_copies(&self) -> bool {
+        self.stream.has_copies()
+    }
+
     async fn remove(&self, done: &Ranges) -> io::Result<()> {
         self.stream.remove(done).await.map_err(io::Error::other)
     }

@@ -136,10 +136,6 @@ async fn a_message_on_disk_is_published_once_over_restarts() {
     }
     let cancelled = a.later()[1].id;
     a.cancel_later(cancelled).await.unwrap();
-    let in_memory = draft("t", "in memory");
-    a.publish_later(Instance::Events, &in_memory, Due::After(HOUR))
-        .await
-        .unwrap();
     a.shutdown().await;
     let closed = a.publish_later(INSTANCE, &draft("t", "x"), Due::After(HOUR)).await;
     assert!(matches!(closed, Err(LaterError::Publish(_))), "{closed:?}");
@@ -205,5 +201,23 @@ async fn a_delay_goes_on_after_the_clock_was_set_and_the_node_restarted() {
         assert_eq!(waiting(&a), ["span", "time"]);
         assert!(left(&a).is_some_and(is_right), "{:?}", left(&a));
     }
+    a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_message_in_memory_survives_a_clean_stop() {
+    let lab = Lab::default();
+    let a = lab.start("a", &[]).await;
+    let accepted = a
+        .publish_later(Instance::Events, &keyed("waits"), Due::After(HOUR))
+        .await;
+    assert!(!lab.folder().join("a/later").exists());
+    a.shutdown().await;
+    let a = lab.start("a", &[]).await;
+    assert_eq!(waiting(&a), ["waits"]);
+    a.cancel_later(accepted.unwrap().id).await.unwrap();
+    a.shutdown().await;
+    let a = lab.start("a", &[]).await;
+    assert!(waiting(&a).is_empty());
     a.shutdown().await;
 }

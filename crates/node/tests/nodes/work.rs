@@ -1,6 +1,7 @@
 //! Work groups.
 
 mod between_nodes;
+mod in_memory;
 mod over;
 mod storage;
 mod streams;

@@ -94,3 +94,22 @@ async fn a_node_with_an_older_configuration_narrows_no_webhook_also_as_its_sende
         until("the order has arrived", || network.received("shop.test").len() > sent).await;
     }
 }
+
+#[tokio::test]
+async fn what_waits_in_memory_for_a_webhook_is_sent_after_a_clean_stop() {
+    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
+    network.add("shop.test", "10.0.0.1:80");
+    let settings = configured(&[("shop", webhook("http://shop.test/", "events/orders:*"))]);
+    let (shop, paused) = ("shop".parse().unwrap(), Switch::Paused { until: None });
+    let host = Host::start("a", &data, Vec::new(), settings.clone(), &network);
+    host.endpoints.switch(&shop, paused, "ops").await.unwrap();
+    let draft = Draft::new(Topic::new("orders:1").unwrap(), "order_placed").json("1");
+    host.node.publish(Instance::Events, &draft).unwrap();
+    host.node.shutdown().await;
+    drop(host);
+    assert!(network.received("shop.test").is_empty());
+
+    let host = Host::start("a", &data, Vec::new(), settings, &network);
+    host.endpoints.switch(&shop, Switch::Active, "ops").await.unwrap();
+    until("the order has arrived", || network.received("shop.test").len() == 1).await;
+}

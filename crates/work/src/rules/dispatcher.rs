@@ -75,6 +75,10 @@ pub struct Dispatcher {
     dead: VecDeque<Place>,
     /// Numbers of the newest messages of a stream that have become dead letters.
     buried: BTreeSet<u64>,
+    /// Whether a queue keeps the messages of dead letters, until these were sent again and are done.
+    keeps_dead: bool,
+    /// Dead letters that were sent again, and have ended since the last call.
+    resolved: Vec<Place>,
     /// How jobs of a step have ended since the last call, by their numbers.
     ends: Vec<(u64, JobEnd)>,
     /// Number of jobs that are handed out, and number of jobs that wait for their time.
@@ -159,6 +163,8 @@ impl Dispatcher {
             unlisted: None,
             dead: VecDeque::new(),
             buried: BTreeSet::new(),
+            keeps_dead: false,
+            resolved: Vec::new(),
             ends: Vec::new(),
             handed_out: 0,
             delayed: 0,
@@ -183,8 +189,10 @@ impl Dispatcher {
     }
 
     /// Collects the numbers of messages that are done, for a stream that removes them. `begins`: the group may have ended
-    /// before the last ones were removed, and has had its settings from the beginning.
-    pub fn collect_finished(&mut self, begins: bool) {
+    /// before the last ones were removed, and has had its settings from the beginning. `keeps_dead`: the messages
+    /// of dead letters are left out, until these were sent again and are done.
+    pub fn collect_finished(&mut self, begins: bool, keeps_dead: bool) {
+        self.keeps_dead = keeps_dead;
         let (begin, settled, _) = self.progress.parts();
         let GroupSettings {
             patterns,
@@ -203,6 +211,9 @@ impl Dispatcher {
             .into_iter()
             .flat_map(Ranges::iter)
             .for_each(|(first, last)| finished.insert(first, last));
+        if known.is_some() && keeps_dead {
+            self.buried.iter().for_each(|number| finished.remove(*number));
+        }
     }
 
     /// Collects no more: the stream keeps what is done.
@@ -217,7 +228,8 @@ impl Dispatcher {
 
     /// Remembers that a message of a stream needs no more work.
     fn note_finished(&mut self, place: Place) {
-        if let Some(finished) = self.finished.as_mut().filter(|_| place.epoch == Place::FIRST.epoch) {
+        let is_removed = place.epoch == Place::FIRST.epoch && !(self.keeps_dead && self.buried.contains(&place.seq));
+        if let Some(finished) = self.finished.as_mut().filter(|_| is_removed) {
             finished.insert(place.seq, place.seq);
         }
     }
@@ -274,6 +286,11 @@ impl Dispatcher {
     /// Number of messages that were deleted before they were done, at most.
     pub fn deleted(&self) -> u64 {
         self.counts.deleted
+    }
+
+    /// Counts messages as deleted that the group has lost in another way.
+    pub fn add_deleted(&mut self, messages: u64) {
+        self.counts.deleted = self.counts.deleted.saturating_add(messages);
     }
 
     fn unacknowledged(&self) -> usize {

@@ -1,7 +1,11 @@
-//! The groups of a node on disk: their definitions, and the progress of those whose messages are on disk too.
+//! The groups of a node on disk: their definitions, and the progress of those whose messages are on disk too. Of
+//! instances in memory, it has the [number](super::tally) of the waiting messages, the [dead letters](super::letters),
+//! and the messages that were [kept](super::kept) at a stop.
 //!
 //! One thread writes changes, a moment after they were made; on a disk that never blocks, a task does. Nothing waits for
 //! that: jobs whose progress a crash has lost are done again.
+
+mod stopping;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +14,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{io, mem};
 
+use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
-use bellwether_mesh::on_thread;
+use bellwether_mesh::{on_disk, on_thread};
+use bellwether_message::{Envelope, Instance};
 use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
 use tokio::sync::Notify;
@@ -20,14 +26,20 @@ use tokio::time::{Instant, sleep, timeout};
 use super::LOG_TARGET;
 use super::group::Group;
 use super::groups::Groups;
+use super::kept::Kept;
+use super::letters::StoredLetters;
+use super::tally::{Counts, Noted, Tally};
 use crate::rules::GroupName;
 use crate::rules::definitions::Definition;
+use crate::rules::letters::Letters;
 use crate::rules::record::Record;
 
 /// Changes within this time are written together.
 const COLLECT_FOR: Duration = Duration::from_millis(2);
 /// Interval at which writes are synced, and a write that has failed is tried again.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// Shortest pause between two counts of the messages that wait in memory.
+const TALLY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The folder of a node's groups.
 #[derive(Debug)]
@@ -35,6 +47,15 @@ pub(super) struct Disk {
     files: Arc<dyn bellwether_store::Disk>,
     folder: StateFolder,
     journals: Mutex<Journals>,
+    pub(super) kept: Kept,
+    pub(super) letters: StoredLetters,
+    /// Dead letters that had no space, and that their groups have not counted yet.
+    dropped_letters: Mutex<Counts>,
+    /// The messages that waited in memory when the previous epoch ended.
+    pub(super) lost: Counts,
+    /// Whether a group has got its first waiting message in memory, and whether other numbers may have changed.
+    has_first_waiting: AtomicBool,
+    needs_tally: AtomicBool,
     /// Whether something has changed that is not written.
     has_changes: AtomicBool,
     /// Groups that have changed, each listed once until it is written.
@@ -48,12 +69,14 @@ pub(super) struct Disk {
     wake: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Journals {
     /// `None` as long as they cannot be read: also if a later version has written them, whose files must not be
     /// touched.
     definitions: Option<Journal>,
     states: BTreeMap<GroupName, Journal>,
+    tally: Tally,
+    tallied_at: Instant,
     has_failed: bool,
     /// Whether something was written since the last sync.
     needs_sync: bool,
@@ -61,7 +84,11 @@ struct Journals {
 
 impl Disk {
     /// Reads the definitions in a folder, if there is one.
-    pub(super) fn open(files: Arc<dyn bellwether_store::Disk>, folder: StateFolder) -> (Self, Vec<Definition>) {
+    pub(super) fn open(
+        files: Arc<dyn bellwether_store::Disk>,
+        folder: StateFolder,
+        broker: &Broker,
+    ) -> (Self, Vec<Definition>) {
         let (journal, definitions) = match open_definitions(&files, &folder) {
             Ok((journal, definitions)) => (Some(journal), definitions),
             Err(err) => {
@@ -69,12 +96,25 @@ impl Disk {
                 (None, Vec::new())
             }
         };
+        let waiting = StateFolder::waiting(&folder.path);
+        let (tally, noted) = Tally::open(files.clone(), waiting.clone());
+        let lost = noted.filter(|noted| !broker.has_continued(noted.epoch));
         let this = Self {
+            kept: Kept::open(files.clone(), waiting.clone(), broker.source().epoch),
+            letters: StoredLetters::open(files.clone(), waiting),
+            dropped_letters: Mutex::default(),
+            lost: lost.map(|noted| noted.waiting).unwrap_or_default(),
+            has_first_waiting: AtomicBool::new(false),
+            needs_tally: AtomicBool::new(false),
             files,
             folder,
             journals: Mutex::new(Journals {
                 definitions: journal,
-                ..Journals::default()
+                states: BTreeMap::new(),
+                tally,
+                tallied_at: Instant::now(),
+                has_failed: false,
+                needs_sync: false,
             }),
             has_changes: AtomicBool::new(false),
             changed: Mutex::default(),
@@ -84,6 +124,11 @@ impl Disk {
             wake: Notify::new(),
         };
         (this, definitions)
+    }
+
+    /// Whether the previous epoch has left nothing of instances in memory that is to be deleted.
+    pub(super) fn is_empty(&self) -> bool {
+        self.lost.is_empty() && self.kept.ends().is_empty()
     }
 
     /// Reads the state of a group.
@@ -104,6 +149,7 @@ impl Disk {
     pub(super) fn raise(&self, groups: &Groups) {
         self.checks_all.store(true, Ordering::Release);
         self.has_changes.store(true, Ordering::Release);
+        self.needs_tally.store(true, Ordering::Release);
         if !self.may_block() {
             return self.wake.notify_one();
         }
@@ -124,7 +170,42 @@ impl Disk {
     /// Makes the thread write the changes of a group that is on disk.
     pub(super) fn on_change(&self, group: &GroupName) {
         self.changed.lock().push(group.clone());
-        if !self.has_changes.swap(true, Ordering::AcqRel) {
+        self.set(&self.has_changes);
+    }
+
+    /// Makes the thread note at once that messages wait in memory.
+    pub(super) fn on_first_waiting(&self) {
+        self.set(&self.has_first_waiting);
+    }
+
+    /// Makes the thread count the messages that wait in memory, soon.
+    pub(super) fn on_waiting(&self) {
+        self.set(&self.needs_tally);
+    }
+
+    /// Changes the dead letters, and makes the thread write them.
+    pub(super) fn change_letters(&self, change: impl FnOnce(&mut Letters)) {
+        change(&mut self.letters.lock());
+        self.set(&self.has_changes);
+    }
+
+    pub(super) fn add_letters(&self, added: impl Iterator<Item = Envelope>) {
+        self.change_letters(|letters| {
+            for group in added.flat_map(|letter| letters.add(letter)) {
+                *self.dropped_letters.lock().entry(group).or_default() += 1;
+            }
+        });
+    }
+
+    /// Waits until all dead letters so far survive a power failure.
+    pub(super) async fn store_letters(self: &Arc<Self>) -> io::Result<()> {
+        let this = self.clone();
+        on_disk(&*self.files, move || this.letters.store()).await
+    }
+
+    /// Sets a flag, and wakes the thread for it.
+    fn set(&self, flag: &AtomicBool) {
+        if !flag.swap(true, Ordering::AcqRel) {
             self.wake.notify_one();
             let thread = self.thread.lock();
             thread.iter().for_each(|thread| thread.thread().unpark());
@@ -146,7 +227,9 @@ impl Disk {
             }
             thread::park_timeout(pause);
             // More may come: one write for all of it.
-            thread::park_timeout(COLLECT_FOR);
+            if !self.has_first_waiting.load(Ordering::Acquire) {
+                thread::park_timeout(COLLECT_FOR);
+            }
         }
     }
 
@@ -157,19 +240,26 @@ impl Disk {
             let pause = self.step(groups, &mut synced_at, false);
             // The next step finds out which of both it was.
             let _ = timeout(pause, self.wake.notified()).await;
-            sleep(COLLECT_FOR).await;
+            if !self.has_first_waiting.load(Ordering::Acquire) {
+                sleep(COLLECT_FOR).await;
+            }
         }
     }
 
     /// Writes the changes, and syncs them if that is due. Returns the longest pause before the next step.
     fn step(&self, groups: &Groups, synced_at: &mut Instant, is_last: bool) -> Duration {
         let mut journals = self.journals.lock();
-        if self.has_changes.swap(false, Ordering::AcqRel) || journals.has_failed {
-            self.write(&mut journals, groups);
+        // First: the sooner, the fewer crashes go unnoticed.
+        let tallied = self.write_tally(&mut journals, groups);
+        if self.has_changes.swap(false, Ordering::AcqRel) || journals.has_failed || tallied.is_err() {
+            self.write(&mut journals, groups, tallied);
         }
         if journals.needs_sync && (is_last || synced_at.elapsed() >= SYNC_INTERVAL) {
             self.sync(&mut journals);
             *synced_at = Instant::now();
+        }
+        if self.needs_tally.load(Ordering::Acquire) {
+            return TALLY_INTERVAL;
         }
         match journals.needs_sync || journals.has_failed {
             true => SYNC_INTERVAL,
@@ -177,9 +267,62 @@ impl Disk {
         }
     }
 
-    fn write(&self, journals: &mut Journals, groups: &Groups) {
+    fn write_tally(&self, journals: &mut Journals, groups: &Groups) -> io::Result<()> {
+        let is_due = journals.tallied_at.elapsed() >= TALLY_INTERVAL;
+        let counts = is_due && self.needs_tally.swap(false, Ordering::AcqRel);
+        if !(self.has_first_waiting.swap(false, Ordering::AcqRel) || counts || journals.has_failed) {
+            return Ok(());
+        }
+        if counts {
+            journals.tallied_at = Instant::now();
+        }
+        let all = groups.all().into_iter();
+        let all = all.map(|group| (group.name.clone(), group.tallied(counts)));
         journals.needs_sync = true;
-        let mut written = self.write_definitions(journals, groups);
+        journals.tally.write(Noted {
+            epoch: groups.broker().source().epoch,
+            waiting: all.filter(|(_, messages)| *messages > 0).collect(),
+        })
+    }
+
+    /// Deletes the kept messages of an instance. Its groups need no progress on disk then.
+    fn delete_kept(&self, instance: Instance, groups: &Groups) -> io::Result<()> {
+        self.kept.delete(instance)?;
+        groups
+            .of_instance(instance)
+            .iter()
+            .for_each(|group| group.forget_on_disk());
+        self.checks_all.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    fn write_letters(&self, groups: &Groups) -> io::Result<()> {
+        let dropped = mem::take(&mut *self.dropped_letters.lock());
+        for (name, letters) in dropped {
+            tracing::debug!(target: LOG_TARGET, group = %name, letters, "the oldest dead letters are deleted: this node keeps too many");
+            if let Ok(group) = groups.get(&name) {
+                group.lock().dispatcher.add_deleted(letters);
+            }
+        }
+        self.letters.store()
+    }
+
+    /// Writes everything but the tally, whose result is `tallied`.
+    fn write(&self, journals: &mut Journals, groups: &Groups, tallied: io::Result<()>) {
+        journals.needs_sync = true;
+        let mut written = tallied.and(self.write_definitions(journals, groups));
+        written = written.and(self.write_letters(groups));
+        // A node that stops is about to replace the kept messages.
+        for (instance, last) in self
+            .kept
+            .ends()
+            .into_iter()
+            .filter(|_| !self.stops.load(Ordering::Acquire))
+        {
+            if !groups.of_instance(instance).iter().any(|group| group.needs(last)) {
+                written = written.and(self.delete_kept(instance, groups));
+            }
+        }
         let changed = mem::take(&mut *self.changed.lock());
         let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
         let listed = match checks_all {
@@ -261,35 +404,47 @@ impl Disk {
     fn sync(&self, journals: &mut Journals) {
         journals.needs_sync = false;
         let Journals {
-            definitions, states, ..
+            definitions,
+            states,
+            tally,
+            ..
         } = &mut *journals;
         let synced = definitions
             .iter_mut()
             .chain(states.values_mut())
             .try_for_each(Journal::sync);
+        let synced = synced.and(tally.sync());
         if let Err(err) = synced {
             tracing::error!(target: LOG_TARGET, folder = %self.folder.path.display(), %err, "cannot store work groups: after a restart, messages may be worked on again");
             journals.has_failed = true;
         }
     }
 
-    /// Writes the rest, and ends the thread.
-    pub(super) async fn close(&self, groups: &Groups) {
-        if !self.may_block() {
-            self.step(groups, &mut Instant::now(), true);
-            return;
+    /// Writes the rest, and ends the thread. Returns the number of waiting messages that could not be kept.
+    pub(super) async fn close(&self, groups: &Groups, keeps_waiting: bool) -> u64 {
+        if self.stops.swap(true, Ordering::AcqRel) {
+            return 0;
         }
-        self.stops.store(true, Ordering::Release);
         let thread = self.thread.lock().take();
-        if let Some(thread) = thread {
-            thread.thread().unpark();
-            let groups = groups.clone();
-            let join = move || {
-                // A panic was printed when it happened.
-                let _ = thread.join();
-                drop(groups);
-            };
-            on_thread(join).await;
+        let groups = groups.clone();
+        let is_in_use = thread.is_some();
+        let closing = move || {
+            match thread {
+                Some(thread) => {
+                    thread.thread().unpark();
+                    // A panic was printed when it happened.
+                    let _ = thread.join();
+                }
+                None => drop(groups.disk().step(&groups, &mut Instant::now(), true)),
+            }
+            match keeps_waiting {
+                true => groups.disk().keep_waiting(&groups),
+                false => 0,
+            }
+        };
+        match self.may_block() {
+            true if is_in_use => on_thread(closing).await,
+            _ => closing(),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reads this node's messages of an instance, over all epochs: from memory, and older ones from disk.
+//! Reads this node's messages of an instance, over all epochs: from memory, and older ones from disk, or from those
+//! that were [kept](super::kept) when the node stopped.
 
 use std::io;
 
@@ -6,6 +7,8 @@ use bellwether_broker::{Broker, Stored, StoredFeed};
 use bellwether_mesh::{READ_AGAIN_AFTER, on_thread};
 use bellwether_message::{Envelope, Epoch, Instance, Place, Timestamp};
 use tokio::time::sleep;
+
+use super::kept::KeptMessages;
 
 /// Maximum number of messages read from memory at once.
 const READ_MESSAGES: usize = 256;
@@ -23,6 +26,8 @@ pub(super) struct OwnFeeds {
     next: Place,
     /// The feed on disk, as long as it is read from there.
     stored: Option<Box<dyn StoredFeed>>,
+    /// The kept messages, until they are read. Of their epochs, nothing else is read.
+    kept: Option<KeptMessages>,
 }
 
 /// The next part of a feed.
@@ -35,6 +40,11 @@ pub(crate) enum Part {
         first: u64,
         last: u64,
     },
+    /// Messages that were not kept, because no group waited for them.
+    Passed {
+        first: Place,
+        last: u64,
+    },
     /// The selected messages of a stream between two numbers.
     Stream {
         first: u64,
@@ -44,18 +54,19 @@ pub(crate) enum Part {
 }
 
 impl OwnFeeds {
-    pub(super) fn new(broker: Broker, instance: Instance, next: Place) -> Self {
+    pub(super) fn new(broker: Broker, instance: Instance, kept: Option<KeptMessages>, next: Place) -> Self {
         Self {
             broker,
             instance,
             next,
             stored: None,
+            kept,
         }
     }
 
     /// Another reader of the same messages, which begins at the same place.
     pub(super) fn again(&self) -> Self {
-        Self::new(self.broker.clone(), self.instance, self.next)
+        Self::new(self.broker.clone(), self.instance, self.kept.clone(), self.next)
     }
 
     /// The next place that is read.
@@ -93,6 +104,7 @@ impl OwnFeeds {
             return (self, Ok(Vec::new()));
         }
         if let Ok(read) = self.read_recent(max) {
+            self.kept = None;
             return (self, Ok(read.into_iter().collect()));
         }
         if self.broker.store(self.instance).is_none_or(|store| !store.may_block()) {
@@ -108,7 +120,13 @@ impl OwnFeeds {
 
     /// Moves to a place before which nothing was published at this time or later. Waits while the disk cannot be read.
     pub(super) async fn seek(mut self, time: Timestamp) -> Self {
-        let Some(store) = self.broker.store(self.instance).cloned() else {
+        // The store does not know kept messages.
+        let Some(store) = self
+            .broker
+            .store(self.instance)
+            .filter(|_| self.kept.is_none())
+            .cloned()
+        else {
             return self;
         };
         let from = self.next.epoch;
@@ -162,7 +180,7 @@ impl OwnFeeds {
 
     /// Reads parts until they have `max` messages, [`STORED_MESSAGES`] or [`STORED_BYTES`]. On disk, a part has some
     /// 16 KiB, which are read in less time than it takes to change to another thread and back.
-    fn read_parts(&mut self, max: usize) -> io::Result<Vec<Part>> {
+    pub(super) fn read_parts(&mut self, max: usize) -> io::Result<Vec<Part>> {
         let max = max.min(STORED_MESSAGES);
         let (mut parts, mut messages, mut bytes) = (Vec::new(), 0, 0);
         while messages < max && bytes < STORED_BYTES {
@@ -188,6 +206,9 @@ impl OwnFeeds {
                 Ok(read) => return Ok(read),
                 Err(oldest) => oldest,
             };
+            if let Some(part) = self.read_kept(max) {
+                return Ok(Some(part));
+            }
             let was_open = self.stored.is_some();
             if let Some(part) = self.read_stored()? {
                 return Ok(Some(part));
@@ -202,6 +223,33 @@ impl OwnFeeds {
                 _ => return Ok(Some(self.deleted(oldest - 1))),
             }
         }
+    }
+
+    /// Reads kept messages, if they are the next ones. Moves on at the end of their epoch.
+    fn read_kept(&mut self, max: usize) -> Option<Part> {
+        let kept = self.kept.as_ref().filter(|_| self.stored.is_none())?;
+        let (before, rest) = kept.split_at(kept.partition_point(|message| Place::of(message) < self.next));
+        let first = rest.first().map(Place::of);
+        if first.is_none_or(|first| first.epoch > self.next.epoch) {
+            if before.last().is_some_and(|last| last.source().epoch == self.next.epoch) {
+                self.next = Place::after_epoch(self.next.epoch);
+            }
+            let store = self.broker.store(self.instance);
+            let stored = store.and_then(|store| store.open(self.next.epoch, self.next.seq));
+            let first = first.filter(|first| stored.is_none_or(|feed| feed.source().epoch >= first.epoch))?;
+            self.next = Place::of_epoch(first.epoch);
+        }
+        let (next, first) = (self.next, first?);
+        if first > next {
+            self.next = first;
+            let last = first.seq - 1;
+            return Some(Part::Passed { first: next, last });
+        }
+        let run = (next.seq..).zip(rest).take(max.min(READ_MESSAGES));
+        let run = run.take_while(|(seq, message)| Place::of(message) == Place { seq: *seq, ..next });
+        let messages: Vec<Envelope> = run.map(|(_, message)| message.clone()).collect();
+        self.next.seq += messages.len() as u64;
+        Some(Part::Messages(messages))
     }
 
     /// Reads from disk. `None` if there is nothing more in this epoch; without [`stored`](Self::stored) also in later

@@ -1,5 +1,6 @@
 //! One group on this node: hands out this node's messages, and has the local workers.
 
+mod in_memory;
 mod reading;
 mod takers;
 mod workers;
@@ -87,7 +88,11 @@ pub(super) struct State {
     /// Whether the group has worked on all messages that it has passed: it began with the first one, and has not changed
     /// since.
     pub(super) is_unchanged: bool,
+    /// Whether its progress is stored.
     pub(super) is_on_disk: bool,
+    /// Number of its open messages that are only in memory, as last counted; and whether that may have changed since.
+    tallied: u64,
+    needs_tally: bool,
     /// The term of its stream in which this node hands out the jobs; `None` if it is not the home.
     pub(super) term: Option<u64>,
     /// The home of its stream, and the one before. Workers may still have jobs of that.
@@ -131,6 +136,8 @@ impl Group {
             change,
             is_unchanged,
             is_on_disk: false,
+            tallied: 0,
+            needs_tally: false,
             term: None,
             homes: [None, None],
             is_listed: false,
@@ -184,6 +191,12 @@ impl Group {
             state.pool.take_wakers(&mut wakers);
             state.signal_takers(now);
             self.store_changes(&mut state);
+            self.tally(&mut state);
+            for place in state.dispatcher.take_resolved() {
+                self.node
+                    .disk
+                    .change_letters(|letters| letters.remove(&self.name, place));
+            }
             let ends = state.dispatcher.take_ends();
             if let Some(stream) = self.stream.filter(|_| !ends.is_empty()) {
                 // Under the lock: whoever finds that a job has ended also finds how.
@@ -313,6 +326,9 @@ impl Group {
     /// Ends the group on this node, because it is deleted.
     pub(super) fn end(&self) {
         self.lock().is_deleted = true;
+        self.node
+            .disk
+            .change_letters(|letters| letters.remove_group(&self.name));
         // Programs may keep their workers.
         self.watch.set_patterns(&[]);
         self.end_workers();
@@ -407,6 +423,8 @@ fn retention_used(broker: &Broker, envelope: &Envelope) -> f64 {
     let (messages, bytes) = broker.backlog_size(instance);
     let newer = match envelope.source() == broker.source() {
         true => broker.head(instance).saturating_sub(envelope.seq()) as f64,
+        // It was kept when the node stopped, and stays until it is done.
+        false if broker.store(instance).is_none() => return 0.0,
         // A message of an earlier epoch is among the oldest.
         false => f64::INFINITY,
     };

@@ -76,7 +76,7 @@ impl Groups {
         (files, folder): (Arc<dyn bellwether_store::Disk>, StateFolder),
         messages: Messages,
     ) -> Self {
-        let (disk, definitions) = Disk::open(files, folder);
+        let (disk, definitions) = Disk::open(files, folder, broker);
         let node = Surroundings {
             broker: broker.clone(),
             origins: mesh.map(|mesh| Arc::new(Origins::new(mesh.clone()))),
@@ -107,7 +107,13 @@ impl Groups {
                 this.apply(&mut table, name, ChangeFrom::Disk);
             }
         }
-        if this.all().iter().any(|group| group.lock().is_on_disk) {
+        for (name, messages) in this.lost_in_crash() {
+            tracing::error!(target: LOG_TARGET, group = %name, messages, "messages that waited in memory were lost when this node ended; the number is the last one that it noted");
+            if let Ok(group) = this.get(name) {
+                group.add_deleted(*messages);
+            }
+        }
+        if !this.all().is_empty() || !this.disk().is_empty() {
             this.disk().raise(&this);
         }
         if !this.disk().may_block() {
@@ -120,6 +126,7 @@ impl Groups {
         if let Some(mesh) = mesh {
             this.answer_nodes(mesh);
             this.answer_about_done(mesh);
+            this.answer_about_letters(mesh);
         }
         if let Some(origins) = &this.0.node.origins {
             let links = origins::run(this.clone(), origins.clone(), supervisor.clone());
@@ -172,6 +179,13 @@ impl Groups {
         table.running.values().map(|running| running.group.clone()).collect()
     }
 
+    /// The groups that work on the messages that this node publishes in an instance.
+    pub(super) fn of_instance(&self, instance: Instance) -> Vec<Arc<Group>> {
+        let mut groups = self.all();
+        groups.retain(|group| group.instance == instance && group.stream().is_none());
+        groups
+    }
+
     /// The groups on a lane for which this node has workers.
     pub(super) fn with_workers(&self, lane: Lane) -> BTreeMap<GroupName, Arc<Group>> {
         let all = self.all().into_iter();
@@ -203,9 +217,11 @@ impl Groups {
 
     /// Keeps the state of the groups of an instance on disk, where its messages are from now on.
     pub fn keep_on_disk(&self, instance: Instance) {
-        let all = self.all().into_iter();
-        let groups = all.filter(|group| group.instance == instance && group.stream().is_none());
-        for group in groups.filter(|group| !group.lock().is_on_disk) {
+        for group in self
+            .of_instance(instance)
+            .iter()
+            .filter(|group| !group.lock().is_on_disk)
+        {
             group.keep_on_disk(None);
         }
         self.disk().raise(self);
@@ -225,20 +241,19 @@ impl Groups {
         while is_busy() && Instant::now() < deadline {
             tokio::time::sleep(DRAIN_POLL).await;
         }
-        for group in groups.iter().filter(|group| !group.lock().is_on_disk) {
-            let metrics = group.metrics();
-            let messages = metrics.pending + metrics.unacknowledged;
-            if messages > 0 {
-                tracing::warn!(target: LOG_TARGET, group = %group.name, messages, "messages are lost with this node before the group has worked on them: their instance is kept in memory");
-            }
-        }
     }
 
-    /// Writes the remaining changes to disk. Call it after all tasks have ended.
-    pub async fn close(&self) {
+    /// Writes the remaining changes to disk. Call it after all tasks have ended. With `keeps_waiting`, also writes the
+    /// messages of instances in memory that are not done, and returns how many of these are lost.
+    pub async fn close(&self, keeps_waiting: bool) -> u64 {
         // Otherwise the next epoch would read them.
         self.all().iter().for_each(|group| group.pass_unread());
-        self.0.node.disk.close(self).await;
+        self.0.node.disk.close(self, keeps_waiting).await
+    }
+
+    /// The groups that have lost messages with the previous epoch of this node, each with the last number noted.
+    pub fn lost_in_crash(&self) -> &BTreeMap<GroupName, u64> {
+        &self.disk().lost
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {

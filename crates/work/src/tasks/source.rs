@@ -3,7 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use bellwether_broker::Broker;
 use bellwether_message::{Place, Timestamp};
 use bellwether_streams::Ranges;
 use tokio::time::{Instant, sleep_until};
@@ -56,10 +55,10 @@ pub(super) struct GroupStream {
 
 impl Source {
     /// Reads from a place on.
-    pub(super) fn new(group: &Group, broker: &Broker, next: Place) -> Self {
+    pub(super) fn new(group: &Group, next: Place) -> Self {
         match group.stream() {
             None => Self::Own {
-                feeds: OwnFeeds::new(broker.clone(), group.instance, next),
+                feeds: group.own_feeds(next),
                 counting: None,
             },
             Some(_) => Self::Stream(Box::new(GroupStream {
@@ -187,9 +186,10 @@ impl Source {
         let finished = {
             let mut state = group.lock();
             // Without a feed, it is about to read again after a change, while workers go on.
-            if stream.feed.is_some() {
+            if let Some(feed) = &stream.feed {
                 let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
-                state.dispatcher.collect_finished(begins);
+                // The copies of a stream do not have the dead letters.
+                state.dispatcher.collect_finished(begins, feed.has_copies());
             }
             state.dispatcher.take_finished()
         };
@@ -246,7 +246,7 @@ impl GroupStream {
                 dispatcher.set_removals(feed.removals());
                 // Before the first job can be done.
                 if feed.removes_done() {
-                    dispatcher.collect_finished(false);
+                    dispatcher.collect_finished(false, feed.has_copies());
                 }
                 self.needs_search = true;
             }

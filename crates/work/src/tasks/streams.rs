@@ -80,6 +80,9 @@ pub trait StreamFeed: Debug + Send + Sync {
     /// Whether messages are removed once they are done.
     fn removes_done(&self) -> bool;
 
+    /// Whether other nodes are to keep copies of the stream.
+    fn has_copies(&self) -> bool;
+
     /// Removes messages that are done.
     async fn remove(&self, done: &Ranges) -> io::Result<()>;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_mesh::{READ_AGAIN_AFTER, Supervisor};
-use bellwether_message::Place;
+use bellwether_message::{Draft, Envelope, MessageId, Place};
 use tokio::time::sleep_until;
 
 use super::LOG_TARGET;
@@ -19,7 +19,7 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves a group until it is over.
 pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Supervisor) {
-    let begin = |start: Start| Source::new(&group, &broker, start.place);
+    let begin = |start: Start| Source::new(&group, start.place);
     let mut source = begin(Start::FIRST);
     // While messages may come back, the group remembers all that is done. Once they are there, it starts again.
     let mut may_get_more = false;
@@ -108,7 +108,7 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
 
 /// Publishes dead letters. Their messages are done once these are stored.
 async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
-    let (mut published, mut is_logged) = (Vec::new(), false);
+    let (mut published, mut letters, mut is_logged) = (Vec::new(), Vec::new(), false);
     for Dead {
         place,
         envelope,
@@ -118,7 +118,12 @@ async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
     {
         let draft = dead_letter(&group.name, &envelope, &reason, deliveries);
         match broker.publish(envelope.instance(), &draft) {
-            Ok(id) => published.push((place, id)),
+            Ok(id) => {
+                if broker.store(id.instance).is_none() {
+                    letters.extend(letter_of(&broker, &id, &draft));
+                }
+                published.push((place, id));
+            }
             Err(err) => {
                 // Mostly the disk is full. All of them are tried again every second.
                 if !std::mem::replace(&mut is_logged, true) {
@@ -128,8 +133,19 @@ async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
             }
         }
     }
+    group.keep_letters(letters).await;
     for (place, id) in published {
         let is_stored = broker.stored(&id).await.is_ok();
         group.change(|state, now| state.dispatcher.on_buried(place, is_stored, now));
     }
+}
+
+/// A dead letter that was published just now, in memory of its own.
+fn letter_of(broker: &Broker, id: &MessageId, draft: &Draft) -> Option<Envelope> {
+    let mut read = Vec::new();
+    broker.read_feed(id.instance, id.seq, 1, &mut read);
+    // Other messages may have pushed it out of the backlog.
+    let found = read.first().filter(|letter| letter.seq() == id.seq);
+    let time = found.map_or_else(|| broker.timestamp(), Envelope::timestamp);
+    broker.sealer(id.instance).seal_one(draft, id.seq, time).ok()
 }

@@ -25,6 +25,7 @@ pub(super) fn check(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
     let nearly_over = with(&|metrics| used(metrics) >= RETENTION_NEARLY_OVER);
     let slow = with(&|metrics| used(metrics) >= RETENTION_USED);
     let idle = with(&|metrics| metrics.workers == 0 && metrics.pending > 0);
+    let lost = with(&|metrics| metrics.deleted > 0);
     let dead = with(&|metrics| metrics.dead > 0);
     let named = |groups: &[&str], problem: &str| format!("{}: {problem}", groups.join(", "));
     if !nearly_over.is_empty() {
@@ -44,6 +45,13 @@ pub(super) fn check(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
             .advice(
                 "start a worker, or delete the group if it is not needed: `bellwether groups`; a group `webhook-…` \
                  waits for an endpoint: `bellwether endpoints`",
+            )
+    } else if !lost.is_empty() {
+        Finding::new(CHECK, Verdict::Warning, named(&lost, "messages were lost before they were done"))
+            .why("retention has deleted them, or they waited in the memory of a node that crashed")
+            .advice(
+                "publish them again; `bellwether groups show GROUP` counts them (`deleted`), and the alert `work_lost` \
+                 names a crash. Against crashes, let the group work on a stream, or set `storage = \"disk\"` for its instance",
             )
     } else if !dead.is_empty() {
         Finding::new(CHECK, Verdict::Warning, named(&dead, "there are dead letters"))

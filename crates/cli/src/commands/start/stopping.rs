@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, interval};
 
 use super::listeners_thread::ListenersThread;
-use crate::commands::control::not_confirmed_by;
+use crate::commands::control::{not_confirmed_by, not_kept};
 use crate::failure::Failure;
 use crate::systemd::Systemd;
 
@@ -60,7 +60,10 @@ impl Stopping {
         if let Some(listeners) = listeners {
             listeners.stop().await;
         }
-        outcome(&unconfirmed, mode)
+        match node.lost_at_stop() {
+            0 => outcome(&unconfirmed, mode),
+            lost => Err(not_kept(lost)),
+        }
     }
 
     async fn report_progress(&self, node: &Node) -> Infallible {

@@ -242,3 +242,30 @@ async fn another_order_applies_to_jobs_that_wait() {
     expect(&mut worker, "second").await;
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_new_home_knows_what_is_done_and_where_other_patterns_begin() {
+    let lab = Lab::default();
+    let [a, b] = lab.pair().await;
+    create_stream(&a).await;
+    for (number, topic) in (1..).zip(["b", "a", "b", "a"]) {
+        append(&a, &format!("orders:{topic}"), &format!("{topic}{number}")).await;
+    }
+    let group = create(&[&a, &b], "billing", selecting("orders:a")).await;
+    a.rewind_group(&group, GroupBegin::Earliest).unwrap();
+    let mut worker = a.work(&group).unwrap();
+    let job = next(&mut worker).await;
+    worker.set_capacity(0);
+    job.done();
+    drop(worker);
+    soon("the move", a.streams().move_to(&orders(), b.id())).await.unwrap();
+    eventually("b has the group", async || waiting(&b, &group).await == (1, 0)).await;
+    b.shutdown().await;
+
+    let b = lab.start("b", &[&a]).await;
+    assert_eq!(b.set_group(&group, selecting("orders:c")), Ok(false));
+    assert_eq!(b.set_group(&group, all()), Ok(false));
+    expect_all(&b, &group, &["b3", "a4"]).await;
+    a.shutdown().await;
+    b.shutdown().await;
+}

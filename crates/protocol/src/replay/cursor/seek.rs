@@ -34,7 +34,9 @@ impl ReplayCursor {
         }
         let through = through.min(broker.head(instance));
         let mut this = Self::at_first(source, instance, patterns, through);
-        match broker.store(instance) {
+        // Only a part of the earlier epochs is kept, so a search by time or count could miss messages without a gap.
+        let kept = || broker.kept(instance).filter(|_| matches!(start, ReplayStart::Seq(_)));
+        match broker.store(instance).or_else(kept) {
             Some(store) => this.seek_stored(broker, &**store, (from, start), is_awaited)?,
             None => match start {
                 ReplayStart::Seq(seq) if from == this.source.epoch => this.next = seq.max(1),

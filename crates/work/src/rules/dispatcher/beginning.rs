@@ -55,6 +55,7 @@ impl Dispatcher {
             selection: std::mem::take(&mut self.selection),
             counts: std::mem::take(&mut self.counts),
             finished: self.finished.take(),
+            keeps_dead: self.keeps_dead,
             ends: std::mem::take(&mut self.ends),
             changes: self.changes.as_ref().map(|_| Changes::all()),
             progress: Progress::new(start.place),

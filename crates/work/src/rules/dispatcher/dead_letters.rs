@@ -62,6 +62,11 @@ impl Dispatcher {
         }
     }
 
+    /// Takes the places of the dead letters that were sent again, and are done or have a successor.
+    pub fn take_resolved(&mut self) -> Vec<Place> {
+        std::mem::take(&mut self.resolved)
+    }
+
     pub(super) fn set_dead(&mut self, place: Place, reason: String) {
         if is_planted(Planted::DeadLetterSkipped) {
             return self.settle(place);

@@ -129,6 +129,9 @@ impl Dispatcher {
             }
             false => Some(self.buried.take(&id.seq)),
         };
+        if !is_dead && self.keeps_dead {
+            self.note_finished(self::place(id.seq));
+        }
         if let Some(changes) = &mut self.changes {
             changes.on_dead(id.seq, is_dead);
             forgotten

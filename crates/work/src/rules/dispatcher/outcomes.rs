@@ -285,6 +285,9 @@ impl Dispatcher {
 
     /// Removes a job for good, and lets the next one with its key be handed out.
     pub(super) fn settle(&mut self, place: Place) {
+        if self.progress.is_again(place) {
+            self.resolved.push(place);
+        }
         self.settle_range(place.epoch, place.seq, place.seq);
         if self.remove_job(place) {
             self.note_finished(place);

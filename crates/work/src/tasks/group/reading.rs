@@ -11,7 +11,7 @@ use super::{Group, State};
 use crate::rules::dispatcher::{Dead, Start};
 use crate::rules::{DEAD_LETTERS, original_topic};
 use crate::tasks::SendAgainError;
-use crate::tasks::feed::{OwnFeeds, Part};
+use crate::tasks::feed::Part;
 
 /// Shortest pause between two log records about deleted messages.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -173,6 +173,10 @@ impl Group {
                 state.next = Place::after(Place::FIRST.epoch, through);
                 state.dispatcher.on_read_of_stream(first, &messages, through, now);
             }
+            Part::Passed { first, last } => {
+                state.next = Place::after(first.epoch, last);
+                state.dispatcher.pass_others(first, last);
+            }
             Part::Deleted { epoch, first, last } => {
                 state.next = Place::after(epoch, last);
                 self.on_deleted(state, Place { epoch, seq: first }, last);
@@ -180,10 +184,10 @@ impl Group {
         });
     }
 
-    fn log_deleted(&self, state: &mut State, now: Duration) {
+    pub(super) fn log_deleted(&self, state: &mut State, now: Duration) {
         let messages = state.dispatcher.deleted();
         if messages > state.logged && state.logs_at <= now {
-            (state.logged, state.logs_at) = (messages, now + LOG_INTERVAL);
+            (state.logged, state.logs_at) = (messages, now.saturating_add(LOG_INTERVAL));
             tracing::warn!(
                 target: LOG_TARGET,
                 group = %self.name, messages,
@@ -193,7 +197,7 @@ impl Group {
     }
 
     /// Records that messages were deleted before they were read, from `next` to the seq `last`.
-    fn on_deleted(&self, state: &mut State, mut next: Place, last: u64) {
+    pub(super) fn on_deleted(&self, state: &mut State, mut next: Place, last: u64) {
         if !state.dispatcher.has_begun() {
             // Nothing that was deleted before counts as lost, so it does not matter what matched.
             state.dispatcher.on_deleted(next.epoch, next.seq, last);
@@ -212,9 +216,22 @@ impl Group {
         }
     }
 
+    /// Counts messages as deleted that the group has lost in a crash, or whose dead letters had no space.
+    pub(crate) fn add_deleted(&self, messages: u64) {
+        let mut state = self.lock();
+        state.dispatcher.add_deleted(messages);
+        // The caller logs the cause.
+        state.logged = state.logged.saturating_add(messages);
+    }
+
     /// Hands out the dead letter at this place in the feeds of this node.
     pub(crate) async fn send_dead_letter_again(&self, place: Place) -> Result<(), SendAgainError> {
-        let mut feeds = OwnFeeds::new(self.node.broker.clone(), self.instance, place);
+        let kept = self.node.disk.letters.lock().get(&self.name, place).cloned();
+        if let Some(letter) = kept {
+            self.change(|state, now| state.dispatcher.send_again(letter, now));
+            return Ok(());
+        }
+        let mut feeds = self.own_feeds(place);
         let read = loop {
             let read;
             (feeds, read) = feeds.read(1).await;

@@ -114,7 +114,7 @@ impl Group {
         let until = until.saturating_duration_since(self.started);
         let state = self.lock();
         let has_workers = state.takers.iter().any(|taker| taker.has_workers);
-        !state.is_on_disk && has_workers && state.dispatcher.has_work_before(until)
+        self.is_in_memory() && has_workers && state.dispatcher.has_work_before(until)
     }
 }
 

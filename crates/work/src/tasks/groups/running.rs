@@ -157,7 +157,9 @@ impl Groups {
         let term = settings.stream_id.and_then(|stream| self.streams().term_here(stream));
         let is_on_disk = match settings.stream_id {
             Some(_) => term.is_some(),
-            None => self.broker().store(settings.instance).is_some(),
+            None => {
+                self.broker().store(settings.instance).is_some() || self.disk().kept.of(settings.instance).is_some()
+            }
         };
         let mut restored = match from == ChangeFrom::Disk && is_on_disk {
             true => self.restored(name, started.change),

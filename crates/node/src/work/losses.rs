@@ -1,0 +1,41 @@
+//! Raises an alert for the messages that work groups have lost with the previous epoch of this node.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::node::Node;
+
+const ALERT: &str = "work_lost";
+/// Interval at which is checked whether alerts can be raised yet.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of groups that the alert names. The log names all.
+const NAMED: usize = 8;
+
+pub(crate) async fn report_losses(node: Node) {
+    let lost = node.groups_state().lost_in_crash();
+    if lost.is_empty() {
+        return;
+    }
+    let mut ticks = node.interval(CHECK_INTERVAL);
+    while !node.integration().enabled() {
+        ticks.tick().await;
+    }
+    let named = lost.iter().take(NAMED);
+    let named: Vec<String> = named.map(|(group, messages)| format!("{group} ({messages})")).collect();
+    let message = format!(
+        "{} has lost messages that waited in memory for work groups: {}{}; these numbers are the last that it noted, the \
+         exact ones are unknown",
+        node.id(),
+        named.join(", "),
+        if lost.len() > NAMED { " and others" } else { "" }
+    );
+    let context = json!({
+        "alert_key": format!("{ALERT}:{}:{}", node.id(), node.epoch()),
+        "groups": lost.len(),
+        "messages": lost.values().fold(0, |sum: u64, messages| sum.saturating_add(*messages)),
+        "remedy": "publish them again; to prevent it, let the group work on a stream, or set `storage = \"disk\"` for its instance",
+    });
+    // A failed broadcast has already been logged.
+    let _ = node.integration().broadcast_alert(ALERT, "critical", &message, context);
+}

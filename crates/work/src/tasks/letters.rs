@@ -1,0 +1,155 @@
+//! The [dead letters](Letters) of instances in memory: their journal, and the questions of other nodes for them.
+
+use std::io;
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use bellwether_lock::Mutex;
+use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer};
+use bellwether_message::Envelope;
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Disk, Journal};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::LOG_TARGET;
+use super::groups::Groups;
+use crate::rules::GroupName;
+use crate::rules::letters::{LetterChange, Letters};
+use crate::rules::packed::{pack, unpack};
+
+/// Name of the journal.
+const NAME: &str = "dead";
+/// Subject of the questions: the name of a group and a number, as JSON. The answer has up to that many of its newest
+/// letters, [packed](pack).
+const SUBJECT: &str = "dead_letters";
+/// Longest wait for a node.
+const WITHIN: Duration = Duration::from_secs(5);
+
+/// The dead letters of a node, with their journal.
+#[derive(Debug)]
+pub(super) struct StoredLetters {
+    disk: Arc<dyn Disk>,
+    folder: StateFolder,
+    letters: Mutex<Letters>,
+    /// `None` while there is none, or it cannot be read. Locked while it is written, and before the letters.
+    journal: Mutex<Option<Journal>>,
+}
+
+impl StoredLetters {
+    pub(super) fn open(disk: Arc<dyn Disk>, folder: StateFolder) -> Self {
+        let mut this = Self {
+            disk,
+            folder,
+            letters: Mutex::default(),
+            journal: Mutex::default(),
+        };
+        match this.read() {
+            Ok((journal, records)) => {
+                (this.journal, this.letters) = (Mutex::new(Some(journal)), Mutex::new(Letters::restore(records)));
+            }
+            // The definitions cannot be read either, which is logged.
+            Err(err) if err.kind() == io::ErrorKind::NotADirectory => {}
+            Err(err) => {
+                tracing::error!(target: LOG_TARGET, folder = %this.folder.path.display(), %err, "cannot read the dead letters: they stay where they are");
+            }
+        }
+        this
+    }
+
+    fn read(&self) -> io::Result<(Journal, Vec<LetterChange>)> {
+        Journal::open_if_there(self.disk.clone(), self.folder.clone(), NAME, LetterChange::decode)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Letters> {
+        self.letters.lock()
+    }
+
+    /// Writes and syncs all changes so far. Blocks.
+    pub(super) fn store(&self) -> io::Result<()> {
+        let mut journal = self.journal.lock();
+        if !self.lock().has_changes() {
+            return Ok(());
+        }
+        let mut open = match journal.take() {
+            Some(journal) => journal,
+            None => match self.read()? {
+                (journal, unread) if unread.is_empty() => journal,
+                _ => {
+                    return Err(io::Error::other(
+                        "earlier dead letters can be read again: restart the node",
+                    ));
+                }
+            },
+        };
+        let (changes, are_all) = {
+            let mut letters = self.lock();
+            if open.wants_rewrite() || letters.is_empty() {
+                letters.want_all();
+            }
+            letters.take_changes()
+        };
+        if are_all {
+            open.want_rewrite();
+        }
+        let stored = open.store(changes.iter().map(LetterChange::encode));
+        if stored.is_ok() && are_all && changes.is_empty() {
+            return open.delete();
+        }
+        *journal = Some(open);
+        stored.inspect_err(|_| self.lock().want_all())
+    }
+}
+
+impl Groups {
+    /// Answers the questions of other nodes.
+    pub(super) fn answer_about_letters(&self, mesh: &Mesh) {
+        let this = Arc::downgrade(&self.0);
+        mesh.answer(SUBJECT, move |question| {
+            let this = this.upgrade().map(Self);
+            async move {
+                let (name, last): (GroupName, usize) = serde_json::from_slice(&question).ok()?;
+                let mut answer = Vec::new();
+                pack(&this?.own_letters(&name, last), &mut answer);
+                Some(answer)
+            }
+        });
+    }
+
+    /// The newest letters of this node, the oldest first.
+    fn own_letters(&self, name: &GroupName, last: usize) -> Vec<Envelope> {
+        let mut letters: Vec<Envelope> = self.disk().letters.lock().newest(name).take(last).cloned().collect();
+        letters.reverse();
+        letters
+    }
+
+    /// The dead letters of a group that the nodes keep for instances in memory: up to `last` of each node. The flag is
+    /// false if a node has not answered in time.
+    pub async fn kept_dead_letters(&self, name: &GroupName, last: usize) -> (Vec<Envelope>, bool) {
+        let (mut letters, mut is_complete) = (self.own_letters(name, last), true);
+        let Some(origins) = self.origins() else {
+            return (letters, is_complete);
+        };
+        let question = serde_json::to_vec(&(name, last)).unwrap_or_default();
+        let mut asking = JoinSet::new();
+        for member in origins.mesh.members() {
+            if !matches!(member.state, MemberState::Own | MemberState::Down) {
+                let (mesh, question) = (origins.mesh.clone(), question.clone());
+                asking.spawn(
+                    async move { timeout(WITHIN, mesh.ask(&member.node, Lane::Bulk, SUBJECT, &question)).await },
+                );
+            }
+        }
+        for answer in asking.join_all().await {
+            let theirs = match answer {
+                Ok(Ok(answer)) => unpack(&answer),
+                // Earlier versions keep none.
+                Ok(Err(NoAnswer::Refused)) => Some(Vec::new()),
+                _ => None,
+            };
+            is_complete &= theirs.is_some();
+            letters.extend(theirs.into_iter().flatten());
+        }
+        (letters, is_complete)
+    }
+}
