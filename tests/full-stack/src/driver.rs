@@ -34,6 +34,8 @@ const TASKS_PER_PAIR: u64 = 30;
 const TASKS_PER_NODE: u64 = 36;
 /// Highest number of tasks of a stream with its copies and branches, of the clients that use it, and of their jobs at each node.
 const TASKS_PER_STREAM: u64 = 64;
+/// Highest number of tasks of a workload at each node: its streams, work groups, clients and workers.
+const TASKS_PER_WORKLOAD: u64 = 24;
 /// Highest number of tasks for a copy of a node's messages: at that node, at the one that keeps it, and for looking
 /// after all of them.
 const TASKS_PER_COPY: u64 = 10;
@@ -53,15 +55,19 @@ const REFUSED_WITHIN: Duration = Duration::from_secs(4);
 /// fault.
 pub async fn run(world: &Arc<World>) -> Duration {
     let mut starting = JoinSet::new();
-    for node in &world.plan.nodes {
+    let newcomer = world.plan.workloads.as_ref().and_then(|plan| plan.newcomer);
+    for node in world.plan.nodes.iter().filter(|node| Some(node.number) != newcomer) {
         let (world, number, after) = (world.clone(), node.number, node.starts_after);
         starting.spawn(async move {
             tokio::time::sleep(after).await;
             world.start(number).await;
         });
     }
-    let began = Instant::now();
     tokio::time::sleep(world.plan.warm_up).await;
+    if let Some(workloads) = &world.workloads {
+        workloads.set_up(world).await;
+    }
+    let load_ends = Instant::now() + world.plan.load;
     let is_last = |plan: &FaultPlan| {
         matches!(
             plan.fault,
@@ -104,7 +110,7 @@ pub async fn run(world: &Arc<World>) -> Duration {
             .record
             .violation("a fault has not ended: a start, kill or stop is stuck");
     }
-    tokio::time::sleep_until(began + world.plan.warm_up + world.plan.load).await;
+    tokio::time::sleep_until(load_ends).await;
     finish(world).await
 }
 
@@ -127,15 +133,20 @@ async fn finish(world: &Arc<World>) -> Duration {
     world.record_restored().await;
     tokio::time::sleep(LAST_MESSAGES).await;
     world.check_stream().await;
+    if let Some(workloads) = &world.workloads {
+        workloads.finish(world).await;
+    }
     world.for_each_node(|process| process.record_changes()).await;
     world.for_each_node(|process| process.record_sizes()).await;
     let (nodes, copies) = (world.plan.nodes.len() as u64, world.plan.copies as u64);
+    let workloads = world.plan.workloads.as_ref().map_or(0, |plan| plan.kinds.len() as u64);
     world.record.driver_event(Kind::Size {
         what: "tasks of all nodes".into(),
         value: tasks(),
         bound: TASKS_PER_PAIR * nodes.pow(2)
             + (TASKS_PER_NODE + TASKS_PER_COPY * copies) * nodes
             + TASKS_PER_ZONE * nodes * world.plan.zones.len() as u64
+            + TASKS_PER_WORKLOAD * workloads * nodes
             + world.plan.stream.map_or(0, |_| TASKS_PER_STREAM),
     });
     world.record.driver_event(Kind::Quiet {});
@@ -227,6 +238,13 @@ pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
             loses_files,
             successor,
         } => lose_home(world, node, (loses_files, successor), plan.duration).await,
+        Fault::StartInCut { node, is_clean } => {
+            let imposed = world.net.impose(conditions);
+            tokio::time::sleep(plan.duration / 2).await;
+            restart(world, node, is_clean).await;
+            tokio::time::sleep(plan.duration / 2).await;
+            world.net.lift(imposed);
+        }
         Fault::CrashLoop { node, times } => {
             for turn in 0..times {
                 let (shortest, longest) = LOOP_UPTIME;
@@ -320,6 +338,16 @@ async fn crash(world: &Arc<World>, nodes: &[usize], away: Duration) {
     }
     tokio::time::sleep(away).await;
     start_again(world, killed).await;
+}
+
+/// Stops or kills a node if it is running, and starts it.
+async fn restart(world: &Arc<World>, node: usize, is_clean: bool) {
+    let mut slot = world.slot(node).await;
+    match is_clean {
+        true => world.stop_in(&mut slot).await,
+        false => world.kill_in(&mut slot),
+    }
+    world.start_in(node, &mut slot).await;
 }
 
 /// The numbers of killed nodes, and their slots, without which they cannot be started.

@@ -1,11 +1,13 @@
 //! Faults of a run, and their times.
 
 mod draw;
+mod restarts;
 mod zones;
 
 use std::time::Duration;
 
 pub(crate) use self::draw::{draw_all, draw_damaged_disk, draw_full_disk, draw_lost_disk, draw_lost_home, draw_outage};
+pub(crate) use self::restarts::draw_restarts;
 pub(crate) use self::zones::{draw_between_zones, draw_in_zones};
 use crate::net::{Condition, Hosts, Impairment};
 
@@ -121,6 +123,13 @@ pub enum Fault {
         /// The node that takes the stream over before it comes back, if any.
         successor: Option<usize>,
     },
+    /// F2, F5: a node is cut off from all others, and started in the middle of that time. If it is running, it ends first.
+    StartInCut {
+        /// The node.
+        node: usize,
+        /// Whether it is stopped cleanly. Otherwise it is killed.
+        is_clean: bool,
+    },
     /// F6: a node is killed and started repeatedly.
     CrashLoop {
         /// The node.
@@ -199,6 +208,7 @@ impl Fault {
             Self::LostDisk { .. } => "lost_disk",
             Self::DamagedDisk { .. } => "damaged_disk",
             Self::LostHome { .. } => "lost_home",
+            Self::StartInCut { .. } => "start_in_cut",
             Self::CrashLoop { .. } => "crash_loop",
             Self::Suspend { .. } => "suspend",
             Self::Clock { .. } => "clock",
@@ -214,7 +224,7 @@ impl Fault {
     pub fn nodes(&self) -> Vec<usize> {
         match self {
             // Any node may be a relay for the others.
-            Self::Rough(_) | Self::Rotate { .. } | Self::Between { .. } => Vec::new(),
+            Self::Rough(_) | Self::Rotate { .. } | Self::Between { .. } | Self::StartInCut { .. } => Vec::new(),
             Self::Partition { left: nodes }
             | Self::Crash { nodes }
             | Self::LostDisk { nodes, .. }
@@ -258,6 +268,7 @@ impl Fault {
                 let left = hosts_of(left);
                 Condition::both_ways(left, left.others(), Impairment::Cut)
             }
+            Self::StartInCut { node, .. } => Self::Partition { left: vec![*node] }.conditions(),
             Self::Between { one, other, impairment } => {
                 let [one, other] = [one, other].map(|nodes| Hosts::of(nodes.iter().copied()));
                 Condition::both_ways(one, other, *impairment)

@@ -21,4 +21,5 @@ pub mod simulation;
 pub mod streams;
 pub mod subscriber;
 pub mod watcher;
+pub mod workloads;
 pub mod world;

@@ -1,23 +1,26 @@
 //! Runs seeds of the full-stack simulation, or replays one.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
+use std::{fmt, fs};
 
 use anyhow::{Context, Result};
 use bellwether_full_stack::fault::{Damage, Fault};
 use bellwether_full_stack::outcome::Outcome;
-use bellwether_full_stack::plan::{FIRST_WITH_ZONES, Plan};
-use bellwether_full_stack::seeds;
+use bellwether_full_stack::plan::{FIRST_WITH_WORKLOADS, FIRST_WITH_ZONES, Plan, WorkloadKind, WorkloadPlan};
 use bellwether_full_stack::simulation::simulate;
+use bellwether_full_stack::{clock, marker, seeds};
 use bellwether_message::planted::{Planted, plant};
 use clap::Parser;
+use tracing_subscriber::fmt::format::Writer;
 
 /// Number of seeds that can show a planted bug, within which each planted bug must be found.
 const FIND_WITHIN: usize = 20;
 /// Number of seeds from which every marker must have been reached.
 const REACHES_ALL: u64 = 200;
+/// Number of seeds with workloads from which every marker of workloads must have been reached.
+const REACHES_ALL_OF_WORKLOADS: u64 = 40;
 
 /// Simulate whole meshes: real nodes, a simulated network and a simulated clock
 #[derive(Debug, Parser)]
@@ -25,7 +28,7 @@ struct Arguments {
     /// Number of seeds to run
     #[arg(long, default_value_t = REACHES_ALL, conflicts_with = "seed")]
     seeds: u64,
-    /// First seed; from 1000000 on, the nodes are in zones
+    /// First seed; from 1000000 on, the nodes are in zones; from 2000000 on, they run buckets, queues and processes
     #[arg(long, default_value_t = 1, conflicts_with = "seed")]
     from: u64,
     /// Number of seeds to run at the same time
@@ -73,6 +76,7 @@ fn replay(seed: u64, arguments: &Arguments) -> Result<ExitCode> {
     if std::env::var_os("RUST_LOG").is_some() {
         tracing_subscriber::fmt()
             .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
+            .with_timer(simulated_time as fn(&mut Writer<'_>) -> fmt::Result)
             .with_writer(std::io::stderr)
             .init();
     }
@@ -101,6 +105,11 @@ fn replay(seed: u64, arguments: &Arguments) -> Result<ExitCode> {
     Ok(exit_code(outcome.violations.is_empty()))
 }
 
+/// Writes the time of a log line as violations have it.
+fn simulated_time(line: &mut Writer<'_>) -> fmt::Result {
+    write!(line, "{} us", clock::elapsed_micros())
+}
+
 fn run_many(arguments: &Arguments) -> Result<ExitCode> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let range = arguments.from..arguments.from.saturating_add(arguments.seeds);
@@ -109,10 +118,16 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
     let took = began.elapsed();
     println!("{outcome}");
     let mut is_good = outcome.violations.is_empty();
-    for (marker, count) in outcome.markers.all() {
-        println!("  sometimes {count:>7}  {marker}");
+    let (markers, reaches_all) = match arguments.from {
+        ..FIRST_WITH_ZONES => (&marker::OF_ONE_MESH[..], REACHES_ALL),
         // Runs with zones do not have all kinds of faults.
-        if count == 0 && outcome.seeds >= REACHES_ALL && arguments.from < FIRST_WITH_ZONES {
+        FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => (&marker::OF_ONE_MESH[..], u64::MAX),
+        FIRST_WITH_WORKLOADS.. => (&marker::OF_WORKLOADS[..], REACHES_ALL_OF_WORKLOADS),
+    };
+    for marker in markers {
+        let count = outcome.markers.count(marker);
+        println!("  sometimes {count:>7}  {marker}");
+        if count == 0 && outcome.seeds >= reaches_all {
             println!("never reached in {} seeds: {marker}", outcome.seeds);
             is_good = false;
         }
@@ -125,7 +140,17 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
 /// Whether a plan has what can show a bug.
 fn can_show(bug: Planted, plan: &Plan) -> bool {
     let has_fault = |shows: fn(&Fault) -> bool| plan.faults.iter().any(|planned| shows(&planned.fault));
+    let has_workload = |kind| plan.workloads.iter().any(|workloads| workloads.kinds.contains(&kind));
     match bug {
+        Planted::ReadAcrossWrite => has_workload(WorkloadKind::Registers),
+        Planted::WaitingWorkDropped => has_workload(WorkloadKind::JobsInMemory),
+        Planted::RewindRepeated => has_workload(WorkloadKind::JobsOfStream),
+        Planted::FarHomeForgotten => {
+            let is_far =
+                |workloads: &WorkloadPlan| plan.zones.last().is_some_and(|far| far.starts_with(&workloads.workers));
+            has_workload(WorkloadKind::JobsOfStream) && plan.workloads.as_ref().is_some_and(is_far)
+        }
+        Planted::CreatedBeforeJoin => has_workload(WorkloadKind::Lock),
         Planted::CopyReportedBeforeSync | Planted::CopiesNotRead => {
             has_fault(|fault| matches!(fault, Fault::LostDisk { .. }))
         }
@@ -150,23 +175,20 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
     }
 }
 
-/// Runs seeds in which a disk is lost or damaged, an outage ends the run, or there is a stream with a home, with one bug after the other, until one of
-/// them fails.
+/// Plants one bug after the other, and runs seeds that can show it until one of them fails. Leaves out the bugs whose
+/// seeds are all before `from`.
 fn find_planted(from: u64) -> Result<ExitCode> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let mut is_good = true;
-    for bug in Planted::COPIES
-        .into_iter()
-        .chain(Planted::OUTAGES)
-        .chain(Planted::STREAMS)
-        .chain(Planted::ZONES)
-        .filter(|bug| from < FIRST_WITH_ZONES || Planted::ZONES.contains(bug))
-    {
-        let from = match Planted::ZONES.contains(&bug) {
-            true => from.max(FIRST_WITH_ZONES),
-            false => from,
-        };
-        let seeds = (from..).filter(|seed| can_show(bug, &Plan::of(*seed)));
+    let of_one_mesh = [&Planted::COPIES[..], &Planted::OUTAGES, &Planted::STREAMS].concat();
+    let ranges = [
+        (&of_one_mesh[..], from..FIRST_WITH_ZONES),
+        (&Planted::ZONES, from.max(FIRST_WITH_ZONES)..FIRST_WITH_WORKLOADS),
+        (&Planted::SILENT, from.max(FIRST_WITH_WORKLOADS)..u64::MAX),
+    ];
+    let ranges = ranges.iter().filter(|(_, seeds)| !seeds.is_empty());
+    for (bug, seeds) in ranges.flat_map(|(bugs, seeds)| bugs.iter().map(|bug| (*bug, seeds.clone()))) {
+        let seeds = seeds.filter(|seed| can_show(bug, &Plan::of(*seed)));
         match seeds::first_failure(&program, seeds.take(FIND_WITHIN), bug) {
             Some((seed, violation)) => println!("{bug:?} is found by seed {seed}: {violation}"),
             None => {

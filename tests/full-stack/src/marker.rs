@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bellwether_history::{Event, Kind};
 use serde::{Deserialize, Serialize};
 
-/// The names of all markers.
-const ALL: [&str; 46] = [
+/// The markers that the seeds of one mesh must reach.
+pub const OF_ONE_MESH: [&str; 46] = [
     "a member is suspect",
     "append at the wrong version refused",
     "back after it was down",
@@ -55,6 +55,20 @@ const ALL: [&str; 46] = [
     "work group of a stream at its limit",
 ];
 
+/// The markers that the seeds with workloads must reach.
+pub const OF_WORKLOADS: [&str; 10] = [
+    "bucket refused before the first join",
+    "dead letter of a queue",
+    "delayed message published after a restart",
+    "key set during a read",
+    "run done",
+    "run undone after a step has failed",
+    "run undone after a step was overdue",
+    "second bucket of one name",
+    "set of a key at the wrong revision refused",
+    "work group rewound under load",
+];
+
 /// How often each marker was reached.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Markers {
@@ -67,7 +81,8 @@ impl Markers {
     /// # Panics
     /// If there is no such marker.
     pub fn reached(&mut self, marker: &'static str) {
-        assert!(ALL.contains(&marker), "no marker is called `{marker}`");
+        let is_known = OF_ONE_MESH.contains(&marker) || OF_WORKLOADS.contains(&marker);
+        assert!(is_known, "no marker is called `{marker}`");
         *self.counts.entry(marker.to_owned()).or_default() += 1;
     }
 
@@ -83,10 +98,9 @@ impl Markers {
         }
     }
 
-    /// All markers with their counts.
-    pub fn all(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        ALL.into_iter()
-            .map(|marker| (marker, self.counts.get(marker).copied().unwrap_or(0)))
+    /// How often a marker was reached.
+    pub fn count(&self, marker: &str) -> u64 {
+        self.counts.get(marker).copied().unwrap_or(0)
     }
 
     /// Counts the markers that can be found in a history.

@@ -1,9 +1,12 @@
 //! Plans: everything that a seed determines before its run begins.
 
+mod workloads;
+
 use std::time::Duration;
 
 use bellwether::{Instance, InstanceSettings, NodeId};
 
+pub use self::workloads::{WorkloadKind, WorkloadPlan};
 use crate::fault::{Fault, FaultPlan, REPLACEMENT};
 use crate::net::Path;
 use crate::outage::Outage;
@@ -13,9 +16,11 @@ use crate::rng::Rng;
 pub const PROBES: Instance = Instance::Health;
 /// Topic of the probes.
 pub const PROBE_TOPIC: &str = "probe";
-/// The first seed whose nodes are in zones. All later seeds have zones, too.
+/// The first of the seeds whose nodes are all in zones.
 pub const FIRST_WITH_ZONES: u64 = 1_000_000;
-/// In one of this many of them, a zone is behind NAT.
+/// The first seed with [workloads](crate::workloads). All later seeds have them, too.
+pub const FIRST_WITH_WORKLOADS: u64 = 2_000_000;
+/// In one of this many seeds with zones, a zone is behind NAT.
 const NAT_EVERY: u64 = 4;
 /// Sizes of their zones.
 const ZONES: [&[usize]; 4] = [&[4, 4, 4], &[4, 4, 4], &[3, 3], &[1, 2, 3]];
@@ -71,6 +76,8 @@ pub struct Plan {
     pub outage: Option<Outage>,
     /// A stream with a home, if there is one.
     pub stream: Option<StreamPlan>,
+    /// What programs do in place of publishers and subscribers, if anything.
+    pub workloads: Option<WorkloadPlan>,
 }
 
 /// The plan of a stream.
@@ -161,9 +168,10 @@ pub struct SubscriptionPlan {
 impl Plan {
     /// Creates the plan of a seed.
     pub fn of(seed: u64) -> Self {
-        match seed >= FIRST_WITH_ZONES {
-            true => Self::with_zones(seed),
-            false => Self::of_one_mesh(seed),
+        match seed {
+            ..FIRST_WITH_ZONES => Self::of_one_mesh(seed),
+            FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => Self::with_zones(seed),
+            FIRST_WITH_WORKLOADS.. => Self::with_workloads(seed),
         }
     }
 
@@ -267,6 +275,7 @@ impl Plan {
             zones: Vec::new(),
             behind_nat: Vec::new(),
             stream,
+            workloads: None,
             outage,
             nodes,
             on_disk,

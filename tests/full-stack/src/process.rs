@@ -13,7 +13,6 @@ use crate::plan::{NodePlan, PROBE_TOPIC, PROBES, Plan, SubscriptionPlan};
 use crate::publisher::Publisher;
 use crate::record::Record;
 use crate::rng::Rng;
-use crate::streams::Client;
 use crate::subscriber::{self, Pace, Subscriber};
 use crate::watcher::Watcher;
 
@@ -98,9 +97,9 @@ impl Process {
         }
     }
 
-    /// Starts a client of the stream with a home.
-    pub fn start_stream_client(&mut self, client: Client, load: watch::Receiver<bool>) {
-        self.tasks.spawn(client.run(load));
+    /// Starts a further client, which ends with the node.
+    pub fn start_client(&mut self, client: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(client);
     }
 
     /// Sets the action to carry out when the node fails. It runs in a separate task, which outlives this node.

@@ -98,8 +98,17 @@ fn name() -> StreamName {
     StreamName::new("kept").expect("a valid name")
 }
 
-fn pattern(text: &str) -> Pattern {
+pub(crate) fn pattern(text: &str) -> Pattern {
     Pattern::new(text).expect("a valid pattern")
+}
+
+/// Whether an append may have taken effect, in spite of this error.
+pub(crate) fn may_be_stored(err: &AppendError) -> bool {
+    match err {
+        AppendError::UnknownOutcome | AppendError::HomeLost { .. } | AppendError::NotStored(_) => true,
+        AppendError::TooFewCopies(too_few) => too_few.may_be_stored,
+        _ => false,
+    }
 }
 
 impl Client {
@@ -169,11 +178,10 @@ impl Client {
                 version: appended.version,
                 expected,
             },
-            Err(AppendError::UnknownOutcome | AppendError::HomeLost { .. } | AppendError::NotStored(_)) => {
+            Err(err) if may_be_stored(&err) => {
                 self.record.reached("outcome of an append unknown");
                 Sent::Unknown
             }
-            Err(AppendError::TooFewCopies(too_few)) if too_few.may_be_stored => Sent::Unknown,
             Err(err) => {
                 if matches!(err, AppendError::WrongVersion(_)) {
                     self.record.reached("append at the wrong version refused");

@@ -27,9 +27,12 @@ use crate::record::Record;
 use crate::rng::Rng;
 use crate::streams::{Client, Known, Twice};
 use crate::subscriber::Pace;
+use crate::workloads::{self, Workloads};
 
 /// Time after which a failed node is started again, as by a service manager.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
+/// Number of delays that are drawn for a disk, which then repeat.
+const DISK_DELAYS: usize = 101;
 
 /// The nodes and the network of a run.
 #[derive(Debug)]
@@ -47,6 +50,8 @@ pub struct World {
     pub stream: Known,
     /// What they know of the stream that is created on both sides of a partition.
     pub twice: Twice,
+    /// The workloads, if the plan has any.
+    pub workloads: Option<Workloads>,
     slots: BTreeMap<usize, Mutex<NodeSlot>>,
     /// Number of the secret that all nodes share. Locked while it is being replaced.
     secret: Mutex<u64>,
@@ -74,6 +79,7 @@ impl World {
             secret: Mutex::default(),
             stream: Known::default(),
             twice: Twice::default(),
+            workloads: plan.workloads.clone().map(Workloads::new),
             record: Record::default(),
             net,
             load: watch::Sender::new(true),
@@ -106,6 +112,11 @@ impl World {
     /// Starts a node whose slot the caller has locked.
     pub async fn start_in(self: &Arc<Self>, number: usize, slot: &mut NodeSlot) {
         let sockets = HostSockets::new(&self.net);
+        if let Some(plan) = &self.plan.workloads {
+            let mut rng = Rng::of(self.plan.seed, &format!("delays at {number}/{}", slot.highest_epoch));
+            let delays = (0..DISK_DELAYS).map(|_| Duration::from_millis(rng.within(0, plan.disk_delay_ms)));
+            slot.disk.set_delays(delays);
+        }
         let builder = self
             .builder(slot.host, slot, &sockets)
             .data_dir(self.data_dir(slot.host));
@@ -130,18 +141,21 @@ impl World {
             }
             process.start_clients(&slot.plan, &self.plan, &self.load.subscribe());
             if let Some(plan) = self.plan.stream {
-                process.start_stream_client(
-                    Client {
-                        node: process.node.clone(),
-                        plan,
-                        creates: number == 1,
-                        known: self.stream.clone(),
-                        twice: self.twice.clone(),
-                        record: self.record.clone(),
-                        rng: Rng::of(self.plan.seed, &format!("stream at {number}/{epoch}")),
-                    },
-                    self.load.subscribe(),
-                );
+                let client = Client {
+                    node: process.node.clone(),
+                    plan,
+                    creates: number == 1,
+                    known: self.stream.clone(),
+                    twice: self.twice.clone(),
+                    record: self.record.clone(),
+                    rng: Rng::of(self.plan.seed, &format!("stream at {number}/{epoch}")),
+                };
+                process.start_client(client.run(self.load.subscribe()));
+            }
+            if let Some(workloads) = self.workloads.clone() {
+                let rng = Rng::of(self.plan.seed, &format!("workloads at {number}/{epoch}"));
+                let client = workloads::Client::new(process.node.clone(), self.record.clone(), rng);
+                process.start_client(workloads.run_at(number, client, self.load.subscribe()));
             }
         }
         process.on_failure(self.clone().restart(number, epoch, is_stale));
@@ -168,7 +182,8 @@ impl World {
             });
         // The data directory of a node that was killed in this process stays locked on a real disk.
         let builder = builder.disk(Arc::new(disk));
-        let builder = match self.plan.on_disk {
+        let on_disk = self.workloads.as_ref().map(|_| workloads::ON_DISK);
+        let builder = match on_disk.or(self.plan.on_disk) {
             Some(instance) => builder.instance(instance, |settings| {
                 (settings.storage, settings.copies) = (Storage::Disk, self.plan.copies);
             }),
@@ -236,6 +251,9 @@ impl World {
         let Some(process) = slot.process.take() else { return };
         if !slot.has_stale_epoch {
             self.record.node_event(&process.node_epoch, Kind::Kill {});
+        }
+        if let Some(workloads) = &self.workloads {
+            workloads.on_kill(&process.node);
         }
         process.kill();
         // The rest of the old process continues with the old disk.

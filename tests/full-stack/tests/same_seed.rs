@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use bellwether_full_stack::plan::Plan;
+use bellwether_full_stack::plan::{FIRST_WITH_WORKLOADS, Plan};
 
 /// Seeds that cover crashes, stops, a replaced host, a partition, a narrow path, and lost and duplicated packets. The
 /// first one with copies is run, too.
@@ -40,4 +40,17 @@ fn two_processes_with_one_seed_write_the_same_events_and_send_the_same_packets()
     let [other_seed, _] = run(SEEDS[0] + 1, directory.path(), "next");
     let [first, _] = run(SEEDS[0], directory.path(), "first");
     assert!(first != other_seed, "another seed must give another run");
+}
+
+#[test]
+fn workloads_repeat_although_their_disks_have_delays() {
+    let directory = tempfile::tempdir().unwrap();
+    let has_most = |seed: &u64| Plan::of(*seed).workloads.is_some_and(|plan| plan.kinds.len() >= 9);
+    let seed = (FIRST_WITH_WORKLOADS..).find(has_most).unwrap();
+    let [one, other] = ["one", "other"].map(|name| run(seed, directory.path(), name));
+    assert!(
+        one[1].len() > 100_000,
+        "seed {seed}: there are unexpectedly few packets"
+    );
+    assert!(one == other, "seed {seed}: the runs differ");
 }
