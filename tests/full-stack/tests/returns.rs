@@ -421,6 +421,15 @@ async fn a_resumed_subscription_gets_all_epochs_of_a_node_that_was_cut_off() {
         for number in 2..=4 {
             assert_eq!(next_number(&mut resumed).await, number, "{zones:?}");
         }
+        // A late end of the first epoch would put it back into resume tokens, which then repeat all later ones.
+        let end = timeout(WITHIN, resumed.next()).await.unwrap();
+        assert!(matches!(end, Some(Delivery::Live(_))), "{end:?}");
+        let id = hosts.node(SHOP).publish(AUDIT, &sale(5)).unwrap();
+        let next = timeout(WITHIN, resumed.next()).await.unwrap();
+        assert!(
+            matches!(&next, Some(Delivery::Message(message)) if message.id() == id),
+            "{next:?}"
+        );
     }
 }
 

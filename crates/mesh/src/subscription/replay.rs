@@ -266,7 +266,11 @@ impl<'a> ReplayTask<'a> {
                 .in_present_epoch()
                 .filter(|(source, _)| is_read(&source.node))
         };
+        // The end of an epoch that the replay has left is reported, and must not be reported again.
+        let is_left =
+            |source: &Source| read().any(|(later, _)| later.node == source.node && later.epoch > source.epoch);
         let ahead = read().filter_map(|(source, at)| match at {
+            _ if is_left(source) => None,
             // The live messages of a node that was silent may begin in an earlier epoch.
             ReplayStart::Seq(next)
                 if self.only.is_some() || replay_to(source).is_none_or(|wanted| next - 1 > wanted) =>
