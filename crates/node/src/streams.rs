@@ -392,7 +392,7 @@ impl Streams {
         let wanted = Wanted { settings, keeps };
         match home {
             Some(home) if home != *self.0.own() && self.get(name).is_none() => {
-                if !self.0.candidates(StreamId(0)).contains(&home) {
+                if !self.0.can_be_home(&home) {
                     return Err(SetStreamError::NoSuchNode { node: home });
                 }
                 let question = |wanted| Question::Create(name.clone(), wanted);

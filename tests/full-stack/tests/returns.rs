@@ -351,11 +351,11 @@ async fn a_process_follows_a_stream_of_another_node_over_its_restarts_and_a_long
     for zones in THREE {
         let mut hosts = Hosted::linked(&zones).await;
         create_stream(hosts.node(HUB)).await;
-        let (processes, name) = (hosts.node(HUB).processes(), StreamName::new("ship").unwrap());
+        let (processes, name) = (hosts.node(SHOP).processes(), StreamName::new("ship").unwrap());
         let settings = ProcessSettings::new(sales(), "sold", [Step::new("pack")]);
         processes.set(&name, settings).await.unwrap();
         let to = hosts.node(3).id().clone();
-        hosts.node(3).streams().move_to(&name, &to).await.unwrap();
+        hosts.node(SHOP).streams().move_to(&name, &to).await.unwrap();
         let mut worker = worker(hosts.node(SHOP), &GroupName::new("ship-pack").unwrap()).await;
         for number in 1..=4 {
             let cut = (number == 3).then(|| hosts.cut_off(HUB));

@@ -22,7 +22,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{Feature, Lane, Mesh};
+use bellwether_mesh::{Feature, Lane, Mesh, living};
 use bellwether_message::NodeId;
 use bellwether_streams::{Definition, LogOutline, Purge, StreamId};
 use bellwether_work::GroupStates;
@@ -177,10 +177,21 @@ impl Home {
         let Some(mesh) = &self.surroundings().mesh else {
             return Vec::new();
         };
-        // One without a link may be of any version.
-        let is_able = |node: &NodeId| mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies));
         let mut ranked = mesh.ranked_in_zone(&stream.to_string());
-        ranked.retain(|node| node != self.own() && is_able(node));
+        ranked.retain(|node| node != self.own() && is_able(mesh, node));
         ranked
     }
+
+    /// Whether a node is a running member, of any zone, whose version can be given a stream.
+    pub(super) fn can_be_home(&self, node: &NodeId) -> bool {
+        self.surroundings()
+            .mesh
+            .as_ref()
+            .is_some_and(|mesh| living(mesh.members()).iter().any(|(member, _)| member == node) && is_able(mesh, node))
+    }
+}
+
+/// Whether the version of a node has copies of streams. One without a link may be of any version.
+fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
+    mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies))
 }

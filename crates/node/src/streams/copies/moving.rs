@@ -34,7 +34,7 @@ impl Home {
         is_lost: bool,
     ) -> Result<(), MoveError> {
         let stream = self.find(name).await?;
-        if to != self.own() && !self.candidates(stream.id).contains(to) {
+        if to != self.own() && !self.can_be_home(to) {
             return Err(MoveError::NoSuchNode { node: to.clone() });
         }
         let (asked, question) = match is_lost {
