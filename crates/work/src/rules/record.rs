@@ -254,19 +254,25 @@ mod tests {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 6] = [
+        let records: [(Record, &[u8]); 9] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
             (Record::Again(place), b"\x03\x01\x02"),
             (Record::AwaitsEarlier, b"\x04"),
             (Record::Dead(7, true), b"\x05\x07\x01"),
+            (Record::Selection(8), b"\x06\x08"),
+            (Record::FinishedLast(9), b"\x07\x09"),
+            (
+                Record::EarlierPatterns(place, vec!["t".to_owned()]),
+                b"\x08\x01\x02\x01\x01t",
+            ),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);
             assert_eq!(Record::decode(bytes), Some(record));
         }
-        assert_eq!(Record::decode(b"\x06\x01"), None, "of a later version");
+        assert_eq!(Record::decode(b"\x09\x01"), None, "of a later version");
         assert_eq!(Record::decode(b"\x03"), None, "damaged");
     }
 }
