@@ -22,6 +22,7 @@ pub struct ClientWorker {
     name: GroupName,
     settings: GroupSettings,
     worker: Worker,
+    warning: Option<String>,
     _permit: Permit,
 }
 
@@ -37,21 +38,34 @@ impl ClientWorker {
         name: &GroupName,
         topics: &BTreeMap<Instance, Vec<Pattern>>,
     ) -> Result<Self, Refusal> {
-        let settings = match node.group(name) {
+        let known = node.group(name);
+        let is_new = known.is_none();
+        let settings = match known {
             None => create(node, session.caller(), name, topics)?,
             Some(settings) if topics.is_empty() || works_on(&settings, topics) => settings,
             Some(settings) => return Err(other_topics(name, &settings)),
         };
         check_access(session.caller(), name, &settings)?;
         let permit = session.permit_subscription()?;
+        let warning = memory_warning(node, &settings).filter(|_| is_new);
+        if let Some(warning) = &warning {
+            // A client that polls has no first item that could have it.
+            tracing::info!(group = %name, warning, "a worker has created a work group");
+        }
         Ok(Self {
             node: node.clone(),
             session: session.clone(),
             name: name.clone(),
             settings,
             worker: node.work(name)?,
+            warning,
             _permit: permit,
         })
+    }
+
+    /// What a crash costs, if this worker has created the group in an instance in memory.
+    pub fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
     }
 
     /// Name of the group.
@@ -136,6 +150,17 @@ impl ClientWorker {
     pub fn check_access(&self, caller: &Caller) -> Result<(), Refusal> {
         check_access(caller, &self.name, &self.settings)
     }
+}
+
+/// What a crash costs a group with these settings, if anything.
+pub fn memory_warning(node: &Node, settings: &GroupSettings) -> Option<String> {
+    let instance = settings.instance;
+    (settings.stream.is_none() && !node.is_on_disk(instance)).then(|| {
+        format!(
+            "`{instance}` is kept in memory: waiting messages survive a clean stop, but a crash loses those that the node \
+             has published; to prevent that, work on a stream, or set `storage = \"disk\"` in [instances.{instance}]"
+        )
+    })
 }
 
 /// Creates a group that works on `topics`, if the client may.

@@ -48,7 +48,7 @@ pub use self::client_socket::{Carrier, ClientSocket};
 pub use self::client_subscription::{
     ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter, pattern_warning,
 };
-pub use self::client_worker::{ClientWorker, MAX_CAPACITY};
+pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
 pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS};
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_stored, may_work,

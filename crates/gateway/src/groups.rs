@@ -8,7 +8,7 @@ use axum::response::Response;
 use bellwether::work::{GroupBegin, GroupError, GroupFigures, GroupName, GroupSettings};
 use bellwether::{Instance, Node, NodeId};
 use bellwether_delivery::{
-    Reason, Refusal, check_has_own_settings, may_affect_endpoint, may_receive_all, pattern_warning,
+    Reason, Refusal, check_has_own_settings, may_affect_endpoint, may_receive_all, memory_warning, pattern_warning,
 };
 use bellwether_text::quantity::Unit;
 use bellwether_text::{excerpt, without_middle};
@@ -195,17 +195,6 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
         *response.status_mut() = StatusCode::CREATED;
     }
     Ok(response)
-}
-
-/// What a crash costs a group with these settings, if anything.
-fn memory_warning(node: &Node, settings: &GroupSettings) -> Option<String> {
-    let instance = settings.instance;
-    (settings.stream.is_none() && !node.is_on_disk(instance)).then(|| {
-        format!(
-            "`{instance}` is kept in memory: waiting messages survive a clean stop, but a crash loses those that the node \
-             has published; to prevent that, work on a stream, or set `storage = \"disk\"` in [instances.{instance}]"
-        )
-    })
 }
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {

@@ -36,6 +36,8 @@ struct Details<'a> {
     group: &'a str,
     capacity: u32,
     ack_wait_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'a str>,
 }
 
 impl Items for Jobs {
@@ -46,6 +48,7 @@ impl Items for Jobs {
             group: self.worker.group().as_str(),
             capacity: self.capacity,
             ack_wait_ms: self.worker.ack_wait_ms(),
+            warning: self.worker.warning(),
         };
         out.format.item("started", &Started { started }, &mut out.chunk);
     }

@@ -54,6 +54,8 @@ pub(crate) enum ServerFrame<'a> {
         id: &'a str,
         group: &'a str,
         ack_wait_ms: u64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        warning: Option<&'a str>,
     },
     Answered {
         #[serde(flatten)]

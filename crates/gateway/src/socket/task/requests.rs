@@ -50,6 +50,7 @@ impl SocketTask {
                     id: &id,
                     group: group.as_str(),
                     ack_wait_ms: worker.ack_wait_ms(),
+                    warning: worker.warning(),
                 };
                 self.push(started.text());
                 self.sources.insert((id, Source::Worker(worker)));
