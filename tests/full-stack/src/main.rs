@@ -1,5 +1,6 @@
 //! Runs seeds of the full-stack simulation, or replays one.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -17,6 +18,8 @@ use tracing_subscriber::fmt::format::Writer;
 
 /// Number of seeds that can show a planted bug, within which each planted bug must be found.
 const FIND_WITHIN: usize = 20;
+/// Lengths of an outage, in milliseconds, that can end the connection of an idle lane while its link stays up.
+const LOSES_IDLE_LANES_MS: Range<u128> = 5_300..6_100;
 /// Number of seeds from which every marker must have been reached.
 const REACHES_ALL: u64 = 200;
 /// Number of seeds with workloads from which every marker of workloads must have been reached.
@@ -167,6 +170,10 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
             has_fault(|fault| matches!(fault, Fault::DamagedDisk { damage, .. } if *damage != Damage::FlippedByte))
         }
         Planted::OwnMessageCaptured | Planted::CapturedAgain => plan.stream.is_some() && !plan.faults.is_empty(),
+        Planted::LostLaneKept => plan.outage.as_ref().is_some_and(|outage| {
+            let is_of_all_lanes = !matches!(outage.fault.fault, Fault::Lane { .. });
+            is_of_all_lanes && LOSES_IDLE_LANES_MS.contains(&outage.fault.duration.as_millis())
+        }),
         // Otherwise the feeds would show it.
         Planted::StoredBeforeSync => plan.stream.is_some() && plan.on_disk.is_none() && !plan.faults.is_empty(),
         _ if Planted::STREAMS.contains(&bug) => has_fault(|fault| matches!(fault, Fault::LostHome { .. })),
