@@ -65,7 +65,7 @@ list_routes! {
     /// 200 Bucket[] - all buckets, by name
     /// Bucket = {bucket home: text, created_at: time, history? max_age_ms? max_bytes? copies? values? bytes?: count,
     ///   problem?: text, changed?: object}
-    GET "/v1/kv" buckets = list, errors BadQuery;
+    GET "/v1/kv" buckets = list, errors BadQuery NotJoined;
 
     /// One bucket
     /// 200 Bucket - its settings and state
@@ -179,6 +179,7 @@ fn view(bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, Strea
 pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_look()?;
     let streams = api.node.streams();
+    streams.check_list().await?;
     let mut figures = streams.all_figures().await;
     let buckets = streams.list().into_iter().filter_map(|info| {
         let bucket = Bucket::of(&info.name, &info.settings)?;

@@ -57,9 +57,9 @@ list_routes! {
     ///   stream?: text, after? newest_through?: count,
     ///   ack_wait_ms max_deliveries max_unacknowledged: count, retry_delays_ms? later_ack_waits_ms?: count[], paused_until?: time, order_by?: text (level:2),
     ///   pending unacknowledged acknowledged redelivered dead deleted workers: count, oldest: time|null,
-    ///   retention_used: number|null, progress?: GroupProgress, warning?: text}
+    ///   dead_kept?: count, retention_used: number|null, progress?: GroupProgress, warning?: text}
     /// GroupFigures = {pending unacknowledged acknowledged redelivered dead deleted workers: count, oldest: time|null,
-    ///   retention_used: number|null, progress?: GroupProgress}
+    ///   dead_kept?: count, retention_used: number|null, progress?: GroupProgress}
     /// GroupProgress = {done handed_out deliveries again: count}
     GET "/v1/groups" groups = list, errors BadQuery;
 
@@ -291,7 +291,15 @@ fn parse_settings(name: &GroupName, body: Value) -> Result<GroupSettings, Refusa
     }
     let state = serde_json::to_value(GroupFigures::default()).unwrap_or_default();
     fields.retain(|field, _| {
-        !["created_by", "changed_by", "missing", "warning", "progress"].contains(&field.as_str())
+        ![
+            "created_by",
+            "changed_by",
+            "missing",
+            "warning",
+            "progress",
+            "dead_kept",
+        ]
+        .contains(&field.as_str())
             && state.get(field).is_none()
     });
     if let Some(unknown) = fields.keys().find(|field| !SETTINGS.contains(&field.as_str())) {

@@ -7,8 +7,8 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::streams::{
-    Additions, Keeps, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName, StreamSettings,
-    Streams,
+    Additions, Keeps, Protections, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName,
+    StreamSettings, Streams,
 };
 use bellwether::{NodeId, Timestamp};
 use bellwether_delivery::{Reason, Refusal, changed_fields, pattern_warning};
@@ -42,10 +42,11 @@ const SETTINGS: [&str; 9] = [
     "copies",
 ];
 /// What `GET` and `PUT` return beside the settings.
-const STATE: [&str; 13] = [
+const STATE: [&str; 14] = [
     "stream",
     "home",
     "holders",
+    "rules",
     "created_at",
     "messages",
     "bytes",
@@ -66,9 +67,9 @@ list_routes! {
     /// 200 Stream[] - all streams, by name
     /// Stream = {stream home: text, created_at: time, instance: Instance, patterns: text[],
     ///   max_age_ms? max_bytes? max_messages? max_messages_per_topic?: count, when_full: 'remove_oldest'|'refuse',
-    ///   when_done?: 'keep'|'remove', copies?: count, holders?: text[],
+    ///   when_done?: 'keep'|'remove', copies?: count, holders? rules?: text[],
     ///   messages? bytes? first? last? file_bytes? missing_copies?: count, problem? warning?: text, changed?: object}
-    GET "/v1/streams" streams = list, errors BadQuery;
+    GET "/v1/streams" streams = list, errors BadQuery NotJoined;
 
     /// One stream
     /// 200 Stream - its settings and state
@@ -125,6 +126,9 @@ struct StreamView {
     /// The nodes that keep a copy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     holders: Vec<NodeId>,
+    /// What a JetStream client has forbidden.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    rules: Vec<String>,
     created_at: Timestamp,
     #[serde(flatten)]
     settings: StreamSettings,
@@ -161,6 +165,7 @@ impl StreamView {
     }
 
     fn new(mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
+        let rules = Protections::of(&info.settings).names();
         // Only clients of the other protocol understand it. Without it, a change keeps it.
         (info.settings.extra, info.settings.additions) = (None, Additions::default());
         // `/v1/processes` shows it.
@@ -170,6 +175,7 @@ impl StreamView {
             stream: info.name,
             home: info.home,
             holders: info.holders,
+            rules,
             created_at: info.created_at,
             settings: info.settings,
             problem: figures.as_ref().err().map(with_causes),
@@ -195,6 +201,7 @@ pub(crate) fn parse_name(name: &str) -> Result<StreamName, Refusal> {
 pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_look()?;
     let streams = api.node.streams();
+    streams.check_list().await?;
     let mut figures = streams.all_figures().await;
     let views = streams.list().into_iter().map(|info| {
         let unknown = || {
@@ -432,6 +439,7 @@ mod tests {
             stream: StreamName::new("orders").unwrap(),
             home: NodeId::new("a").unwrap(),
             holders: vec![NodeId::new("b").unwrap()],
+            rules: vec!["sealed".to_owned()],
             created_at: Timestamp::from_millis(0),
             settings: settings.clone(),
             state: Some(state),

@@ -309,6 +309,7 @@ impl Processes {
     /// [`ProcessError`]
     pub async fn run_on(&self, name: &StreamName, topic: &Topic) -> Result<u64, ProcessError> {
         let ProcessSettings { stream, start, .. } = self.find(name).await?.settings;
+        let position = self.position_in(name, &stream).await?;
         let (mut read, mut newest) = (ReadStream::new([topic.clone().into()]), None);
         loop {
             let page = self.0.streams().read(&stream, &read).await?;
@@ -320,9 +321,33 @@ impl Processes {
         }
         let topic = topic.clone();
         let number = newest.ok_or(ProcessError::NoEvent { topic, start })?;
-        let source = self.0.streams_state().find_by_name(&stream).map(|(id, _)| id);
-        let position = self.position(name).await?.zip(source);
-        Ok(position.map_or(number, |(position, source)| position.run_of(source, number)))
+        Ok(position.map_or(number, |position| position.run_of(number)))
+    }
+
+    /// The last position in the log. If the stream has given its numbers again, waits until the process has noticed.
+    async fn position_in(&self, name: &StreamName, stream: &StreamName) -> Result<Option<Position>, ProcessError> {
+        let began = Instant::now();
+        loop {
+            let Some(position) = self.position(name).await? else {
+                return Ok(None);
+            };
+            // No topic of a stream with events: only the position is checked.
+            let mut read = ReadStream::new([position_topic(name).into()]).after(position.after);
+            read.lineage = position.lineage;
+            let is_right = match self.0.streams().read(stream, &read).await {
+                Err(StreamError::OtherLineage { .. }) => false,
+                page => page?.beyond_end().is_none(),
+            };
+            let source = self.0.streams_state().find_by_name(stream).map(|(id, _)| id);
+            if is_right && source == Some(position.source) {
+                return Ok(Some(position));
+            }
+            if began.elapsed() >= AWAY_WITHIN {
+                let problem = format!("it has not read `{stream}` since that was created again or set back");
+                return Err(ProcessError::Halted { problem });
+            }
+            sleep(RETRY_AFTER).await;
+        }
     }
 
     /// Continues a run that is stuck, or undoes one that is running. `by` names the person, for its history.

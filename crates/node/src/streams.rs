@@ -267,6 +267,10 @@ pub struct ReadStream {
     /// Whether messages after `until` replace nothing, so that several pages show one state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_as_of_until: bool,
+    /// Whether the reader has had all earlier changes. It gets a marker even if the key was set again since: otherwise a
+    /// lock that has ended would look like one that was renewed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_watching: bool,
 }
 
 impl ReadStream {
@@ -281,6 +285,7 @@ impl ReadStream {
             lineage: None,
             until: u64::MAX,
             is_as_of_until: false,
+            is_watching: false,
         }
     }
 
@@ -424,7 +429,19 @@ impl Streams {
         self.0.move_to(name, home, true).await
     }
 
-    /// All streams of the mesh, by name.
+    /// Fails if an empty [list](Self::list) says nothing about the mesh, because this node has not joined it. Waits for a
+    /// join that is under way, up to ten seconds.
+    ///
+    /// # Errors
+    /// [`StreamError::NotJoined`]
+    pub async fn check_list(&self) -> Result<(), StreamError> {
+        match self.0.with_table(|table| table.definitions.present().next().is_none()) {
+            true => self.0.await_join().await,
+            false => Ok(()),
+        }
+    }
+
+    /// All streams of the mesh that this node knows, by name.
     pub fn list(&self) -> Vec<StreamInfo> {
         self.0.list()
     }

@@ -69,9 +69,24 @@ impl Ages {
 
     /// Whether a key has no value although this is its newest message: it is too old, and not removed yet.
     pub fn hides(&self, message: &Envelope, now: Timestamp) -> bool {
-        let is_old = || self.max_age.is_some_and(|age| now.since(message.timestamp()) >= age);
-        let has_expired = || self.has_own && message.head().headers().expires_at().is_some_and(|end| end <= now);
-        self.is_bucket && (is_old() || has_expired())
+        self.is_bucket && (self.exceeds_max_age(message, now) || self.has_expired(message, now))
+    }
+
+    /// The marker for a value that is [hidden](Self::hides), if the bucket has one.
+    pub fn marker_for(&self, message: &Envelope, now: Timestamp) -> Option<Marker> {
+        let marker = match self.has_expired(message, now) {
+            true => self.marker_by_own_age,
+            false => self.marker_by_max_age,
+        };
+        marker.filter(|_| sets_value(message.head().headers()))
+    }
+
+    fn exceeds_max_age(&self, message: &Envelope, now: Timestamp) -> bool {
+        self.max_age.is_some_and(|age| now.since(message.timestamp()) >= age)
+    }
+
+    fn has_expired(&self, message: &Envelope, now: Timestamp) -> bool {
+        self.has_own && message.head().headers().expires_at().is_some_and(|end| end <= now)
     }
 }
 
@@ -91,11 +106,14 @@ impl Marker {
         draft
     }
 
+    /// Whether a message is a marker.
+    pub fn is_one(message: &Envelope) -> bool {
+        message.has_headers() && message.head().headers().get(REASON).is_some()
+    }
+
     /// Whether a message is a marker [of a key](Self::OfKey).
     pub fn is_of_key(message: &Envelope) -> bool {
-        let head = message.head();
-        let headers = head.headers();
-        !sets_value(headers) && headers.get(REASON).is_some() && headers.get(BUCKET_OPERATION).is_some()
+        Self::is_one(message) && message.head().headers().get(BUCKET_OPERATION).is_some()
     }
 }
 

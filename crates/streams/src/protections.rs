@@ -5,7 +5,7 @@ use bellwether_message::{Draft, EXPIRES_AT, IDEMPOTENCY_KEY, TRACEPARENT};
 use serde_json::Value;
 
 use crate::removed::Purge;
-use crate::settings::StreamSettings;
+use crate::settings::{StreamSettings, WhenDone};
 
 /// Headers that nodes add to a message. They do not count for its size.
 const ADDED_HEADERS: [&str; 4] = [IDEMPOTENCY_KEY, EXPIRES_AT, TRACEPARENT, "origin-id"];
@@ -41,6 +41,21 @@ impl Protections {
             denies_delete: flag("deny_delete"),
             max_message_bytes: size.filter(|size| *size > 0),
         }
+    }
+
+    /// The rules that hold, by their names in the configuration.
+    pub fn names(&self) -> Vec<String> {
+        let flags = self.flags().into_iter().filter(|(_, holds)| *holds);
+        let size = self.max_message_bytes.map(|bytes| format!("max_msg_size={bytes}"));
+        flags.map(|(name, _)| name.to_owned()).chain(size).collect()
+    }
+
+    fn flags(&self) -> [(&'static str, bool); 3] {
+        [
+            ("sealed", self.is_sealed),
+            ("deny_purge", self.denies_purge),
+            ("deny_delete", self.denies_delete),
+        ]
     }
 
     /// Checks whether the stream takes a message. The removal of a key is never too large.
@@ -82,16 +97,16 @@ impl Protections {
     /// Checks whether a stream may get the settings `after`.
     ///
     /// # Errors
-    /// [`Protected::Lasting`], and [`Protected::Sealed`] for other topics or limits.
+    /// [`Protected::Lasting`], [`Protected::NoQueue`], and [`Protected::Sealed`] for other topics or limits.
     pub fn check_change(before: &StreamSettings, after: &StreamSettings) -> Result<(), Protected> {
         let (had, has) = (Self::of(before), Self::of(after));
-        let rules = [
-            ("sealed", had.is_sealed, has.is_sealed),
-            ("deny_purge", had.denies_purge, has.denies_purge),
-            ("deny_delete", had.denies_delete, has.denies_delete),
-        ];
-        if let Some((rule, ..)) = rules.into_iter().find(|(_, had, has)| *had && !has) {
+        let mut rules = had.flags().into_iter().zip(has.flags());
+        if let Some(((rule, _), _)) = rules.find(|((_, had), (_, has))| *had && !has) {
             return Err(Protected::Lasting { rule });
+        }
+        let becomes_queue = before.when_done != after.when_done && after.when_done == WhenDone::Remove;
+        if becomes_queue && (had.denies_purge || had.denies_delete) {
+            return Err(Protected::NoQueue);
         }
         let limits = |settings: &StreamSettings| {
             // In milliseconds, as it is stored.
@@ -118,6 +133,9 @@ pub enum Protected {
     /// The stream has `deny_delete`.
     #[error("the stream has `deny_delete`, so single messages are not removed")]
     NoDelete,
+    /// Any work group would remove the messages of a queue.
+    #[error("the stream has `deny_purge` or `deny_delete`, so it cannot become a queue: keep `when_done` as it is")]
+    NoQueue,
     /// A message exceeds `max_msg_size`.
     #[error("the message has {bytes} bytes with its headers, and the stream takes up to {limit} (`max_msg_size`)")]
     TooLarge {
@@ -179,6 +197,10 @@ mod tests {
             assert_eq!(Protections::check_change(&strict, &changed), Ok(()));
             changed.max_messages_per_topic = Some(1);
             assert_eq!(Protections::check_change(&strict, &changed).is_err(), rule == "sealed");
+            let mut queue = strict.clone();
+            queue.when_done = WhenDone::Remove;
+            assert!(Protections::check_change(&strict, &queue).is_err());
+            assert_eq!(Protections::of(&strict).names(), [rule]);
         }
     }
 }

@@ -84,13 +84,20 @@ def start_view() -> None:
     view = sqlite3.connect(DATABASE, check_same_thread=False)
     view.executescript("""
         create table if not exists orders (topic text primary key, state text, reserved int default 0, paid int default 0);
-        create table if not exists position as select 0 as number;
+        create table if not exists position as select 0 as number, '' as time;
     """)
+    # A stream that was created again, or set back to a backup, has another event under the number of the position.
+    position, time_there = view.execute("select number, time from position").fetchone()
+    page = call("GET", f"/v1/streams/shop/messages?after={max(position - 1, 0)}&max=1")
+    if position and "removed" not in page and [each["message"]["timestamp"] for each in page["messages"]] != [time_there]:
+        view.executescript("begin; delete from orders; update position set number = 0; commit;")
+        position = 0
 
     def project(job: Job) -> None:
         topic, event, order = job["message"]["topic"], job["message"]["event"], job["message"]["payload"]
         with view:
-            if view.execute("update position set number = ? where number < ?", [job["number"]] * 2).rowcount == 0:
+            moved = [job["number"], job["message"]["timestamp"], job["number"]]
+            if view.execute("update position set number = ?, time = ? where number < ?", moved).rowcount == 0:
                 return
             view.execute("insert or ignore into orders (topic) values (?)", [topic])
             view.execute("update orders set state = coalesce(?, state) where topic = ?", [STATES.get(event), topic])
@@ -102,7 +109,6 @@ def start_view() -> None:
                 view.execute("update orders set paid = ? where topic = ?", [paid, topic])
 
     # The database says where the view goes on, also if it is new, or a backup. One job at a time keeps the order.
-    (position,) = view.execute("select number from position").fetchone()
     settings = {"stream": "shop", "begin": "earliest", "after": position, "max_unacknowledged": 1, "max_deliveries": 0}
     call("PUT", "/v1/groups/shop_view", settings)
     call("POST", "/v1/groups/shop_view/rewind", {"begin": "earliest"})
@@ -112,8 +118,8 @@ def start_view() -> None:
 def buy(card: str) -> str:
     """Places an order, and returns its topic once it is shipped or cancelled."""
     topic, order = f"shop:{uuid.uuid4().hex[:8]}", {"items": 2, "total": 12, "card": card}
-    placed = call("POST", f"/v1/append/shop/{topic}?expect=0&event=order_placed", order)
-    run = call("GET", f"/v1/processes/checkout/runs/{placed['number']}?wait=30")
+    call("POST", f"/v1/append/shop/{topic}?expect=0&event=order_placed", order)
+    run = call("GET", f"/v1/processes/checkout/runs/{topic}?wait=30")
     print(f"{topic} is {run['state']}", run.get("reason", ""))
     return topic
 

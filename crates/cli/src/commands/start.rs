@@ -322,10 +322,10 @@ async fn notify_ready(node: &Node, systemd: &Systemd) -> Infallible {
     std::future::pending().await
 }
 
-/// Logs the settings that are valid but certainly a mistake.
+/// Logs the settings that are valid but may be a mistake.
 fn log_warnings(config: &Config) {
     for warning in config.warnings() {
-        tracing::warn!(warning, "a setting has next to no effect");
+        tracing::warn!(warning, "a setting may be a mistake");
     }
 }
 

@@ -25,7 +25,7 @@ const PATH: &str = "/v1/streams";
 const COLUMNS: Columns = Columns("STREAM INSTANCE PATTERNS MESSAGES BYTES FIRST LAST HOME");
 /// The fields shown of one stream, in this order: its settings, then its state.
 const SHOWN: &str = "stream home holders created_at instance patterns max_age_ms max_bytes max_messages \
-                     max_messages_per_topic when_full when_done copies messages bytes first last file_bytes \
+                     max_messages_per_topic when_full when_done copies rules messages bytes first last file_bytes \
                      missing_copies problem";
 /// Longest wait for a stream to move, or to be adopted: one of 16 GiB takes some hours on a slow line.
 const MOVED_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
@@ -450,8 +450,10 @@ fn warn_of_removal(removed: Removal) {
     } else {
         "removed"
     };
-    let (first, last) = (removed.first, removed.last);
-    print_warnings([format!("events between number {first} and {last} were {how}")]);
+    print_warnings([match (removed.first, removed.last) {
+        (first, last) if first == last => format!("event number {first} was {how}"),
+        (first, last) => format!("events between number {first} and {last} were {how}"),
+    }]);
 }
 
 /// Prints events, up to a number.

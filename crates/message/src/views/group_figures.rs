@@ -20,6 +20,9 @@ pub struct GroupFigures {
     pub redelivered: u64,
     /// Messages that became dead letters.
     pub dead: u64,
+    /// Dead letters of an instance in memory that are kept on disk until they are sent again. They count over restarts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_kept: Option<u64>,
     /// Messages that were deleted by retention, or dropped from memory, before they were done. It is an upper bound:
     /// which of the deleted messages matched is no longer known. After a crash, it begins with the number of messages
     /// that were last noted as waiting in memory.
@@ -67,6 +70,11 @@ impl GroupFigures {
         ] {
             *sum = sum.saturating_add(further);
         }
+        self.dead_kept = self
+            .dead_kept
+            .into_iter()
+            .chain(other.dead_kept)
+            .reduce(u64::saturating_add);
         self.workers = self.workers.saturating_add(other.workers);
         self.oldest = self.oldest.into_iter().chain(other.oldest).min();
         let used = self.retention_used.into_iter().chain(other.retention_used);

@@ -20,15 +20,13 @@ pub enum StreamError {
         /// The name.
         name: StreamName,
     },
-    /// This node does not know the stream, and has not joined its mesh: another node may have it. Nothing was changed.
+    /// This node has not joined its mesh, so other nodes may have streams that it does not know. Nothing was changed.
     #[error(
-        "the node `{node}` has not joined its mesh, and cannot tell whether there is a stream `{name}`: try again once it \
-         is ready. To create one all the same, name this node as its home: `--home {node}`, `?home={node}`, or the \
-         metadata `home` of a NATS client"
+        "the node `{node}` has not joined its mesh, and cannot tell which streams and buckets there are: `bellwether \
+         doctor` says why. To create one all the same, name this node as its home: `--home {node}`, `?home={node}`, or the \
+         metadata `home` of a NATS client. If the mesh gets one of that name too, the younger one is renamed"
     )]
     NotJoined {
-        /// The name.
-        name: StreamName,
         /// This node.
         node: NodeId,
     },
@@ -242,9 +240,9 @@ pub enum AppendError {
         stream: StreamName,
     },
     /// The [age](super::Append::max_age) is out of range, or the stream is no bucket.
-    #[error("only the key of a bucket can have its own `max_age`: from 1 s{}", match limit {
-        Some(limit) => format!(" up to the {limit:?} of its bucket"),
-        None => " up to 100 years".to_owned(),
+    #[error("the `max_age` of a value must be from 1 s up to {}, and its stream a bucket", match limit {
+        Some(limit) => format!("the {limit:?} of its bucket"),
+        None => "100 years".to_owned(),
     })]
     MaxAge {
         /// `max_age` of the stream.

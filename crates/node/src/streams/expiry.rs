@@ -77,19 +77,21 @@ impl Stream {
         });
     }
 
-    /// Whether a key counts as absent for a condition that expects the revision `expected`, although its newest message
-    /// has this number. That is so if the message is too old, or is a marker of which the publisher need not know.
-    pub(super) fn has_key_ended(&self, topic: &Topic, number: u64, expected: u64, now: Timestamp) -> io::Result<bool> {
-        let moment = self.moment();
-        if number == 0 || number > moment.last {
-            return Ok(false);
+    /// The newest message of a key, which has this number, unless it is still being stored.
+    pub(super) fn stored_on(&self, topic: &Topic, number: u64) -> io::Result<Option<Envelope>> {
+        if number == 0 || number > self.moment().last {
+            return Ok(None);
         }
         let row = self.topics.newest_before(topic.as_str(), number + 1)?;
-        let newest = self.log.read(row.as_slice())?.pop();
         self.node.on_read();
-        Ok(newest
-            .is_some_and(|newest| moment.ages.hides(&newest, now) || (expected == 0 && Marker::is_of_key(&newest))))
+        Ok(self.log.read(row.as_slice())?.pop())
     }
+}
+
+/// The request to append a marker, with its size in bytes.
+pub(super) fn marker_append(marker: Marker, topic: Topic, expect: Expect, now: Timestamp) -> (Append, usize) {
+    let bytes = topic.as_str().len() + 256;
+    (Append::new(marker.draft(topic, now), expect), bytes)
 }
 
 impl Writer {
@@ -214,9 +216,8 @@ impl Writer {
         }
         let now = stream.node.broker.timestamp();
         let markers = std::mem::take(&mut self.markers).into_iter().map(|(topic, marker)| {
-            let draft = marker.draft(topic, now);
-            let bytes = draft.topic.as_str().len() + 256;
-            Waiting::new(Append::new(draft, Expect::Number(0)), bytes, None).0
+            let (append, bytes) = marker_append(marker, topic, Expect::Number(0), now);
+            Waiting::new(append, bytes, None).0
         });
         self.append(stream, markers.collect());
     }

@@ -127,7 +127,7 @@ impl StreamReader {
             let Some(stored) = self.present().await? else {
                 return Ok(None);
             };
-            match self.page_of(stored).await? {
+            match self.watch_page(stored).await? {
                 Some(page) => {
                     self.ready
                         .extend(page.beyond_end().map(|last| StreamItem::BeyondEnd { last }));
@@ -153,7 +153,7 @@ impl StreamReader {
             };
             // Of a stream elsewhere, the news may not have arrived yet.
             self.seen.take_if(|_| !self.is_at_end);
-            if let Some(page) = self.page_of(stored).await? {
+            if let Some(page) = self.watch_page(stored).await? {
                 self.is_at_end = page.is_end;
                 return Ok(Some(page));
             }
@@ -199,6 +199,13 @@ impl StreamReader {
     /// All messages up to this number were read.
     pub(super) fn after(&self) -> u64 {
         self.read.after
+    }
+
+    /// Reads on for a reader that follows the stream, not for a work group.
+    async fn watch_page(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
+        let page = self.page_of(stored).await?;
+        self.read.is_watching |= page.as_ref().is_some_and(|page| page.is_end);
+        Ok(page)
     }
 
     async fn page_of(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {

@@ -9,7 +9,7 @@ use bellwether_mesh::on_disk;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
-use bellwether_streams::Removal;
+use bellwether_streams::{Marker, Removal};
 
 use super::moment::Moment;
 use super::stream::Stream;
@@ -184,6 +184,11 @@ impl Moment<'_> {
         self.last.min(read.until)
     }
 
+    /// Whether the index has all that a read needs. It does not show which messages are markers.
+    fn is_by_index(&self, read: &ReadStream) -> bool {
+        read.has_only_topics() && !(read.is_watching && self.ages.is_bucket && self.ages.has_limit())
+    }
+
     /// Fails if the reader has got its position from other messages than the stream has.
     fn check_position(&self, read: &ReadStream) -> Result<(), StreamError> {
         let Some(lineage) = read.lineage else { return Ok(()) };
@@ -267,7 +272,7 @@ impl Moment<'_> {
 
     /// Reads a few topics by the index, if the page cache has all that is needed.
     fn page_in_cache(&self, read: &ReadStream) -> Option<Page> {
-        let is_short = read.has_only_topics() && read.patterns.len() <= FEW_TOPICS;
+        let is_short = self.is_by_index(read) && read.patterns.len() <= FEW_TOPICS;
         let page = is_short.then(|| from_page_cache(|| self.page_on_disk(read))).flatten();
         page.filter(|_| self.deleted_since(read).is_none())
     }
@@ -282,7 +287,7 @@ impl Moment<'_> {
             });
         }
         let mut removed = None;
-        let mut found = match (read.last_per_topic, read.has_only_topics()) {
+        let mut found = match (read.last_per_topic, self.is_by_index(read)) {
             (true, _) => self.newest_of_topics(read, read.max)?,
             (false, true) => self.rows_of_topics(read, after, &mut removed)?,
             (false, false) => return self.search(read, after),
@@ -518,8 +523,11 @@ impl Moment<'_> {
                 let message = StreamMessage::new(envelope);
                 let topic = message.envelope.topic();
                 if !self.has(topic, number, message.version)? {
-                    Removal::add(&mut page.removed, number, number, !self.removed.has(topic, number));
-                    continue;
+                    let is_replaced = !self.removed.has(topic, number);
+                    if !(is_replaced && read.is_watching && Marker::is_one(&message.envelope)) {
+                        Removal::add(&mut page.removed, number, number, is_replaced);
+                        continue;
+                    }
                 }
                 if page.messages.len() >= read.max || bytes >= PAGE_BYTES {
                     self.stream.bookmarks.lock().add(bookmark);

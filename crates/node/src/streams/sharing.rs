@@ -265,24 +265,33 @@ impl Home {
 
     /// The definition of a stream. If this node does not know it, another one may have created it just now.
     pub(super) async fn find(self: &Arc<Self>, name: &StreamName) -> Result<Definition, StreamError> {
-        let node = self.surroundings();
         // Read first: the members that are asked must be all.
-        let had_joined = node.mesh.as_ref().is_none_or(Mesh::has_joined) || is_planted(Planted::CreatedBeforeJoin);
+        let had_joined = self.has_joined();
         if let Some(found) = self.look_for(name).await? {
             return Ok(found);
         }
-        let unknown = || StreamError::Unknown { name: name.clone() };
-        if had_joined {
-            return Err(unknown());
+        if !had_joined {
+            let joined = self.await_join().await;
+            if let Some(found) = self.look_for(name).await? {
+                return Ok(found);
+            }
+            joined?;
         }
-        // A node that has been alone for a while answers at once.
+        Err(StreamError::Unknown { name: name.clone() })
+    }
+
+    fn has_joined(&self) -> bool {
+        self.surroundings().mesh.as_ref().is_none_or(Mesh::has_joined) || is_planted(Planted::CreatedBeforeJoin)
+    }
+
+    /// Waits for a first join that is under way. A node that has been alone for a while fails at once.
+    pub(super) async fn await_join(&self) -> Result<(), StreamError> {
+        let node = self.surroundings();
         let has_joined = self.joined(JOINED_WITHIN.saturating_sub(node.uptime())).await
             || (node.members().len() > 1 && self.joined(JOINED_WITHIN).await);
-        match self.look_for(name).await? {
-            Some(found) => Ok(found),
-            None if has_joined => Err(unknown()),
-            None => Err(StreamError::NotJoined {
-                name: name.clone(),
+        match has_joined {
+            true => Ok(()),
+            false => Err(StreamError::NotJoined {
                 node: self.own().clone(),
             }),
         }

@@ -19,6 +19,7 @@ use bellwether_streams::{
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::expiry::marker_append;
 use super::home::HOME_BYTES;
 use super::queue::{Request, Waiting};
 use super::reading::version_of;
@@ -372,11 +373,7 @@ impl Writer {
                 && ages.is_bucket
                 && ages.has_limit()
             {
-                let newest = group.numbering.newest(&draft.topic);
-                let has_ended = stream.has_key_ended(&draft.topic, newest.number, expected, group.time);
-                if has_ended.map_err(|err| stream.storage_error(err))? {
-                    group.numbering.learn(&draft.topic, Newest { number: 0, ..newest });
-                }
+                self.end_key(stream, settings, group, (&draft.topic, expected), now)?;
             }
         }
         if let Some(limit) = settings
@@ -463,6 +460,34 @@ impl Writer {
             group.keys.insert(key, appended);
         }
         Ok(appended)
+    }
+
+    /// Lets a key count as absent for a condition that expects this revision, if its newest message is too old, or is a
+    /// marker of which the publisher need not know. A value that has no marker yet gets it first.
+    fn end_key(
+        &mut self,
+        stream: &Arc<Stream>,
+        settings: &StreamSettings,
+        group: &mut Group,
+        (topic, expected): (&Topic, u64),
+        now: Duration,
+    ) -> Result<(), AppendError> {
+        let newest = stream.stored_on(topic, group.numbering.newest(topic).number);
+        let Some(newest) = newest.map_err(|err| stream.storage_error(err))? else {
+            return Ok(());
+        };
+        let ages = stream.with_state(|state| state.ages);
+        if ages.hides(&newest, group.time) {
+            if let Some(marker) = ages.marker_for(&newest, group.time) {
+                let (append, bytes) = marker_append(marker, topic.clone(), Expect::Any, group.time);
+                self.accept(stream, settings, group, append, (bytes, now))?;
+            }
+        } else if expected != 0 || !Marker::is_of_key(&newest) {
+            return Ok(());
+        }
+        let version = group.numbering.newest(topic).version;
+        group.numbering.learn(topic, Newest { number: 0, version });
+        Ok(())
     }
 
     /// The messages that go because their topics have as many as they may.

@@ -170,6 +170,32 @@ async fn a_key_ends_at_its_own_age_and_no_earlier_value_returns() {
 }
 
 #[tokio::test]
+async fn a_watcher_learns_that_a_lock_has_ended_although_it_was_taken_again_at_once() {
+    let lab = Lab::default();
+    let [a, b] = lab.pair().await;
+    create(&a, 1, None).await;
+    let mut watchers = Vec::new();
+    for selected in ["*", "job"] {
+        let mut watcher = b.streams().follow(locks().stream(), keys(selected)).await.unwrap();
+        assert!(soon("the end", watcher.next_page()).await.unwrap().unwrap().is_end);
+        watchers.push(watcher);
+    }
+    let mut lease = value("job", "one", Expect::Number(0));
+    lease.max_age = Some(SECOND);
+    append(&a, lease).await.unwrap();
+    while append(&a, value("job", "two", Expect::Number(0))).await.is_err() {}
+    for mut watcher in watchers {
+        for expected in ["-", "two"] {
+            assert_eq!(
+                text(&soon("a change", watcher.next()).await.unwrap().unwrap()),
+                expected
+            );
+        }
+    }
+    assert_eq!(read(&b, keys("job")).await, ["two"]);
+}
+
+#[tokio::test]
 async fn a_longer_history_brings_nothing_back_also_after_a_crash() {
     let lab = Lab::default();
     let node = lab.without_secret("a").start().await.unwrap();
@@ -241,7 +267,7 @@ async fn a_node_that_has_not_joined_creates_a_bucket_only_as_its_named_home_and_
         matches!(refused, SetStreamError::Stream(StreamError::NotJoined { .. })),
         "{refused}"
     );
-    assert_eq!(streams.list(), []);
+    assert!(streams.list().is_empty() && streams.check_list().await.is_err());
     assert!(streams.set_on(c.id(), locks().stream(), settings).await.unwrap());
     append(&c, value("job", "two", Expect::Number(0))).await.unwrap();
 

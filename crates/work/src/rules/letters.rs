@@ -116,6 +116,11 @@ impl Letters {
         group.flat_map(|group| group.letters.values().rev())
     }
 
+    /// Number of the letters of a group; `None` if it has none.
+    pub fn count_of(&self, name: &GroupName) -> Option<u64> {
+        Some(self.groups.get(name)?.letters.len() as u64).filter(|count| *count > 0)
+    }
+
     /// Whether there are no letters.
     pub fn is_empty(&self) -> bool {
         self.count == 0

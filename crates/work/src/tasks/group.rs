@@ -339,6 +339,7 @@ impl Group {
         let state = self.lock();
         let mut metrics = state.dispatcher.metrics();
         metrics.workers = u32::try_from(state.pool.worker_count()).unwrap_or(u32::MAX);
+        metrics.dead_kept = self.node.disk.letters.lock().count_of(&self.name);
         let oldest = state.dispatcher.oldest();
         metrics.retention_used = oldest.map(|oldest| match self.stream {
             Some(stream) => self.node.streams.limit_used(stream, oldest),

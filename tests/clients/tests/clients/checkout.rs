@@ -23,4 +23,9 @@ async fn the_shop_ships_one_order_and_cancels_the_other_and_its_view_can_be_buil
             "{output}"
         );
     }
+    // The numbers that the database has come again.
+    nodes[0].client().await.call("DELETE /v1/streams/shop").await;
+    let database = lab.folder().join("shop.db").display().to_string();
+    let output = python("checkout.py", &[&nodes[0].url(), &database]).await;
+    assert!(output.ends_with(&format!("declined\n{ROWS}")), "{output}");
 }

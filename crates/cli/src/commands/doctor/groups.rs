@@ -26,7 +26,7 @@ pub(super) fn check(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
     let slow = with(&|metrics| used(metrics) >= RETENTION_USED);
     let idle = with(&|metrics| metrics.workers == 0 && metrics.pending > 0);
     let lost = with(&|metrics| metrics.deleted > 0);
-    let dead = with(&|metrics| metrics.dead > 0);
+    let dead = with(&|metrics| metrics.dead > 0 || metrics.dead_kept.is_some());
     let named = |groups: &[&str], problem: &str| format!("{}: {problem}", groups.join(", "));
     if !nearly_over.is_empty() {
         let found = named(&nearly_over, "messages are about to be deleted before they are done");
@@ -84,6 +84,7 @@ mod tests {
         for (metrics, verdict, words) in [
             (json!({"pending": 7}), Verdict::Ok, "without problems: 1"),
             (json!({"dead": 1}), Verdict::Warning, "dead letters"),
+            (json!({"dead_kept": 1}), Verdict::Warning, "dead letters"),
             (
                 json!({"retention_used": 0.5}),
                 Verdict::Warning,

@@ -51,7 +51,7 @@ pub(in crate::commands) fn gap_text(gap: &Gap) -> String {
         "backlog_overrun" => "the node no longer keeps them",
         "restarted" => "the node has restarted and forgotten them",
         "unverified" => "they arrived with a wrong signature",
-        "unreachable" => "the node could not be asked for them",
+        "unreachable" => "the node could not be asked for them, or the time of the message in `--from id:` is unknown",
         "storage" => "the files of that node are damaged",
         other => &printable(other),
     };

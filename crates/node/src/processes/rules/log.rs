@@ -123,11 +123,8 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// The number of the run for an event of a stream.
-    pub(crate) fn run_of(&self, source: StreamId, event: u64) -> u64 {
-        if source != self.source {
-            return self.base + self.after + event;
-        }
+    /// The number of the run for an event.
+    pub(crate) fn run_of(&self, event: u64) -> u64 {
         let earlier = self.earlier_bases.iter().find(|(through, _)| event <= *through);
         earlier.map_or(self.base, |(_, base)| *base) + event
     }

@@ -403,19 +403,18 @@ proptest! {
 fn events_whose_numbers_are_given_again_get_runs_of_their_own() {
     let mut batch = Batch::new(&name("p"), 0, Timestamp::from_millis(0));
     let mut runs = Replay::default().finish(&definition(1, &[Undo::ByWorker]), &mut batch);
-    let runs_of = |runs: &Runs, source, events: [u64; 4]| events.map(|event| runs.position.run_of(source, event));
+    let runs_of = |runs: &Runs, events: [u64; 4]| events.map(|event| runs.position.run_of(event));
     runs.pass(8);
     assert!(!runs.on_page(SOURCE, 8, None));
     assert!(runs.on_page(SOURCE, 5, None));
-    assert_eq!(runs_of(&runs, SOURCE, [1, 5, 6, 7]), [1, 5, 9, 10]);
+    assert_eq!(runs_of(&runs, [1, 5, 6, 7]), [1, 5, 9, 10]);
     runs.pass(9);
     assert!(runs.on_page(SOURCE, 7, None));
-    assert_eq!(runs_of(&runs, SOURCE, [5, 6, 7, 8]), [5, 9, 10, 13]);
+    assert_eq!(runs_of(&runs, [5, 6, 7, 8]), [5, 9, 10, 13]);
     runs.pass(8);
     assert!(runs.on_page(SOURCE, 3, None));
-    assert_eq!(runs_of(&runs, SOURCE, [1, 3, 4, 6]), [1, 3, 14, 16]);
+    assert_eq!(runs_of(&runs, [1, 3, 4, 6]), [1, 3, 14, 16]);
     let again = StreamId(SOURCE.0 + 1);
-    assert_eq!(runs_of(&runs, again, [1, 2, 3, 4]), [14, 15, 16, 17]);
     assert!(runs.on_page(again, 0, None));
-    assert_eq!(runs_of(&runs, again, [1, 2, 3, 4]), [14, 15, 16, 17]);
+    assert_eq!(runs_of(&runs, [1, 2, 3, 4]), [14, 15, 16, 17]);
 }

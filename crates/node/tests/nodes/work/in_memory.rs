@@ -268,6 +268,7 @@ async fn dead_letters_of_jobs_in_memory_survive_a_stop_and_end_with_their_group(
     node.shutdown().await;
     let node = lab.start("a", &[]).await;
     assert_eq!(letters(&node, &group).await.len(), 1);
+    assert_eq!(node.group_figures()[&group].dead_kept, Some(1));
     assert!(node.delete_group(&group));
     node.shutdown().await;
     let node = lab.start("a", &[]).await;
