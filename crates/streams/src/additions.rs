@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::republish::Republish;
 use crate::settings::is_default;
 
-/// Rules of a stream that JetStream can set; buckets use some of them. They are in the definition, so that every home follows them.
+/// Rules of a stream that JetStream can set; buckets use some of them. They are in the definition, so that every
+/// home follows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Additions {

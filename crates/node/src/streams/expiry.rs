@@ -1,6 +1,7 @@
 //! Has messages removed once they are too old, and appends markers for topics that become empty by age.
 //!
-//! A message with an age of its own has its end in a header, so a new home finds all of them in the log. Copies get the removals as purges.
+//! A message with an age of its own has its end in a header, so a new home finds all of them in the log. Copies get
+//! the removals as purges.
 
 use std::io;
 use std::sync::Arc;

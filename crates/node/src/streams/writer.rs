@@ -373,7 +373,7 @@ impl Writer {
                 && ages.is_bucket
                 && ages.has_limit()
             {
-                self.end_key(stream, settings, group, (&draft.topic, expected), now)?;
+                self.end_key(stream, settings, group, (draft, expected), now)?;
             }
         }
         if let Some(limit) = settings
@@ -463,22 +463,24 @@ impl Writer {
     }
 
     /// Lets a key count as absent for a condition that expects this revision, if its newest message is too old, or is a
-    /// marker of which the publisher need not know. A value that has no marker yet gets it first.
+    /// marker of which the publisher need not know. Before the `next` value, one that has ended gets its marker.
     fn end_key(
         &mut self,
         stream: &Arc<Stream>,
         settings: &StreamSettings,
         group: &mut Group,
-        (topic, expected): (&Topic, u64),
+        (next, expected): (&Draft, u64),
         now: Duration,
     ) -> Result<(), AppendError> {
+        let topic = &next.topic;
         let newest = stream.stored_on(topic, group.numbering.newest(topic).number);
         let Some(newest) = newest.map_err(|err| stream.storage_error(err))? else {
             return Ok(());
         };
         let ages = stream.with_state(|state| state.ages);
         if ages.hides(&newest, group.time) {
-            if let Some(marker) = ages.marker_for(&newest, group.time) {
+            let marker = ages.marker_for(&newest, group.time);
+            if let Some(marker) = marker.filter(|_| sets_value(next.headers.view())) {
                 let (append, bytes) = marker_append(marker, topic.clone(), Expect::Any, group.time);
                 self.accept(stream, settings, group, append, (bytes, now))?;
             }
