@@ -90,6 +90,9 @@ pub const ORIGIN: &str = "origin-id";
 /// Header with which an appended message is published on its topic: `STREAM/NUMBER`. An append with this header is
 /// refused.
 pub const APPENDED_AS: &str = "appended-as";
+/// Header of a published message with a condition that nobody has checked, because its node knew no stream for it. No
+/// stream captures such a message.
+pub const UNCHECKED: &str = "unchecked-condition";
 /// Headers that a stream sets itself.
 const RESERVED_HEADERS: [&str; 3] = [STREAM_VERSION, ORIGIN, APPENDED_AS];
 

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bellwether::publishing::{Attempt, PublishedOnce};
 use bellwether::status::NotStored;
+use bellwether::streams::UNCHECKED;
 use bellwether::{Instance, MessageId, PublishError};
 use bellwether_access::LimitExceeded;
 use bellwether_delivery::check_json_depth;
 
-use super::jetstream::expected_last;
+use super::jetstream::{expected_last, has_condition};
 use super::{Client, Hold, Outcome, Storing};
 use crate::fault::{Fault, Quoted};
 use crate::jetstream::error::ApiError;
@@ -122,7 +123,14 @@ impl Client {
             self.send_no_responders(message.subject, reply);
             return Ok(self.acknowledge());
         }
-        let draft = self.drafts.complete(message.payload);
+        let (mut draft, mut marked) = (self.drafts.complete(message.payload), None);
+        // A node that has just started may not know the stream yet. Its home would add the message without the condition.
+        if stream.is_none() && has_condition(message) {
+            let marked = marked.insert(draft.clone());
+            let pushed = marked.headers.push(UNCHECKED, "true");
+            pushed.map_err(|err| Fault::not_published(message.subject, &err.to_string()))?;
+            draft = marked;
+        }
         let node = &self.server.node;
         let published = match newest_seen {
             Some(seen) => node.publish_after(instance, draft, seen),

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bellwether::streams::{Append, Bucket, Expect, ReadStream, StreamName};
-use bellwether::{Instance, Pattern};
+use bellwether::{Delivery, Instance, Pattern};
 use bellwether_message::bucket::sets_value;
+use bellwether_tests::deadline::soon;
 use bellwether_tests::embedded::{draft, wait_until_linked};
 use bellwether_tests::json::{AssertHas, with};
 use serde_json::{Value, json};
@@ -201,6 +202,35 @@ async fn a_stream_has_only_messages_since_it_was_created() {
     for _ in 0..6 {
         assert_eq!(wire.message().await.payload, "new");
     }
+}
+
+/// A node that has just started is in the same position: the stream exists, and it does not know that.
+#[tokio::test]
+async fn a_condition_that_no_node_has_checked_keeps_its_message_out_of_streams() {
+    let server = TestServer::single().await;
+    let mut wire = asking(&server).await;
+    wire.carry_out("SUB events.orders.> 1\r\n").await;
+    let block = "NATS/1.0\r\nNats-Expected-Last-Subject-Sequence: 7\r\n\r\n";
+    let pattern = [Pattern::new("orders:*").unwrap()];
+    let (mut published, _) = server.node.subscribe(Instance::Events, pattern).await.unwrap();
+    wire.send(&format!("HPUB events.orders.1 {0} {0}\r\n{block}\r\n", block.len()))
+        .await;
+    assert_eq!(wire.message().await.header("unchecked-condition"), Some("true"));
+    let Some(Delivery::Message(unchecked)) = soon("the message", published.next()).await else {
+        panic!("the message is published")
+    };
+
+    wire.carry_out("UNSUB 1\r\n").await;
+    wire.create_orders(json!({"subjects": ["events.orders.>"]})).await;
+    server.node.publish(Instance::Events, &unchecked.to_draft()).unwrap();
+    let plain = server
+        .node
+        .publish(Instance::Events, &draft("orders:2", "plain"))
+        .unwrap();
+    let orders = StreamName::new("ORDERS").unwrap();
+    server.node.streams().captured(&orders, &plain).await.unwrap();
+    let info = wire.ask("STREAM.INFO.ORDERS", &Value::Null).await;
+    assert_eq!(info["state"]["messages"], 1, "{info}");
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::{PAUSE, State, StoredPosition};
 use crate::streams::queue::{Answered, Waiting};
 use crate::streams::stream::Stream;
-use crate::streams::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION};
+use crate::streams::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
 
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
@@ -161,7 +161,8 @@ impl Stream {
         let settings = self.settings();
         let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
         for message in messages {
-            if !message.has_headers() || !self.is_appended(message, &mut homes).await {
+            let is_unchecked = || message.head().headers().get(UNCHECKED).is_some();
+            if !message.has_headers() || !(is_unchecked() || self.is_appended(message, &mut homes).await) {
                 others.push(message);
             }
         }
