@@ -1,7 +1,41 @@
 //! Why nodes cannot join their mesh, as one node sees it.
 
+use std::net::SocketAddr;
+
 use bellwether_client::Client;
 use serde::Deserialize;
+
+/// What keeps a node from its mesh, beside its seeds.
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Joining {
+    /// Why other hosts cannot reach the node.
+    pub(crate) address_problem: Option<String>,
+    pub(crate) missing_members: Vec<MissingMember>,
+}
+
+/// A remembered member that is absent, and has not left.
+#[derive(Debug, Deserialize)]
+pub(crate) struct MissingMember {
+    pub(crate) node: String,
+    pub(crate) address: SocketAddr,
+    pub(crate) zone: Option<String>,
+    problem: Option<String>,
+}
+
+impl Joining {
+    /// Asks the node. Empty for nodes of earlier versions.
+    pub(crate) async fn of(client: &Client) -> Self {
+        client.get("/v1/joining").await.unwrap_or_default()
+    }
+
+    /// Describes the missing members.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = String> {
+        self.missing_members.iter().map(|member| match &member.problem {
+            Some(problem) => format!("{}: {problem}", member.node),
+            None => format!("{} at {}", member.node, member.address),
+        })
+    }
+}
 
 /// Describes the nodes that were refused lately because another one has their name.
 pub(crate) async fn names(client: &Client) -> Vec<String> {

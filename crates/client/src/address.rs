@@ -49,15 +49,16 @@ impl NodeAddress {
     /// Whether others can read requests to the node: the node is neither on this host nor reached over TLS. Any host
     /// name other than `localhost` counts as another host.
     pub fn is_readable_on_the_way(&self) -> bool {
-        match &self.0 {
-            Socket::Unix(_) | Socket::Tcp { tls: true, .. } => false,
-            Socket::Tcp { host, .. } => {
-                let is_loopback = host
-                    .parse()
-                    .is_ok_and(|address: std::net::IpAddr| address.is_loopback());
-                !is_loopback && !host.eq_ignore_ascii_case("localhost")
-            }
-        }
+        !matches!(self.0, Socket::Tcp { tls: true, .. }) && !self.is_on_this_host()
+    }
+
+    /// Whether the address is a Unix socket, a loopback address or `localhost`.
+    pub fn is_on_this_host(&self) -> bool {
+        let Socket::Tcp { host, .. } = &self.0 else { return true };
+        let is_loopback = host
+            .parse()
+            .is_ok_and(|address: std::net::IpAddr| address.is_loopback());
+        is_loopback || host.eq_ignore_ascii_case("localhost")
     }
 
     /// The path of the Unix socket, if it is one.

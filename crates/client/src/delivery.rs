@@ -52,6 +52,9 @@ pub struct Subscribed {
     /// For people: patterns that are certainly mistakes, such as `orders.*`, with corrections.
     #[serde(default)]
     pub warning: Option<String>,
+    /// Zones of the mesh from which no messages arrive at present. Their nodes are not counted.
+    #[serde(default)]
+    pub unreached_zones: Vec<String>,
 }
 
 impl Subscribed {

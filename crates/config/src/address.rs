@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
-use bellwether_protocol::address::{canonical, of_localhost};
+use bellwether_protocol::address::{DEFAULT_PORT, canonical, of_localhost, with_port};
 
 use super::error::ConfigError;
 use super::origin::Setting;
@@ -39,6 +39,9 @@ pub enum AddressProblem {
     /// Digits and dots that are not an IPv4 address.
     #[error("the host is not an IPv4 address")]
     Ipv4,
+    /// Text with a slash that is not a subnet.
+    #[error("a subnet is an IP address and a number of bits, such as 10.0.0.0/8 or fd00::/8")]
+    Subnet,
     /// An address to dial that is unspecified: `0.0.0.0` or `[::]`.
     #[error("an unspecified address cannot be dialed")]
     Unspecified,
@@ -96,6 +99,11 @@ fn sockets(setting: impl Fn() -> Setting, text: &str) -> Result<(SocketAddr, Vec
 
 /// Checks the syntax of a seed. Host names are not resolved, because a seed may start later than this node.
 pub(super) fn check_seed(text: &str) -> Result<(), AddressProblem> {
+    check_dialable(&with_port(text, DEFAULT_PORT))
+}
+
+/// Checks the syntax of an address to dial, with its port.
+pub(super) fn check_dialable(text: &str) -> Result<(), AddressProblem> {
     match host_and_port(text)? {
         (_, 0) => Err(AddressProblem::Port),
         (Host::Ip(ip), _) if ip.is_unspecified() => Err(AddressProblem::Unspecified),
@@ -127,13 +135,16 @@ fn host_and_port(text: &str) -> Result<(Host<'_>, u16), AddressProblem> {
             (host_name_or_ipv4(host)?, port)
         }
     };
+    Ok((host, self::port(port)?))
+}
+
+pub(super) fn port(port: &str) -> Result<u16, AddressProblem> {
     if port.is_empty() {
         return Err(AddressProblem::PortMissing);
     }
     // `parse` alone would accept `+1`.
     let digits = port.bytes().all(|byte| byte.is_ascii_digit());
-    let port = port.parse().ok().filter(|_| digits).ok_or(AddressProblem::Port)?;
-    Ok((host, port))
+    port.parse().ok().filter(|_| digits).ok_or(AddressProblem::Port)
 }
 
 fn host_name_or_ipv4(host: &str) -> Result<Host<'_>, AddressProblem> {
@@ -181,11 +192,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_a_host_or_an_address_with_a_port() {
+    fn a_seed_is_a_host_or_an_address_with_or_without_a_port() {
         let longest_label = format!("{}:1", "a".repeat(LABEL_BYTES_MAX));
         let longest_name = format!("{}a:1", "a.".repeat(HOST_BYTES_MAX / 2));
         for seed in [
             "node-1:7400",
+            "node-1",
+            "10.0.0.1",
+            "[::1]",
             "db_1:1",
             "a.example.org.:65535",
             "10.0.0.1:7400",
@@ -205,10 +219,10 @@ mod tests {
         let long_label = format!("{}:1", "a".repeat(64));
         let long_name = format!("{}a:1", "a.".repeat(127));
         for (seed, problem) in [
-            ("", AddressProblem::PortMissing),
-            ("node-1", AddressProblem::PortMissing),
+            ("", AddressProblem::HostMissing),
+            ("7400", AddressProblem::Ipv4),
             ("node-1:", AddressProblem::PortMissing),
-            ("[::1]", AddressProblem::PortMissing),
+            ("fd00::1", AddressProblem::Brackets),
             ("node-1:0", AddressProblem::Port),
             ("node-1:65536", AddressProblem::Port),
             ("node-1:+1", AddressProblem::Port),

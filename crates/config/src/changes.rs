@@ -48,7 +48,8 @@ impl Config {
         // Switching TLS on or off needs a restart, another certificate does not.
         let toggles_tls = self.tls.is_some() != newer.tls.is_some();
         for definition in NODE.iter().filter(|definition| definition.key != "secret_file") {
-            let differs = self.shown(definition) != newer.shown(definition);
+            let differs = self.shown(definition) != newer.shown(definition)
+                || definition.key == "listen" && self.toggles_listen(newer);
             let at_restart = definition.options.at_restart || definition.key.starts_with("tls_") && toggles_tls;
             changes.add(definition.key, differs, at_restart);
         }
@@ -75,6 +76,7 @@ impl Config {
         let mut applied = newer.clone();
         keep(NODE, &mut applied, self);
         applied.on_localhost.clone_from(&self.on_localhost);
+        applied.choices.clone_from(&self.choices);
         for (applied, current) in applied.instances.iter_mut().zip(&self.instances) {
             keep(INSTANCE, applied, current);
         }

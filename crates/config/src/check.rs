@@ -207,10 +207,6 @@ impl Config {
                 setting: self.origins.setting("advertise"),
                 address,
             }),
-            None if unspecified(&self.listen) => Err(ConfigError::AdvertiseMissing {
-                setting: self.origins.setting("listen"),
-                listen: self.listen,
-            }),
             _ => Ok(()),
         }
     }

@@ -192,6 +192,17 @@ pub enum ConfigError {
         address: String,
         source: io::Error,
     },
+    /// A name without a port in `listen` or `advertise` that is neither an interface nor a host.
+    #[error(
+        "{setting}: `{name}` is neither a host name that can be found, nor a network interface with an address; this \
+         host has: {}",
+        interfaces.join(", ")
+    )]
+    UnknownName {
+        setting: Setting,
+        name: String,
+        interfaces: Vec<String>,
+    },
     /// A path that begins with `~`, for which there is no directory.
     #[error("{setting}: {problem}")]
     Home { setting: Setting, problem: HomeError },
@@ -202,7 +213,7 @@ pub enum ConfigError {
         /// The address given: unspecified, or with port 0.
         address: SocketAddr,
     },
-    /// The node listens on every address, and has none to advertise.
+    /// Not returned: a node that listens on every address chooses the one to advertise. For programs that name it.
     #[error(
         "{setting} is {listen}, every address of this host, so name the one for other nodes: --advertise IP:PORT, \
          BELLWETHER_ADVERTISE or `advertise` in the file"

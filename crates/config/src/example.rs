@@ -62,6 +62,7 @@ pub const EXAMPLE: &str = match std::str::from_utf8(&TEXT) {
     Err(_) => panic!("the parts are UTF-8"),
 };
 
+#[expect(clippy::large_const_arrays, reason = "it is used once, by reference")]
 const TEXT: [u8; BYTES] = joined();
 
 const BYTES: usize = {

@@ -68,19 +68,24 @@ layer! {
         flag: flag("zone", "NAME", "Zone of this node, for a mesh over several sites [default: none]"),
     };
 
-    /// UDP address for other nodes, IP:PORT or HOST:PORT. The default accepts this host only; any other address needs a
-    /// secret. `localhost`, here and below, means both 127.0.0.1 and ::1; [::] means every address, IPv4 and IPv6.
+    /// UDP address for other nodes: IP:PORT or HOST:PORT, an interface (eth0) or a subnet (10.0.0.0/8); without a port,
+    /// it is 7400. Default: the private address from which this host reaches its seeds; without a seed on another host,
+    /// this host only. Any other address needs a secret. `localhost`, here and below, means both 127.0.0.1 and ::1; [::]
+    /// means every address, IPv4 and IPv6.
     listen: String = "127.0.0.1:7400" => listen {
         at_restart: true,
-        flag: flag("listen", "ADDRESS", "UDP address to listen on for other nodes [default: 127.0.0.1:7400]"),
+        flag: flag("listen", "ADDRESS", "UDP address, interface or subnet to listen on for other nodes; with a seed on \
+            another host, the node chooses one [default: 127.0.0.1:7400]"),
     };
 
-    /// The address that other nodes dial, if it differs from the listen address: behind NAT, in a container, or when
-    /// listening on every address (0.0.0.0). Default: the listen address.
+    /// The address that other nodes dial, if it differs from the listen address: behind NAT, or in a container. Also an
+    /// interface or a subnet. Default: the listen address; when listening on every address (0.0.0.0), the address from
+    /// which this host reaches its seeds, or else its only private one.
     advertise: String = "192.0.2.10:7400" => advertise {
         at_restart: true,
         unset: "the listen address",
-        flag: flag("advertise", "ADDRESS", "Address that other nodes dial [default: the listen address]"),
+        flag: flag("advertise", "ADDRESS", "Address, interface or subnet that other nodes dial \
+            [default: the listen address, or one of this host]"),
     };
 
     /// TCP address for HTTP clients, or "off". The default accepts this host only, because without a table [access]
@@ -153,7 +158,7 @@ layer! {
     /// Needs a secret.
     seeds: Vec<String> = [] => seeds {
         at_restart: true,
-        flag: flag("seed", "ADDRESS", "Address of another node to join, `host:port`; repeatable, or a list with commas"),
+        flag: flag("seed", "ADDRESS", "Address of another node to join, `host` or `host:port`; repeatable, or a list with commas"),
     };
 
     /// File with the cluster secret, at least 32 characters, the same on every node. To create one:

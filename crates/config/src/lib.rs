@@ -36,6 +36,7 @@ mod integration;
 mod layer;
 mod limits;
 mod listeners;
+mod mesh_addresses;
 mod origin;
 mod secrets;
 mod show;
@@ -50,6 +51,8 @@ use bellwether_access::Limits;
 #[doc(inline)]
 pub use bellwether_broker::{InstanceSettings, Overflow, Storage};
 use bellwether_message::{Instance, NodeId};
+#[doc(hidden)]
+pub use bellwether_protocol::address::{DEFAULT_PORT, with_port};
 
 pub use self::access::{AccessLayer, AccessProblem, AccessSettings, PrincipalLayer};
 pub use self::address::AddressProblem;
@@ -68,6 +71,7 @@ pub use self::layer::Layer;
 use self::layer::NODE;
 use self::limits::LIMITS;
 pub use self::listeners::{DoorProblem, NatsAdvertise, TlsFiles};
+use self::mesh_addresses::Choices;
 pub use self::origin::{Origin, Origins, Setting};
 pub use self::secrets::{SecretSource, Secrets, read_secret_lines, refused_secret_mode};
 pub use self::thresholds::{ThresholdLayer, ThresholdProblem};
@@ -78,7 +82,7 @@ pub type IntegrationLayer = TableLayer;
 pub type LimitsLayer = TableLayer;
 
 /// Default UDP address for other nodes: this host only.
-pub const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 7400));
+pub const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, DEFAULT_PORT));
 /// Default TCP address for HTTP clients, for nodes started from a configuration: this host only.
 pub const DEFAULT_HTTP: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 7480));
 
@@ -102,10 +106,13 @@ pub struct Config {
     /// other zones through relays. Default `None`: the node is linked with all nodes.
     pub zone: Option<String>,
     /// UDP address for other nodes. Default [`DEFAULT_LISTEN`]. Any address but loopback needs
-    /// [`secrets`](Self::secrets), and an unspecified one also [`advertise`](Self::advertise). Port 0 takes a free
-    /// port. See also [`second_address`](Self::second_address).
+    /// [`secrets`](Self::secrets). Port 0 takes a free port. See also [`second_address`](Self::second_address).
+    ///
+    /// If the settings name an interface or a subnet, this is an unspecified address. If they name nothing and a seed is
+    /// on another host, it is the default. In both cases the node chooses its address when it starts.
     pub listen: SocketAddr,
-    /// The address that other nodes dial, neither unspecified nor with port 0. Default `None`: the listen address.
+    /// The address that other nodes dial, neither unspecified nor with port 0. Default `None`: the listen address or,
+    /// if that is unspecified, the address from which the host reaches the seeds, or else its only private one.
     pub advertise: Option<SocketAddr>,
     /// TCP address for HTTP clients; `None` disables the listener. Default [`DEFAULT_HTTP`] from [`Config::resolve`],
     /// `None` from [`Config::new`].
@@ -130,7 +137,7 @@ pub struct Config {
     /// Limits of each principal that has none of its own.
     pub limits: Limits,
     /// Addresses at which to find the first members: `host:port`, `ip:port` or `[ipv6]:port`, resolved at every
-    /// attempt. They need [`secrets`](Self::secrets). Default none.
+    /// attempt. Without a port, it is 7400. They need [`secrets`](Self::secrets). Default none.
     pub seeds: Vec<String>,
     /// Directory for state that must survive a restart. Default `None`: see [`default_data_dir`].
     pub data_dir: Option<PathBuf>,
@@ -159,6 +166,7 @@ pub struct Config {
     pub integration: IntegrationSettings,
     /// The keys of the listeners that were given as `localhost`.
     on_localhost: Vec<&'static str>,
+    choices: Choices,
     /// Where each setting was given. Settings without an entry are defaults or were set by the program.
     origins: Origins,
 }
@@ -195,6 +203,7 @@ impl Config {
             version: env!("CARGO_PKG_VERSION"),
             integration: IntegrationSettings::default(),
             on_localhost: Vec::new(),
+            choices: Choices::default(),
             origins: Origins::default(),
         }
     }
@@ -225,11 +234,7 @@ impl Config {
         layer.limits.apply(LIMITS, &mut limits, |key| origins.setting(key))?;
         config.limits = limits.over(&config.limits);
         layer.apply(NODE, &mut config, |key| origins.setting(key))?;
-        if let Some(text) = layer.listen {
-            config.listen = address::socket(|| origins.setting("listen"), &text)?;
-        }
-        let advertise = |text: String| address::advertised(|| origins.setting("advertise"), &text, config.listen);
-        config.advertise = layer.advertise.map(advertise).transpose()?;
+        config.take_mesh_addresses(&mut layer, &origins)?;
         for (instance, layer) in layer.instances {
             layer.resolve(instance, &mut config.instances[instance.index()], &origins)?;
         }

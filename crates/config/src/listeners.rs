@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-use bellwether_protocol::address::of_localhost;
+use bellwether_protocol::address::{DEFAULT_PORT, of_localhost, with_port};
 use bellwether_text::excerpt;
 
 use super::address::{self, AddressProblem};
@@ -88,7 +88,10 @@ pub enum DoorProblem {
 /// The keys of the listeners that a layer gives as `localhost`.
 pub(super) fn on_localhost(layer: &Layer) -> Vec<&'static str> {
     let listeners = [("listen", &layer.listen), ("http", &layer.http), ("nats", &layer.nats)];
-    let is_localhost = |text: &Option<String>| text.as_deref().and_then(of_localhost).is_some();
+    let is_localhost = |text: &Option<String>| {
+        text.iter()
+            .any(|text| of_localhost(&with_port(text, DEFAULT_PORT)).is_some())
+    };
     let named = listeners.into_iter().filter(|(_, text)| is_localhost(text));
     named.map(|(key, _)| key).collect()
 }
@@ -153,7 +156,7 @@ impl Config {
             return Err(listener_error(self.origins.setting(key), problem));
         }
         if let NatsAdvertise::Address(text) = &self.nats_advertise {
-            address::check_seed(text).map_err(|problem: AddressProblem| ConfigError::Address {
+            address::check_dialable(text).map_err(|problem: AddressProblem| ConfigError::Address {
                 setting: self.origins.setting("nats_advertise"),
                 address: text.clone(),
                 problem,

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use bellwether_access::{ANONYMOUS, Grant, Permission, Principal};
 use bellwether_message::Instance;
+use bellwether_protocol::own_address::Choice;
 
 use super::Config;
 use super::definition::{Definition, Value};
@@ -12,6 +13,7 @@ use super::instance::{INSTANCE, instance_key};
 use super::integration::{INTEGRATION, tables};
 use super::layer::NODE;
 use super::limits::LIMITS;
+use super::mesh_addresses::network_text;
 use super::origin::Origin;
 use super::thresholds::{THRESHOLD, threshold_key};
 
@@ -27,6 +29,9 @@ impl Config {
         for definition in NODE {
             match definition.key {
                 "secret_file" => lines.secrets(),
+                "listen" if self.follows_seeds() => {
+                    lines.comment("listen: the private address from which this host reaches its seeds");
+                }
                 key => lines.setting(definition, self.shown(definition), key),
             }
         }
@@ -47,8 +52,16 @@ impl Config {
     }
 
     /// The value of a key above the tables. A listener is shown as it was given, so that `localhost` remains both of
-    /// its addresses.
+    /// its addresses, and a network is not replaced by its present address.
     pub(super) fn shown(&self, definition: &Definition<Self>) -> Option<Value> {
+        let addresses = self.address_settings();
+        match (definition.key, addresses.listen_choice, addresses.advertise_in) {
+            ("listen", Some(Choice::In(network)), _) => {
+                return Some(Value::Text(network_text(&network, Some(self.listen.port()))));
+            }
+            ("advertise", _, Some((network, port))) => return Some(Value::Text(network_text(&network, port))),
+            _ => {}
+        }
         match self.second_address(definition.key) {
             Some(address) => Some(Value::Text(format!("localhost:{}", address.port()))),
             None => definition.read(self),

@@ -8,6 +8,7 @@ mod file_layer;
 mod integration_settings;
 mod layer_merging;
 mod listener_settings;
+mod mesh_addresses;
 mod threshold_settings;
 mod toml_output;
 mod validation;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bellwether::catalogue::severity::Severity;
+use bellwether::status::ZoneName;
 use bellwether::subscriptions::{ResumeToken, SubscriptionScope};
 use bellwether::{Delivery, Instance, LiveReport, Node, Pattern};
 use bellwether_access::{Caller, Denied, Session};
@@ -30,8 +31,8 @@ enum State {
     Open(OpenSubscription),
 }
 
-/// The nodes on which a subscription is live. Its JSON has the fields of the [`LiveReport`], and `warning` if there is
-/// one.
+/// The nodes on which a subscription is live. Its JSON has the fields of the [`LiveReport`], and the others if they say
+/// anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Subscribed {
     /// The nodes.
@@ -41,11 +42,18 @@ pub struct Subscribed {
     /// first report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// Zones of the mesh from which no messages arrive at present. Their nodes are not counted. Only in the first report.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreached_zones: Vec<ZoneName>,
 }
 
 impl From<LiveReport> for Subscribed {
     fn from(report: LiveReport) -> Self {
-        Self { report, warning: None }
+        Self {
+            report,
+            warning: None,
+            unreached_zones: Vec::new(),
+        }
     }
 }
 
@@ -91,7 +99,17 @@ impl ClientSubscription {
         if has_tokens {
             open.track_position(&node, &from);
         }
-        Ok((Self(State::Open(open)), Subscribed { report, warning }))
+        let mut zones = node.other_zones();
+        zones.retain(|zone| filter.scope != SubscriptionScope::Zone && !matches!(&*zone.state, "up" | "stopped"));
+        let unreached_zones = zones.into_iter().map(|zone| zone.zone).collect();
+        Ok((
+            Self(State::Open(open)),
+            Subscribed {
+                report,
+                warning,
+                unreached_zones,
+            },
+        ))
     }
 
     /// Subscribes while it is polled. Its first event is the outcome.

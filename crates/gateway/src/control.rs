@@ -6,13 +6,13 @@
 use axum::response::Response;
 use bellwether::NodeId;
 use bellwether_delivery::{Reason, Refusal};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::api::Api;
 use crate::client::Client;
-use crate::request::Call;
+use crate::request::{Call, query_flag};
 use crate::response::json;
 use crate::routes::list_routes;
 
@@ -35,9 +35,10 @@ list_routes! {
 
     /// Leave the mesh at once and stop
     /// Does not wait for clients, and at most one second for peers.
+    /// ?forget boolean - for good: the node and its members drop each other's addresses
     /// 200 {unconfirmed: text (b)[], lost?: count} - stopped; the nodes that had not confirmed everything when the time was
     ///   up, and the number of waiting messages that could not be written to the data directory, if any
-    POST "/v1/leave" leave = leave, errors BadQuery NotControlled Stopping;
+    POST "/v1/leave" leave = leave, errors BadQuery NotControlled NotStored Stopping;
 
     /// Progress of a stop
     /// 200 {stage: 'running'|'telling_clients'|'handing_over'|'stopped', to? unconfirmed?: text (b)[]} - the stage, and
@@ -163,8 +164,26 @@ pub(crate) async fn drain(Call { api, client, .. }: Call) -> Result<Response, Re
     stop(&api, &client, Stop::Drain).await
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LeaveQuery {
+    forget: Option<String>,
+}
+
 /// Stops the node without draining it.
-pub(crate) async fn leave(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
+pub(crate) async fn leave(Call { api, client, query }: Call<LeaveQuery>) -> Result<Response, Refusal> {
+    if query_flag("forget", query.forget.as_deref())? {
+        client.may_administer()?;
+        // Otherwise its peers may not learn of it, and the data directory may belong to the next process.
+        if control(&api)?.is_stopping() {
+            return Err(stopping());
+        }
+        api.node.forget_members().await.map_err(|err| {
+            let words =
+                format!("the node goes on, since it cannot remove `members.json` from its data directory: {err}");
+            Refusal::new(Reason::NotStored, words)
+        })?;
+    }
     stop(&api, &client, Stop::Leave).await
 }
 

@@ -24,7 +24,7 @@ list_routes! {
     /// Whether the node has joined the mesh and is not stopping
     /// ?verbose text<5> - any value adds the result of each check
     /// 200 Readiness - ready
-    /// 503 Readiness - not joined yet, or stopping
+    /// 503 Readiness - not joined yet, without its address, or stopping
     /// Readiness = {ready: boolean, waiting_for?: text, checks?: {name found: text, ok: boolean}[]}
     GET "/readyz" readyz = readyz;
 }

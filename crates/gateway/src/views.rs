@@ -25,7 +25,7 @@ list_routes! {
 
     /// The other zones, and the lines to them
     /// 200 OtherZone[] - all of them; none if the node has no zone
-    /// OtherZone = {zone: text (fra1), state: 'up'|'connecting'|'unreachable'|'stopped',
+    /// OtherZone = {zone: text (fra1), state: 'up'|'connecting'|'unreachable'|'stopped', never_reached: boolean,
     ///   away_ms nodes nodes_up round_trip_us: count, relay remote_relay: text|null, received_bytes: {*: count},
     ///   slow: Instance[], duplicates: text[], reason: text (no_answer)|null, problem: text}
     GET "/v1/zones" zones = zones;
@@ -34,6 +34,11 @@ list_routes! {
     /// 200 Seed[] - all of them
     /// Seed = {seed: text (node-1:7400), addresses: text[], reason: text (no_answer)|null, problem: text}
     GET "/v1/seeds" seeds = seeds;
+
+    /// What keeps the node from its mesh, beside its seeds
+    /// 200 {address_problem: text|null, missing_members: {node address: text, zone? problem?: text}[]} - why other hosts
+    ///   cannot reach it, and the remembered members that it looks for
+    GET "/v1/joining" joining = joining;
 
     /// The ten instances, their counters and limits
     /// 200 InstanceInfo[] - all of them
@@ -99,6 +104,14 @@ pub(crate) async fn zones(State(api): State<Api>, client: Client) -> Result<Resp
 pub(crate) async fn seeds(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
     client.may_look()?;
     Ok(json(&api.node.seeds()))
+}
+
+pub(crate) async fn joining(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
+    client.may_look()?;
+    let (problem, missing) = (api.node.address_problem(), api.node.missing_members());
+    Ok(json(
+        &serde_json::json!({"address_problem": problem, "missing_members": missing}),
+    ))
 }
 
 /// The keys on this node and on the other members, by ids that reveal nothing about the secrets.

@@ -1,7 +1,7 @@
 //! Reasons for closing a connection: application codes of QUIC, each with a name for the log.
 
 use bellwether_message::named;
-use quinn::{Connection, ConnectionError, VarInt};
+use quinn::{Connection, ConnectionClose, ConnectionError, TransportErrorCode, VarInt};
 
 named! {
     /// Why a node closes a connection. Peers know the reasons by their position: a new one comes last.
@@ -32,6 +32,22 @@ named! {
         /// peer may connect again at once.
         KeyRemoved = "key_removed",
     }
+}
+
+/// Sent with [`Close::Leaving`] in place of its name by a node that must not be dialed back into the mesh.
+pub(crate) const FOR_GOOD: &str = "leaving_for_good";
+
+/// Whether the other end has closed a connection because it leaves for good.
+pub(crate) fn is_for_good(error: &ConnectionError) -> bool {
+    matches!(error, ConnectionError::ApplicationClosed(close) if close.reason == FOR_GOOD)
+}
+
+/// Whether a dialer has given up before its hello, as members do: a firewall drops the answers to its port, or it has
+/// looked for another zone at an address that several sites use. A dialer with another secret sends an alert of TLS.
+pub(crate) fn is_given_up(error: &ConnectionError) -> bool {
+    let is_aborted = |close: &ConnectionClose| close.error_code == TransportErrorCode::APPLICATION_ERROR;
+    matches!(error, ConnectionError::ConnectionClosed(close) if is_aborted(close))
+        || Close::of(error) == Some(Close::Gone)
 }
 
 impl Close {

@@ -85,7 +85,7 @@ async fn connect(shared: &Shared, link: &Link, node: Option<&NodeId>, lane: Lane
     };
     let dial = shared.dial_limits.begin().await;
     let begun = Instant::now();
-    let (connecting, unrelated) = shared.endpoints.connect(lane, link.address, &name)?;
+    let handshake = shared.endpoints.connect(lane, link.address, &name)?;
     // Only the urgent lane is dialed again because the peer runs. While it is up, nothing takes a notification that
     // is left in the link, and because of it every dial of another lane to a distant peer would end early.
     let never = Notify::new();
@@ -93,13 +93,8 @@ async fn connect(shared: &Shared, link: &Link, node: Option<&NodeId>, lane: Lane
         Lane::Urgent => &link.dial_now,
         Lane::Events | Lane::Bulk => &never,
     };
-    let answer = dial.answer(connecting, link.distance(), dial_now).await;
-    let connection = answer
-        .ok_or(LinkError::NoAnswer)?
-        .map_err(|err| match unrelated.get() {
-            Some(node) => LinkError::Unrelated(node.clone()),
-            None => err.into(),
-        })?;
+    let answer = dial.answer(handshake.finish(), link.distance(), dial_now).await;
+    let connection = answer.ok_or(LinkError::NoAnswer)??;
     shared
         .dial_limits
         .record(begun.elapsed().saturating_sub(connection.rtt()));
@@ -157,7 +152,7 @@ pub(crate) async fn exchange_hello(
         cluster: shared.cluster.clone(),
         node: shared.own.node.to_string(),
         epoch: shared.own.epoch.0,
-        advertise: shared.advertise.to_string(),
+        advertise: shared.advertise().to_string(),
         link,
         lane: lane as u8,
         joined: shared.is_established(),
@@ -204,6 +199,12 @@ pub(crate) enum LinkError {
     Send(#[from] SendError),
 }
 
+impl From<(ConnectionError, Option<UnrelatedNode>)> for LinkError {
+    fn from((err, unrelated): (ConnectionError, Option<UnrelatedNode>)) -> Self {
+        unrelated.map_or(Self::Connection(err), Self::Unrelated)
+    }
+}
+
 impl LinkError {
     /// The code the peer closed with, if it did.
     pub(crate) fn close(&self) -> Option<Close> {
@@ -217,7 +218,9 @@ impl LinkError {
     /// Why the dial has failed, for an operator of this node, which belongs to `cluster`.
     pub(crate) fn failure(&self, cluster: &str) -> DialFailure {
         match self {
-            Self::NoAnswer | Self::Connection(ConnectionError::TimedOut) => DialFailure::NoAnswer,
+            Self::NoAnswer | Self::Connection(ConnectionError::TimedOut | ConnectionError::LocallyClosed) => {
+                DialFailure::NoAnswer
+            }
             Self::OtherZone => DialFailure::OtherZone,
             Self::Connect(err) => DialFailure::NoSocket(err.cause()),
             Self::Connection(reason) if is_busy(reason) => DialFailure::Busy,

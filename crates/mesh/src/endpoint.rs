@@ -1,33 +1,32 @@
-//! QUIC endpoints of a node: listening sockets, and one client socket per lane and address family.
+//! QUIC endpoints of a node: listening sockets, and sockets to dial from.
 
 mod bulk_window;
+mod dialing;
 mod transport;
 
-use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::lane::Lane;
+use bellwether_protocol::source_ports::{SourcePort, SourcePorts};
 use quinn::{
-    AsyncUdpSocket, ClientConfig, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, Incoming,
-    ServerConfig, VarInt,
+    ClientConfig, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, Incoming, ServerConfig, VarInt,
 };
 use quinn_proto::HashedConnectionIdGenerator;
-use socket2::{Domain, Protocol, Socket, Type};
 
+use self::dialing::DialingEndpoints;
 use self::transport::{MAX_PACKET, max_packet};
+use crate::close::Close;
+use crate::host::{SocketFactory, any_port_for};
 use crate::identity::{Identity, UnrelatedNode};
 use crate::socket::MeshSocket;
-use crate::tokio_socket::TokioSocket;
 use crate::unauthenticated::UnauthenticatedPeers;
 use crate::wakeups::Wakeups;
 
-/// Size in bytes of the kernel's socket buffers. With the defaults, loopback loses 3.5 % of the packets under load.
-const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
 /// Minimum interval between stateless resets of one endpoint. With quinn's default of 20 ms, a restarted node would
 /// reach only some of its peers' old connections at once.
 const RESET_INTERVAL: Duration = Duration::from_millis(1);
@@ -38,34 +37,6 @@ const MAX_INCOMING: usize = 256;
 /// The acceptor has to choose its congestion control before the handshake; nothing else depends on this.
 const LINE_ID: &[u8; 5] = b"bwzon";
 
-/// Creates UDP sockets. This is all that a simulated network has to replace.
-pub trait SocketFactory: Send + Sync + fmt::Debug {
-    /// Creates a socket bound to `bind`.
-    ///
-    /// # Errors
-    /// The error of the operating system.
-    fn socket(&self, bind: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>>;
-}
-
-/// Real UDP sockets on the current tokio runtime.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct UdpSockets;
-
-impl SocketFactory for UdpSockets {
-    fn socket(&self, bind: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        let socket = Socket::new(Domain::for_address(bind), Type::DGRAM, Some(Protocol::UDP))?;
-        // Best effort: the limits of an unprivileged process are net.core.{r,w}mem_max.
-        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
-        let _ = socket.set_send_buffer_size(SOCKET_BUFFER);
-        if bind.is_ipv6() && bind.ip().is_unspecified() {
-            // `[::]` also serves IPv4, whatever the system's default is (net.ipv6.bindv6only).
-            socket.set_only_v6(false)?;
-        }
-        socket.bind(&bind.into())?;
-        Ok(Arc::new(TokioSocket::new(UdpSocket::from(socket))?))
-    }
-}
-
 /// The endpoints of one node.
 #[derive(Debug)]
 pub(crate) struct QuicEndpoints {
@@ -73,11 +44,11 @@ pub(crate) struct QuicEndpoints {
     /// Replaced together with the keyring.
     identity: Mutex<Arc<Identity>>,
     /// Addresses that this node listens on, with the actual port.
-    listen: Vec<SocketAddr>,
+    listen: Mutex<Vec<SocketAddr>>,
     /// Taken out when the node stops, because dropping the last handle frees the port.
     servers: Mutex<Vec<Endpoint>>,
-    /// The client endpoint of each lane and address family. A socket of one family cannot reach addresses of the other.
-    clients: [[OnceLock<Endpoint>; 2]; Lane::ALL.len()],
+    clients: Mutex<DialingEndpoints>,
+    ports: Mutex<SourcePorts>,
     wakeups: Wakeups,
 }
 
@@ -99,9 +70,10 @@ impl QuicEndpoints {
         Ok(Self {
             sockets,
             identity: Mutex::new(Arc::new(identity)),
-            listen,
+            listen: Mutex::new(listen),
             servers: Mutex::new(servers),
-            clients: Default::default(),
+            clients: Mutex::default(),
+            ports: Mutex::default(),
             wakeups: wakeups.clone(),
         })
     }
@@ -112,8 +84,36 @@ impl QuicEndpoints {
     }
 
     /// Addresses that this node listens on, with the actual port. There is at least one.
-    pub(crate) fn listen(&self) -> &[SocketAddr] {
-        &self.listen
+    pub(crate) fn listen(&self) -> Vec<SocketAddr> {
+        self.listen.lock().clone()
+    }
+
+    /// Listens on another address in place of the first, and closes the connections from the sockets for dialing.
+    pub(crate) fn move_to(&self, listen: SocketAddr, unauthenticated: &Arc<UnauthenticatedPeers>) -> io::Result<()> {
+        if let Some(server) = self
+            .servers()
+            .first()
+            .filter(|_| self.listen().first() != Some(&listen))
+        {
+            let socket = Arc::new(MeshSocket::listening(
+                self.sockets.socket(listen)?,
+                unauthenticated.clone(),
+            ));
+            server.rebind_abstract(socket.clone())?;
+            // quinn keeps the previous socket until the new one has traffic, and the host may get that address back.
+            server.rebind_abstract(socket)?;
+            self.listen.lock().splice(..1, [listen]);
+        }
+        for client in self.clients.lock().take_all() {
+            client.close(Close::Gone.code(), Close::Gone.name().as_bytes());
+        }
+        *self.ports.lock() = SourcePorts::default();
+        Ok(())
+    }
+
+    /// Records that a node has started at an address.
+    pub(crate) fn on_peer_running(&self, address: SocketAddr) {
+        self.ports.lock().on_peer_running(canonical(address));
     }
 
     /// Uses this identity to dial and accept new connections. Existing ones stay up.
@@ -133,25 +133,18 @@ impl QuicEndpoints {
         self.identity.lock().clone()
     }
 
-    /// Dials on the socket of the lane and the address's family, which is created at its first dial. If the node that
-    /// answers is not of this cluster, the second value names it.
-    pub(crate) fn connect(
-        &self,
-        lane: Lane,
-        to: SocketAddr,
-        name: &str,
-    ) -> Result<(quinn::Connecting, Arc<OnceLock<UnrelatedNode>>), ConnectError> {
-        self.connect_with(lane, to, name, |_| {})
+    /// Begins the handshake with a node, from the [port](SourcePort) whose turn it is.
+    pub(crate) fn connect(&self, lane: Lane, to: SocketAddr, name: &str) -> Result<Handshake<'_>, ConnectError> {
+        self.connect_with(lane, to, name, |config| {
+            config.transport_config(Arc::new(transport::of_dialer(lane)));
+        })
     }
 
     /// Like [`connect`](Self::connect), for a line to any node of another zone.
-    pub(crate) fn connect_line(
-        &self,
-        lane: Lane,
-        to: SocketAddr,
-    ) -> Result<(quinn::Connecting, Arc<OnceLock<UnrelatedNode>>), ConnectError> {
+    pub(crate) fn connect_line(&self, lane: Lane, to: SocketAddr) -> Result<Handshake<'_>, ConnectError> {
         let id = move || ConnectionId::new(&[&LINE_ID[..], &[lane as u8], &rand::random::<[u8; 14]>()].concat());
         self.connect_with(lane, to, &Identity::server_name(None), |config| {
+            config.transport_config(Arc::new(transport::of_line_dialer(lane)));
             config.initial_dst_cid_provider(Arc::new(id));
         })
     }
@@ -178,52 +171,93 @@ impl QuicEndpoints {
         to: SocketAddr,
         name: &str,
         configure: impl FnOnce(&mut ClientConfig),
-    ) -> Result<(quinn::Connecting, Arc<OnceLock<UnrelatedNode>>), ConnectError> {
-        let to = in_zone(&self.listen, canonical(to));
-        let client = match self.client_slot(lane, to).and_then(OnceLock::get) {
-            Some(client) => client.clone(),
-            None => self.open_client(lane, to)?,
-        };
+    ) -> Result<Handshake<'_>, ConnectError> {
+        let to = canonical(to);
+        let port = self.ports.lock().next(to, lane);
+        let (port, client) = self.endpoint_for(lane, to, port)?;
         let (crypto, unrelated) = self.identity().client();
         let mut config = ClientConfig::new(crypto);
-        config.transport_config(Arc::new(transport::of_dialer(lane)));
         configure(&mut config);
-        Ok((client.connect_with(config, to, name)?, unrelated))
+        Ok(Handshake {
+            connecting: client.connect_with(config, in_zone(&self.listen(), to), name)?,
+            unrelated,
+            path: (to, lane, port),
+            ports: &self.ports,
+        })
+    }
+
+    /// The endpoint with a port, or with a fresh one if no listening socket reaches the address.
+    fn endpoint_for(
+        &self,
+        lane: Lane,
+        to: SocketAddr,
+        port: SourcePort,
+    ) -> Result<(SourcePort, Endpoint), ConnectError> {
+        let servers = self.servers();
+        if servers.is_empty() {
+            return Err(quinn::ConnectError::EndpointStopping.into());
+        }
+        let reaches = |listen: SocketAddr| match listen {
+            SocketAddr::V6(both) if both.ip().is_unspecified() => true,
+            _ => canonical(listen).is_ipv4() == to.is_ipv4(),
+        };
+        let mut listening = self.listen().into_iter().zip(servers);
+        let port = match (port, listening.find(|(listen, _)| reaches(*listen))) {
+            (SourcePort::Listening, Some((_, server))) => return Ok((port, server)),
+            (SourcePort::Listening, None) => SourcePort::Fresh,
+            (port, _) => port,
+        };
+        let open = || self.open_client(lane, to);
+        Ok((
+            port,
+            self.clients.lock().get((lane, to), port == SourcePort::Fresh, open)?,
+        ))
     }
 
     /// Closes every connection with `code`, waits until the peers have been notified, and frees the port.
     pub(crate) async fn close(&self, code: VarInt, reason: &[u8]) {
         let servers = std::mem::take(&mut *self.servers.lock());
-        let clients = self.clients.iter().flatten().filter_map(OnceLock::get);
-        let all: Vec<&Endpoint> = servers.iter().chain(clients).collect();
+        let clients = self.clients.lock().take_all();
+        let all: Vec<&Endpoint> = servers.iter().chain(&clients).collect();
         all.iter().for_each(|endpoint| endpoint.close(code, reason));
         for endpoint in all {
             endpoint.wait_idle().await;
         }
     }
 
-    fn client_slot(&self, lane: Lane, to: SocketAddr) -> Option<&OnceLock<Endpoint>> {
-        self.clients.get(lane as usize)?.get(usize::from(to.is_ipv6()))
-    }
-
     fn open_client(&self, lane: Lane, to: SocketAddr) -> io::Result<Endpoint> {
         // Send from the address that this node listens on, so that peers see the host that it advertises. For the other
         // address family, send from any.
-        let mut listen = self.listen.iter().map(|listen| canonical(*listen));
-        let any = match to.is_ipv4() {
-            true => IpAddr::from(Ipv4Addr::UNSPECIFIED),
-            false => IpAddr::from(Ipv6Addr::UNSPECIFIED),
-        };
+        let mut listen = self.listen().into_iter().map(canonical);
         let from = listen.find(|listen| listen.is_ipv4() == to.is_ipv4());
         // Changed, not created: a link-local address needs its zone.
-        let mut from = from.unwrap_or(SocketAddr::new(any, 0));
+        let mut from = from.unwrap_or(any_port_for(to));
         from.set_port(0);
         let socket = MeshSocket::new(self.sockets.socket(from)?);
-        let endpoint = endpoint(EndpointConfig::default(), None, max_packet(lane), socket, &self.wakeups)?;
-        match self.client_slot(lane, to) {
-            Some(slot) => Ok(slot.get_or_init(|| endpoint).clone()),
-            None => Ok(endpoint),
+        endpoint(EndpointConfig::default(), None, max_packet(lane), socket, &self.wakeups)
+    }
+}
+
+/// A handshake that this node has begun.
+pub(crate) struct Handshake<'a> {
+    connecting: quinn::Connecting,
+    unrelated: Arc<OnceLock<UnrelatedNode>>,
+    path: (SocketAddr, Lane, SourcePort),
+    ports: &'a Mutex<SourcePorts>,
+}
+
+impl Handshake<'_> {
+    /// Waits for its end. If the node that has answered is not of this cluster, the error also names it.
+    pub(crate) async fn finish(self) -> Result<Connection, (ConnectionError, Option<UnrelatedNode>)> {
+        let connected = self.connecting.await;
+        if !matches!(
+            connected,
+            Err(ConnectionError::TimedOut | ConnectionError::LocallyClosed)
+        ) {
+            let (to, lane, port) = self.path;
+            self.ports.lock().on_answer(to, lane, port);
         }
+        connected.map_err(|err| (err, self.unrelated.get().cloned()))
     }
 }
 
@@ -282,7 +316,8 @@ pub fn bind_second<T>(
 fn server_config(identity: &Identity) -> ServerConfig {
     let mut config = ServerConfig::with_crypto(identity.server.clone());
     config.transport_config(Arc::new(transport::of_acceptor()));
-    config.migration(false);
+    // A NAT may give a dialer another port at any time. QUIC checks a new address before it sends much there.
+    config.migration(true);
     config.max_incoming(MAX_INCOMING);
     config
 }

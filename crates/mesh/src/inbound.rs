@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use self::hello::{ValidHello, read_hello};
 use self::pending::{PendingHellos, PendingPermit};
 use self::streams::receive;
-use crate::close::Close;
+use crate::close::{Close, is_given_up};
 use crate::control_stream::{self, ControlError};
 use crate::copies::{self, MAX_COPY_STREAMS};
 use crate::questions::{self, MAX_QUESTIONS, QUESTION};
@@ -87,7 +87,10 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         Ok(Ok(connection)) => connection,
         Ok(Err(err)) => {
             tracing::debug!(%address, err = &err as &dyn std::error::Error, "handshake failed");
-            return shared.unauthenticated.record(address, "handshake");
+            if !is_given_up(&err) {
+                shared.unauthenticated.record(address, "handshake");
+            }
+            return;
         }
         Err(_) => return shared.unauthenticated.record(address, "handshake_timeout"),
     };
@@ -213,6 +216,12 @@ impl Inbound<'_> {
     async fn run_urgent(&self, send: SendStream, recv: RecvStream) -> Close {
         let (source, shared) = (&self.hello.source, self.shared);
         let address = self.hello.advertise;
+        let has_moved = shared.roster.lock().has_moved(source, address);
+        if has_moved {
+            tracing::info!(member = %source.node, %address, "member has another address");
+            shared.links.on_peer_moved(&source.node, address);
+        }
+        shared.endpoints.on_peer_running(address);
         shared.update(|roster, now| roster.on_linked(Direction::In, source, address, &self.hello.program_version, now));
         shared.links.on_peer_running(source, address);
         tracing::debug!(peer = %source, %address, "inbound link is up");
@@ -222,8 +231,9 @@ impl Inbound<'_> {
         tracing::debug!(peer = %source, reason = close.name(), "inbound link is down");
         // The session ends with its urgent connection, and so do its other lanes.
         self.session.cancel();
-        if self.connection.close_reason().as_ref().and_then(Close::of) == Some(Close::Leaving) {
-            shared.on_left(source);
+        let reason = self.connection.close_reason();
+        if reason.as_ref().and_then(Close::of) == Some(Close::Leaving) {
+            shared.on_left(source, reason.as_ref());
         }
         close
     }

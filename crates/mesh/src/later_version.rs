@@ -18,7 +18,8 @@ use bytes::{BufMut, BytesMut};
 use quinn::{Connection, ReadError, RecvStream, VarInt};
 
 use crate::control_stream;
-use crate::endpoint::{QuicEndpoints, UdpSockets};
+use crate::endpoint::QuicEndpoints;
+use crate::host::UdpSockets;
 use crate::identity::{COMMON_NAME, Identity, certified_features};
 use crate::mesh::{Mesh, MeshSettings};
 use crate::supervisor::Supervisor;
@@ -148,7 +149,7 @@ async fn what_a_later_version_has_added_is_skipped() {
             QuicEndpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();
 
         let dialed = endpoints.connect(Lane::Urgent, mesh.address(), COMMON_NAME).unwrap();
-        let connection = dialed.0.await.unwrap();
+        let connection = dialed.finish().await.unwrap();
         assert!(certified_features(&connection).has(Feature::SkipsUnknown));
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
         let hello = Hello {

@@ -8,14 +8,17 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+mod known_members;
 mod membership;
 mod mesh;
+mod own_address;
 pub mod records;
 mod seeds;
 mod shared;
 mod supervisor;
 
 mod endpoint;
+mod host;
 mod identity;
 mod keys;
 mod metrics;
@@ -31,6 +34,7 @@ mod dial_limits;
 mod inbound;
 mod links;
 mod outbound;
+mod probe;
 mod questions;
 mod reader;
 mod replay;
@@ -53,11 +57,14 @@ mod testing;
 pub use self::blocking::{READ_AGAIN_AFTER, on_disk, on_thread};
 pub use self::confirmation::Outcome;
 pub use self::copies::CopySettings;
-pub use self::endpoint::{SocketFactory, UdpSockets, bind_second};
+pub use self::endpoint::bind_second;
+pub use self::host::{SocketFactory, UdpSockets};
 pub use self::identity::IdentityError;
 pub use self::keys::MemberKeys;
 pub use self::mesh::{Mesh, MeshError, MeshSettings};
 pub use self::metrics::{GossipFigures, LaneFigures, LinkFigures};
+pub use self::own_address::host_network;
+pub use self::probe::{PathState, examine_path};
 pub use self::questions::NoAnswer;
 pub use self::resume_token::{ResumeToken, ResumeTokenError};
 pub use self::subscription::{
@@ -68,6 +75,8 @@ pub use self::supervisor::Supervisor;
 pub use self::unauthenticated::UnauthenticatedPeers;
 pub use self::work_stream::{NoWorkStream, WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
 pub use bellwether_protocol::feature::{Feature, Features};
+pub use bellwether_protocol::known_members::KnownMember;
 pub use bellwether_protocol::lane::Lane;
 pub use bellwether_protocol::member::{Member, MemberState, living};
+pub use bellwether_protocol::own_address::{HostAddress, NoAddress};
 pub use bellwether_protocol::seed::SeedStatus;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::link_problem::DialFailure;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 pub(crate) use self::link::{Command, Link};
@@ -62,9 +62,56 @@ impl Links {
             return;
         }
         let is_up = table.by_address.values().any(|link| link.reaches(node));
-        if !is_up {
-            table.add(shared, address, Some(node.clone()));
+        // A member that is down may have had this node's address.
+        if !is_up && address != shared.advertise() && !table.is_own(address) {
+            table.add(shared, Link::new(address, Some(node.clone())));
         }
+    }
+
+    /// Dials an address at which there may be a node, once. The link stays if any node of the cluster answers.
+    pub(crate) fn dial_once(&self, shared: &Arc<Shared>, address: SocketAddr) {
+        let mut table = self.table.lock();
+        match table.by_address.get(&address) {
+            Some(link) if link.is_up() => {}
+            Some(link) => {
+                link.lock().gossip_at = Instant::now();
+                link.dial_again.notify_one();
+            }
+            None => {
+                let (link, inbox) = Link::new(address, None);
+                link.lock().dials_once = true;
+                // No second dial with a longer time limit may follow.
+                link.lock().distance.unanswered = 1;
+                table.add(shared, (link, inbox));
+            }
+        }
+    }
+
+    /// Makes the links that are not up dial at once.
+    pub(crate) fn dial_all_now(&self) {
+        let table = self.table.lock();
+        for link in table.by_address.values().filter(|link| !link.is_up()) {
+            link.dial_now.notify_one();
+        }
+    }
+
+    /// Stops the links to a node that has left for good. They would otherwise go on dialing for some seconds.
+    pub(crate) fn on_left_for_good(&self, node: &NodeId) {
+        let is_meant =
+            |_: &SocketAddr, link: &mut Arc<Link>| link.expected().as_ref() == Some(node) || link.reaches(node);
+        for (_, link) in self.table.lock().by_address.extract_if(is_meant) {
+            link.stop.cancel();
+        }
+    }
+
+    /// Stops the link to a node that has moved to this address. Its connections would take seconds to time out.
+    pub(crate) fn on_peer_moved(&self, node: &NodeId, address: SocketAddr) {
+        let mut table = self.table.lock();
+        let is_stale = |at: &SocketAddr, link: &mut Arc<Link>| *at != address && link.reaches(node);
+        for (_, link) in table.by_address.extract_if(is_stale) {
+            link.stop.cancel();
+        }
+        table.aliases.retain(|_, known| known != node);
     }
 
     /// Stops links that are no longer needed: not to a member, and without gossip for a while.
@@ -108,6 +155,7 @@ impl Links {
         let mut state = link.lock();
         state.session = Arc::downgrade(session);
         state.failure = None;
+        state.dials_once = false;
         state.distance = Distance {
             round_trip: session.round_trip(),
             unanswered: 0,
@@ -183,15 +231,17 @@ impl Links {
     }
 
     /// Records that a node has shown that it is running. A waiting link to it dials at once, and a link to an older
-    /// epoch is dialed again.
+    /// epoch, or to another node that had the address, is dialed again.
     pub(crate) fn on_peer_running(&self, source: &Source, address: SocketAddr) {
         for link in self.table.lock().by_address.values() {
-            let state = link.lock();
+            let mut state = link.lock();
             match state.session.upgrade() {
+                Some(session) if session.peer.node != source.node && link.address == address => session.redial.cancel(),
                 Some(session) if session.peer.node == source.node && session.peer.epoch < source.epoch => {
                     session.redial.cancel();
                 }
                 None if link.address == address || state.expected.as_ref() == Some(&source.node) => {
+                    state.distance.unanswered = 0;
                     link.dial_now.notify_one();
                 }
                 _ => {}
@@ -217,10 +267,9 @@ impl Table {
         self.own.get(&address).is_some_and(|since| since.elapsed() < OWN_FOR)
     }
 
-    fn add(&mut self, shared: &Arc<Shared>, address: SocketAddr, expected: Option<NodeId>) -> Arc<Link> {
-        let (link, inbox) = Link::new(address, expected);
+    fn add(&mut self, shared: &Arc<Shared>, (link, inbox): (Link, mpsc::Receiver<Command>)) -> Arc<Link> {
         let link = Arc::new(link);
-        self.by_address.insert(address, link.clone());
+        self.by_address.insert(link.address, link.clone());
         shared
             .supervisor
             .spawn("link", outbound::run(shared.clone(), link.clone(), inbox));
@@ -249,7 +298,7 @@ pub(crate) fn send_gossip(shared: &Arc<Shared>, to: SocketAddr, message: Vec<u8>
         return;
     }
     let mut table = shared.links.table.lock();
-    if to == shared.advertise || table.is_own(to) {
+    if to == shared.advertise() || table.is_own(to) {
         return;
     }
     let link = match table.by_address.get(&to) {
@@ -258,7 +307,7 @@ pub(crate) fn send_gossip(shared: &Arc<Shared>, to: SocketAddr, message: Vec<u8>
             // The address may be a further one of a member that already has a link.
             let node = shared.node_at(to).or_else(|| table.aliases.get(&to).cloned());
             let other = node.and_then(|node| table.by_address.values().find(|link| link.reaches(&node)).cloned());
-            other.unwrap_or_else(|| table.add(shared, to, None))
+            other.unwrap_or_else(|| table.add(shared, Link::new(to, None)))
         }
     };
     drop(table);

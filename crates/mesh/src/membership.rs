@@ -11,17 +11,18 @@ mod transport;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::Source;
 use bellwether_protocol::roster::Gossiped;
-use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
+use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
 use tokio::sync::{mpsc, watch};
 
 pub(crate) use self::message::GossipMessage;
 use self::rounds::{RoundTrips, Rounds};
-use self::transport::{LinkSocket, LinkTransport, SendGossip, State};
+use self::transport::{Inbox, LinkSocket, LinkTransport, SendGossip, State};
 use crate::wakeups::Wakeups;
 
 /// Maximum number of gossip messages received and not yet handled. When full, a further one is dropped, like a
@@ -34,6 +35,8 @@ pub(crate) const MAX_MESSAGE: usize = 70_000;
 const PHI: f64 = 8.0;
 /// Number of heartbeats over which the interval is averaged.
 const WINDOW: usize = 100;
+/// Number of members with which gossip begins again after this node has moved.
+const FIRST_CONTACTS: usize = 16;
 /// Time after which a dead epoch is removed from gossip.
 const DEAD_GRACE: Duration = Duration::from_secs(300);
 
@@ -50,12 +53,17 @@ pub(crate) struct GossipSettings {
     pub(crate) round_trips: RoundTrips,
 }
 
-/// A running instance of chitchat.
+/// The gossip of a node.
 pub(crate) struct Gossip {
-    handle: ChitchatHandle,
-    /// The live nodes, with their state in chitchat.
-    live: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,
+    settings: GossipSettings,
+    send: SendGossip,
+    inbox: Inbox,
+    /// Replaced when the node moves, because chitchat has the address in the id of its node.
+    running: Mutex<Arc<Running>>,
 }
+
+/// A running instance of chitchat.
+struct Running(ChitchatHandle);
 
 impl Gossip {
     /// Starts gossiping. Messages are sent by `send`, and received ones arrive through `inbox`.
@@ -64,10 +72,96 @@ impl Gossip {
         send: SendGossip,
         inbox: mpsc::Receiver<Received>,
     ) -> Result<Self, anyhow::Error> {
-        let (own, address, interval) = (settings.own, settings.advertise, settings.interval);
+        let inbox = Arc::new(Mutex::new(inbox));
+        let running = Running::start(&settings, settings.advertise, &send, &inbox).await?;
+        Ok(Self {
+            settings,
+            send,
+            inbox,
+            running: Mutex::new(Arc::new(running)),
+        })
+    }
+
+    /// Passes the nodes that gossip at present to `on_change`, and again whenever they have changed. This node may be
+    /// among them. When its `address` changes, gossip begins again with the addresses of the `members`.
+    ///
+    /// Returns only if gossip has ended by itself, which it must not, with the reason.
+    pub(crate) async fn run(
+        &self,
+        mut address: watch::Receiver<SocketAddr>,
+        members: impl Fn() -> Vec<SocketAddr>,
+        mut on_change: impl FnMut(Vec<Gossiped>),
+    ) -> String {
+        loop {
+            let running = self.running();
+            let mut live = running.0.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
+            let watching = async {
+                live.mark_changed();
+                while live.changed().await.is_ok() {
+                    let now = gossiped(&live.borrow_and_update());
+                    on_change(now);
+                }
+                std::future::pending::<()>().await;
+            };
+            let own = running.0.chitchat_id().gossip_advertise_addr;
+            let moved = async {
+                address
+                    .wait_for(|address| *address != own)
+                    .await
+                    .map(|address| *address)
+            };
+            let restarted = tokio::select! {
+                biased;
+                ended = running.0.termination_watcher() => ended.and_then(|()| Err(anyhow::anyhow!("without an error"))),
+                Ok(address) = moved => self.restart(&running, address).await,
+                () = watching => Ok(()),
+            };
+            if let Err(err) = restarted {
+                return format!("gossip ended: {err:#}");
+            }
+            for address in members().into_iter().take(FIRST_CONTACTS) {
+                self.gossip_with(address);
+            }
+        }
+    }
+
+    async fn restart(&self, old: &Running, address: SocketAddr) -> Result<(), anyhow::Error> {
+        old.0.initiate_shutdown()?;
+        old.0.termination_watcher().await?;
+        let heartbeat = old
+            .0
+            .with_chitchat(|chitchat| chitchat.self_node_state().heartbeat())
+            .await;
+        let new = Running::start(&self.settings, address, &self.send, &self.inbox).await?;
+        // Others may remember this node at the address from an earlier time, and ignore heartbeats that are not higher.
+        let go_on = |chitchat: &mut Chitchat| chitchat.self_node_state().try_set_heartbeat(heartbeat);
+        new.0.with_chitchat(go_on).await;
+        *self.running.lock() = Arc::new(new);
+        Ok(())
+    }
+
+    /// Starts gossiping with an address where there may be a node.
+    pub(crate) fn gossip_with(&self, address: SocketAddr) {
+        // An error means that gossip begins again, or has ended, which `run` reports.
+        let _ = self.running().0.gossip(address);
+    }
+
+    fn running(&self) -> Arc<Running> {
+        self.running.lock().clone()
+    }
+}
+
+impl Running {
+    async fn start(
+        settings: &GossipSettings,
+        address: SocketAddr,
+        send: &SendGossip,
+        inbox: &Inbox,
+    ) -> Result<Self, anyhow::Error> {
+        let (own, interval) = (&settings.own, settings.interval);
         let config = ChitchatConfig {
             chitchat_id: ChitchatId::new(own.node.as_str(), own.epoch.0, address),
-            cluster_id: settings.cluster,
+            cluster_id: settings.cluster.clone(),
             gossip_interval: interval,
             listen_addr: address,
             // Seeds are resolved by the mesh, which then gossips with them.
@@ -85,51 +179,23 @@ impl Gossip {
         };
         let state = State::default();
         let socket = LinkSocket {
-            send,
-            inbox,
+            send: send.clone(),
+            inbox: inbox.clone(),
             state: state.clone(),
-            rounds: Rounds::new(interval, settings.round_trips),
-            wakeups: settings.wakeups,
+            rounds: Rounds::new(interval, settings.round_trips.clone()),
+            wakeups: settings.wakeups.clone(),
         };
         let transport = LinkTransport(Mutex::new(Some(socket)));
         let handle = chitchat::spawn_chitchat(config, Vec::new(), &transport).await?;
         // Set once: nothing else has the transport.
         let _ = state.set(handle.chitchat());
-        let live = handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
-        Ok(Self { handle, live })
-    }
-
-    /// Passes the nodes that gossip at present to `on_change`, and again whenever they have changed. This node may be
-    /// among them.
-    pub(crate) async fn watch_live(&self, mut on_change: impl FnMut(Vec<Gossiped>)) {
-        let mut live = self.live.clone();
-        loop {
-            let now = gossiped(&live.borrow_and_update());
-            on_change(now);
-            if live.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Starts gossiping with an address where there may be a node.
-    pub(crate) fn gossip_with(&self, address: SocketAddr) {
-        // An error means that gossip has ended, which `ended` reports.
-        let _ = self.handle.gossip(address);
-    }
-
-    /// Waits until gossip has ended by itself, which it must not. Returns the reason.
-    pub(crate) async fn ended(&self) -> String {
-        match self.handle.termination_watcher().await {
-            Ok(()) => "gossip ended".to_owned(),
-            Err(err) => format!("gossip ended: {err:#}"),
-        }
+        Ok(Self(handle))
     }
 }
 
-impl Drop for Gossip {
+impl Drop for Running {
     fn drop(&mut self) {
-        self.handle.abort();
+        self.0.abort();
     }
 }
 
@@ -180,12 +246,12 @@ mod tests {
             cluster: "c".to_owned(),
             interval: Duration::from_secs(1),
             wakeups: Wakeups::default(),
-            round_trips: Box::new(Vec::new),
+            round_trips: Arc::new(Vec::new),
         };
         let (inbox, received) = mpsc::channel(INBOX);
         let (outbox, sent) = mpsc::channel(INBOX);
         let send = move |to, message, _: &dyn Fn() -> Vec<Source>| drop(outbox.try_send((to, message)));
-        let gossip = Gossip::start(settings, Box::new(send), received).await;
+        let gossip = Gossip::start(settings, Arc::new(send), received).await;
         (gossip.unwrap(), inbox, sent)
     }
 
@@ -202,7 +268,11 @@ mod tests {
         newer[heartbeat] += 1;
         for (message, read) in [(known, syn("c", &[])), (newer.clone(), newer)] {
             let message = GossipMessage::parse(message).unwrap();
-            let selected = gossip.handle.with_chitchat(|chitchat| select(chitchat, &message)).await;
+            let selected = gossip
+                .running()
+                .0
+                .with_chitchat(|chitchat| select(chitchat, &message))
+                .await;
             assert_eq!(selected.unwrap().serialize_to_vec(), read);
         }
     }
@@ -231,7 +301,8 @@ mod tests {
             assert_eq!(known.len(), usize::from(NODES) + 1, "every node is known");
         }
         let states = gossip
-            .handle
+            .running()
+            .0
             .with_chitchat(|chitchat| chitchat.node_states().len())
             .await;
         assert!(states <= usize::from(NODES) * 4 + 1, "{states}");

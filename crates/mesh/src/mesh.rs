@@ -44,7 +44,7 @@ impl std::fmt::Debug for Mesh {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Mesh")
             .field("own", &self.shared.own)
-            .field("advertise", &self.shared.advertise)
+            .field("advertise", &self.address())
             .finish()
     }
 }
@@ -185,8 +185,8 @@ impl Mesh {
         copies::absent_writers(&self.shared, instance, &known).await
     }
 
-    /// Whether the first join is complete: this node is linked in both directions with every member, or has no seeds
-    /// configured.
+    /// Whether the first join is complete: this node is linked in both directions with every member, or has neither
+    /// seeds nor remembered members to wait for.
     pub fn has_joined(&self) -> bool {
         self.shared.has_joined()
     }
@@ -214,6 +214,12 @@ impl Mesh {
         self.shared.roster.lock().has_left_since(since)
     }
 
+    /// Whether this epoch of a node, or a later one, has left cleanly in the last minutes, and has not come back.
+    pub fn has_left(&self, node: &NodeId, epoch: Epoch) -> bool {
+        let roster = self.shared.roster.lock();
+        roster.left().any(|left| left.node == *node && left.epoch >= epoch)
+    }
+
     /// Whether gossip names nodes that were never linked with this node. It does so after the first join, too, while a
     /// large mesh starts all at once.
     pub fn has_unlinked_nodes(&self) -> bool {
@@ -222,7 +228,7 @@ impl Mesh {
 
     /// Address at which others dial this node.
     pub fn address(&self) -> SocketAddr {
-        self.shared.advertise
+        self.shared.advertise()
     }
 
     /// The other members of all zones, except those that are down.

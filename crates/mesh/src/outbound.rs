@@ -52,7 +52,8 @@ pub(crate) async fn run(shared: Arc<Shared>, link: Arc<Link>, mut commands: mpsc
         tokio::select! {
             () = link.stop.cancelled() => return,
             () = link.dial_now.notified() => {}
-            () = tokio::time::sleep(wait) => {}
+            () = link.dial_again.notified() => {}
+            () = tokio::time::sleep(wait), if !link.dials_once() => {}
         }
     }
 }
@@ -73,11 +74,13 @@ enum Ended {
 
 async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Receiver<Command>) -> Ended {
     let number = shared.links.next_attempt();
-    let dialed = match dial(shared, link, link.expected().as_ref(), Lane::Urgent, number).await {
+    // Once a node is gone, another may get its address, and have no other way into the mesh.
+    let expected = link.expected().filter(|node| shared.roster.lock().is_running(node));
+    let dialed = match dial(shared, link, expected.as_ref(), Lane::Urgent, number).await {
         Ok(dialed) => dialed,
         Err(err) => return refused(shared, link, &err),
     };
-    let Some((peer, program_version)) = dialed.peer(link.expected().as_ref()) else {
+    let Some((peer, program_version)) = dialed.peer(expected.as_ref()) else {
         Close::BadHello.close(&dialed.connection);
         tracing::warn!(address = %link.address, "the node at this address has another name than expected");
         return Ended::NotUp;
@@ -118,7 +121,7 @@ async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Rece
     }
     match reason.as_ref().and_then(Close::of) {
         Some(Close::Leaving) => {
-            shared.on_left(peer);
+            shared.on_left(peer, reason.as_ref());
             Ended::Refused
         }
         Some(close @ (Close::DuplicateNodeId | Close::StaleEpoch)) => refused(shared, link, &LinkError::Closed(close)),

@@ -158,7 +158,7 @@ mod tests {
     use bellwether_message::KeyRing;
 
     use super::*;
-    use crate::endpoint::UdpSockets;
+    use crate::host::UdpSockets;
     use crate::mesh::MeshSettings;
     use crate::supervisor::Supervisor;
     use crate::testing::{broker, source};

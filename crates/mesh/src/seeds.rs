@@ -13,9 +13,10 @@ use crate::shared::Shared;
 /// Interval at which the seeds are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Gossips with the seeds until this node is linked to them, and again whenever it is not.
+/// Gossips with the seeds until this node is linked to them, and again whenever it is not. Completes the first join of
+/// a node that has no other to wait for.
 pub(crate) async fn run(shared: Arc<Shared>, gossip: Arc<Gossip>, names: Vec<String>) {
-    let mut seeds: Vec<Seed> = names.into_iter().map(Seed::new).collect();
+    let mut seeds: Vec<Seed> = names.iter().map(|name| Seed::new(name)).collect();
     // One look-up per seed at a time. They may take long, and must not delay each other.
     let mut lookups = JoinSet::new();
     let mut interval = shared.wakeups.interval(CHECK_INTERVAL);
@@ -25,7 +26,8 @@ pub(crate) async fn run(shared: Arc<Shared>, gossip: Arc<Gossip>, names: Vec<Str
                 let now = shared.started.elapsed();
                 for (index, seed) in seeds.iter_mut().enumerate() {
                     if seed.begin_lookup(now) {
-                        lookups.spawn(look_up(index, seed.name().to_owned()));
+                        let lookup = look_up(seed.name().to_owned());
+                        lookups.spawn(async move { (index, lookup.await) });
                     }
                 }
             }
@@ -41,9 +43,9 @@ pub(crate) async fn run(shared: Arc<Shared>, gossip: Arc<Gossip>, names: Vec<Str
     }
 }
 
-async fn look_up(index: usize, name: String) -> (usize, Result<Vec<SocketAddr>, String>) {
+pub(crate) async fn look_up(name: String) -> Result<Vec<SocketAddr>, String> {
     let found = tokio::net::lookup_host(name).await;
-    (index, found.map(Iterator::collect).map_err(|err| err.to_string()))
+    found.map(Iterator::collect).map_err(|err| err.to_string())
 }
 
 /// Gossips with addresses without a link, and reports why they have none.
@@ -67,7 +69,7 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     };
     let mut status = Vec::new();
     for seed in &mut *seeds {
-        let problem = seed.problem(contact, shared.advertise, &shared.cluster, now);
+        let problem = seed.problem(contact, shared.advertise(), &shared.cluster, now);
         if let Some(problem) = &problem
             && is_alone
             && seed.is_due_in_log(problem, now)
@@ -91,8 +93,8 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
     let others = seeds
         .iter_mut()
         .filter_map(|seed| (!seed.is_this_node(is_own, now)).then_some(()));
-    if others.count() == 0 {
-        // This node is its own only seed, so there is no other node to wait for.
+    if others.count() == 0 && !shared.expects_members() {
+        // This node has no seed but itself, so there is no other node to wait for.
         shared.mark_joined();
     }
 }

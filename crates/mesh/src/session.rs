@@ -12,6 +12,7 @@ use bellwether_message::{Instance, Pattern, Source};
 use bellwether_protocol::acks::AWAITED_FOR;
 use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
+use bellwether_protocol::source_ports::SourcePort;
 use quinn::Connection;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -221,7 +222,15 @@ impl Session {
         }
         let cell = connection.cell();
         let dialing = cell.get_or_try_init(|| async {
-            let dialed = dial(shared, &self.link, Some(&self.peer.node), lane, self.number).await?;
+            let dial = || dial(shared, &self.link, Some(&self.peer.node), lane, self.number);
+            let mut dialed = dial().await;
+            // The peer runs, so silence may mean that its answers do not reach this port. Further dials take others.
+            for _ in 1..SourcePort::KINDS {
+                if matches!(dialed, Err(LinkError::NoAnswer)) {
+                    dialed = dial().await;
+                }
+            }
+            let dialed = dialed?;
             match dialed.peer(Some(&self.peer.node)) {
                 Some((peer, _)) if peer == self.peer => Ok(dialed.connection),
                 _ => Err(LinkError::Unexpected),

@@ -12,22 +12,28 @@ use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, Instance, KeyRing, NodeId, Source};
 use bellwether_protocol::conflict::Duplicates;
+use bellwether_protocol::known_members::KnownMembers;
 use bellwether_protocol::link_problem::{DialFailure, LinkProblem};
 use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::own_address::NoAddress;
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_protocol::roster::Roster;
 use bellwether_protocol::seed::SeedStatus;
 use bellwether_protocol::upstream::Upstreams;
+use quinn::ConnectionError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::close::is_for_good;
 use crate::copies::{self, Copies};
 use crate::dial_limits::DialLimits;
 use crate::endpoint::QuicEndpoints;
 use crate::inbound;
+use crate::known_members;
 use crate::links::Links;
 use crate::membership::{Gossip, Received};
 use crate::metrics::GossipFigures;
+use crate::own_address::AddressKeeper;
 use crate::questions::Answerers;
 use crate::seeds;
 use crate::sources::SourceConnections;
@@ -55,7 +61,9 @@ pub(crate) struct Shared {
     /// The keyring. It is replaced as a whole, and by one caller at a time.
     pub(crate) keyring: watch::Sender<Arc<KeyRing>>,
     pub(crate) replacing_keyring: Mutex<()>,
-    pub(crate) advertise: SocketAddr,
+    /// The address at which others dial this node. It changes with the host's network.
+    pub(crate) advertise: watch::Sender<SocketAddr>,
+    pub(crate) address_problem: Mutex<Option<NoAddress>>,
     pub(crate) endpoints: QuicEndpoints,
     pub(crate) broker: Broker,
     pub(crate) sources: Upstreams<SourceConnections>,
@@ -81,6 +89,12 @@ pub(crate) struct Shared {
     pub(crate) members: watch::Sender<Vec<Member>>,
     /// The state of the seeds when they were last checked, in the order of the configuration.
     pub(crate) seeds: Mutex<Vec<SeedStatus>>,
+    /// No other lock is taken while it is held.
+    pub(crate) known_members: Mutex<KnownMembers>,
+    /// Notified when the known members may have changed.
+    pub(crate) known_changed: watch::Sender<()>,
+    /// Whether the coming stop is for good, so that this node and its members forget each other.
+    pub(crate) leaves_for_good: AtomicBool,
     pub(crate) duplicates: Mutex<Duplicates>,
     pub(crate) started: Instant,
     pub(crate) wakeups: Wakeups,
@@ -90,7 +104,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn spawn_tasks(self: &Arc<Self>, gossip: Arc<Gossip>, seeds: Vec<String>) {
+    pub(crate) fn spawn_tasks(self: &Arc<Self>, gossip: Arc<Gossip>, seeds: Vec<String>, address: AddressKeeper) {
         let pending = Arc::default();
         for endpoint in self.endpoints.servers() {
             let accept = inbound::accept(self.clone(), endpoint, Arc::clone(&pending));
@@ -98,13 +112,10 @@ impl Shared {
         }
         let (shared, watched) = (self.clone(), gossip.clone());
         self.supervisor.spawn_forever("gossip", async move {
-            let reason = watched.ended().await;
-            shared.supervisor.fail(reason);
-        });
-        let (shared, watched) = (self.clone(), gossip.clone());
-        self.supervisor.spawn_forever("membership", async move {
             let on_change = |live| drop(shared.update(|roster, now| roster.on_gossip(live, now)));
-            watched.watch_live(on_change).await;
+            let members = || shared.members.borrow().iter().map(|member| member.address).collect();
+            let reason = watched.run(shared.advertise.subscribe(), members, on_change).await;
+            shared.supervisor.fail(reason);
         });
         let shared = self.clone();
         self.supervisor.spawn_forever("roster", async move {
@@ -116,10 +127,15 @@ impl Shared {
         });
         copies::start(self);
         zones::start(self, gossip.clone());
-        if !seeds.is_empty() {
-            self.supervisor
-                .spawn_forever("seeds", seeds::run(self.clone(), gossip, seeds));
-        }
+        let supervisor = &self.supervisor;
+        supervisor.spawn_forever("seeds", seeds::run(self.clone(), gossip.clone(), seeds));
+        supervisor.spawn_forever("known members", known_members::run(self.clone(), gossip));
+        supervisor.spawn_forever("own address", address.run(self.clone()));
+    }
+
+    /// The address at which others dial this node at present.
+    pub(crate) fn advertise(&self) -> SocketAddr {
+        *self.advertise.borrow()
     }
 
     /// Applies the roster's rules. If the roster has changed or `checks_links` is true, also stops links that are no
@@ -154,7 +170,7 @@ impl Shared {
             true => self.links.failure(address).unwrap_or(DialFailure::NoAnswer),
             false => DialFailure::NotDialedBack,
         };
-        Some(LinkProblem::of_member(address, &failure, self.advertise, &self.cluster).text)
+        Some(LinkProblem::of_member(address, &failure, self.advertise(), &self.cluster).text)
     }
 
     /// Passes an event to the roster, publishes changes of the membership view, dials the nodes that the roster names,
@@ -221,9 +237,14 @@ impl Shared {
         self.known_epoch(node).max(copied)
     }
 
-    /// Records that a node has stopped cleanly.
-    pub(crate) fn on_left(self: &Arc<Self>, source: &Source) {
+    /// Records that a node has stopped cleanly, and has closed a connection for this `reason`.
+    pub(crate) fn on_left(self: &Arc<Self>, source: &Source, reason: Option<&ConnectionError>) {
         self.update(|roster, _| roster.on_left(source));
+        self.known_members.lock().on_left(source);
+        if reason.is_some_and(is_for_good) {
+            self.known_members.lock().forget(&source.node);
+            self.links.on_left_for_good(&source.node);
+        }
         self.sources.end(source);
         self.confirmations.send_replace(());
     }
@@ -310,7 +331,7 @@ impl Shared {
     }
 
     pub(crate) fn is_own_address(&self, address: SocketAddr) -> bool {
-        address == self.advertise || self.endpoints.listen().contains(&address) || self.links.is_own_address(address)
+        address == self.advertise() || self.endpoints.listen().contains(&address) || self.links.is_own_address(address)
     }
 
     /// Whether this node knows no other that is up.

@@ -1,4 +1,5 @@
-//! The mesh's UDP socket: with packets of up to 8,900 bytes, and a count of datagrams that cannot be QUIC.
+//! The mesh's UDP socket: with packets of up to 8,900 bytes, a count of datagrams that cannot be QUIC, and answers to
+//! [probes](crate::probe).
 
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
@@ -10,6 +11,7 @@ use std::task::{Context, Poll};
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
+use crate::probe;
 use crate::unauthenticated::UnauthenticatedPeers;
 
 /// Maximum number of bytes that the kernel takes at once, with space for the headers of IP and UDP.
@@ -42,6 +44,18 @@ impl MeshSocket {
             unauthenticated: Some(unauthenticated),
             ..Self::new(inner)
         }
+    }
+
+    fn answer_probe(&self, datagram: &[u8], meta: &RecvMeta) {
+        let Some(answer) = probe::answer(datagram) else { return };
+        // If the socket is full, the probe is sent again.
+        let _ = self.inner.try_send(&Transmit {
+            destination: meta.addr,
+            ecn: None,
+            contents: &answer,
+            segment_size: None,
+            src_ip: meta.dst_ip,
+        });
     }
 }
 
@@ -77,10 +91,19 @@ impl AsyncUdpSocket for MeshSocket {
     ) -> Poll<io::Result<usize>> {
         let received = self.inner.poll_recv(context, buffers, meta);
         if let (Some(unauthenticated), Poll::Ready(Ok(count))) = (&self.unauthenticated, &received) {
-            let filled = buffers.iter().zip(meta.iter()).take(*count);
-            let foreign: usize = filled.map(|(buffer, meta)| count_not_quic(buffer, meta)).sum();
+            let mut foreign = 0;
+            for (buffer, meta) in buffers.iter().zip(meta.iter()).take(*count) {
+                for datagram in buffer.get(..meta.len).unwrap_or_default().chunks(meta.stride.max(1)) {
+                    // The two highest bits: QUIC's long header, and its fixed bit (RFC 9000, section 17).
+                    match datagram.first().map_or(0, |first| first >> 6) {
+                        0b01 => {}
+                        0b11 => self.answer_probe(datagram, meta),
+                        _ => foreign += 1,
+                    }
+                }
+            }
             if foreign > 0 {
-                unauthenticated.record_datagrams(foreign as u64);
+                unauthenticated.record_datagrams(foreign);
             }
         }
         received
@@ -103,15 +126,6 @@ impl AsyncUdpSocket for MeshSocket {
     fn may_fragment(&self) -> bool {
         self.inner.may_fragment()
     }
-}
-
-/// Number of datagrams of one receive that lack QUIC's fixed bit (RFC 9000, section 17).
-fn count_not_quic(buffer: &[u8], meta: &RecvMeta) -> usize {
-    let received = buffer.get(..meta.len).unwrap_or_default();
-    received
-        .chunks(meta.stride.max(1))
-        .filter(|datagram| datagram.first().is_none_or(|first| first & 0x40 == 0))
-        .count()
 }
 
 #[cfg(test)]

@@ -140,6 +140,10 @@ impl Zones {
 }
 
 impl RemoteNode {
+    pub(crate) fn zone(&self) -> &ZoneName {
+        &self.remote.zone
+    }
+
     /// Opens a stream that relays connect through to the node. Also returns the connection to the first of them. `None`
     /// if there is no way at present.
     pub(crate) async fn open(

@@ -32,6 +32,7 @@ impl NodeBuilder {
     pub(crate) fn new(name: NodeId) -> Self {
         let mut config = Config::new(name);
         config.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        config.set_default_listen(Some(config.listen));
         Self {
             config,
             host: Host::default(),
@@ -64,9 +65,11 @@ impl NodeBuilder {
         Ok(self)
     }
 
-    /// Sets the UDP address on which to listen for other nodes. Port 0 takes a free port. Default `127.0.0.1:0`.
+    /// Sets the UDP address on which to listen for other nodes. Port 0 takes a free port. Default: a free port of
+    /// the private address from which the host reaches the seeds; without a seed on another host, `127.0.0.1:0`.
     pub fn listen(mut self, listen: SocketAddr) -> Self {
         self.config.listen = listen;
+        self.config.set_default_listen(None);
         self
     }
 
@@ -76,7 +79,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds an address, `host:port`, at which the first member may be found. May be called several times.
+    /// Adds an address, `host` or `host:port`, at which the first member may be found. May be called several times.
     pub fn seed(mut self, seed: impl Into<String>) -> Self {
         self.config.seeds.push(seed.into());
         self

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 #[doc(inline)]
 pub use bellwether_broker::Broker;
-use bellwether_mesh::UdpSockets;
 #[doc(inline)]
-pub use bellwether_mesh::{SocketFactory, bind_second};
+pub use bellwether_mesh::{HostAddress, SocketFactory, bind_second};
+#[doc(hidden)]
+pub use bellwether_mesh::{NoAddress, PathState, UdpSockets, examine_path, host_network};
 use bellwether_message::Timestamp;
 #[doc(inline)]
 pub use bellwether_message::WallClock;

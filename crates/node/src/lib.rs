@@ -62,6 +62,7 @@ mod epoch_file;
 pub mod event_types;
 pub mod host;
 pub mod keys;
+mod known_members;
 pub mod later;
 mod node;
 mod os_process;
@@ -98,6 +99,8 @@ pub use bellwether_message::{
 pub use bellwether_reporting::integration::{Integration, PublishTypedError};
 
 pub use self::builder::NodeBuilder;
+#[doc(hidden)]
+pub use self::known_members::remembered_members;
 pub use self::node::{Node, StartError};
 #[doc(inline)]
 pub use self::publishing::Confirmed;
@@ -152,7 +155,7 @@ pub mod status {
 
     pub use crate::node::Stopped;
     pub use crate::os_process::ProcessFigures;
-    pub use crate::readiness::Readiness;
+    pub use crate::readiness::{MissingMember, Readiness};
     pub use crate::snapshot::{InstanceRow, LaneRow, LinkRow, ProcessRow, SNAPSHOTS, Snapshot, WorstRow};
     pub use crate::span_counts::SpanCounts;
     #[cfg(feature = "otel")]

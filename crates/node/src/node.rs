@@ -24,6 +24,7 @@ pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
 use crate::directory_lock::DirectoryLock;
 use crate::event_types::EventTypes;
+use crate::known_members::MembersFile;
 use crate::later::LaterMessages;
 use crate::processes::Desks;
 use crate::publishing::Elsewhere;
@@ -51,6 +52,8 @@ struct Inner {
     lock: Mutex<Option<DirectoryLock>>,
     /// Names for which something is stored there that this node does not serve.
     former_names: Vec<NodeId>,
+    /// `None` if the node remembers no members.
+    members_file: Option<Arc<MembersFile>>,
     /// In milliseconds; changes when a new configuration is [applied](Node::take_over).
     drain_timeout: AtomicU64,
     /// See [`Node::lost_at_stop`].
@@ -271,7 +274,7 @@ impl Node {
             .is_some_and(|mesh| mesh.has_peer_without(Feature::SkipsUnknown))
     }
 
-    /// The UDP address on which the mesh listens; `None` without a mesh.
+    /// The UDP address at which other nodes dial this one at present; `None` without a mesh.
     pub fn listen_addr(&self) -> Option<SocketAddr> {
         self.mesh().map(Mesh::address)
     }
@@ -279,6 +282,10 @@ impl Node {
 
 // The parts of the node, for the other files of this crate.
 impl Node {
+    pub(crate) fn members_file(&self) -> Option<&Arc<MembersFile>> {
+        self.inner.members_file.as_ref()
+    }
+
     pub(crate) fn broker(&self) -> &Broker {
         &self.inner.broker
     }

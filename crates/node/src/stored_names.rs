@@ -162,7 +162,8 @@ fn states(directory: &Path, name: &NodeId) -> [PathBuf; 3] {
     states.map(|folder| folder(directory, name).path)
 }
 
-fn machine() -> Option<String> {
+/// The beginning of this machine's id, if it has one.
+pub(crate) fn machine() -> Option<String> {
     let id = fs::read_to_string(MACHINE_ID).ok()?;
     // systemd writes another text while the host starts for the first time.
     let is_id = id.trim().bytes().all(|digit| digit.is_ascii_hexdigit());

@@ -1,6 +1,56 @@
-//! Addresses that stand for others: `localhost`, and IPv4 addresses in the form of IPv6.
+//! Addresses that stand for others: `localhost`, a host without a port, IPv4 addresses in the form of IPv6, and subnets.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// UDP port of a node whose address names none.
+pub const DEFAULT_PORT: u16 = 7400;
+
+/// Adds a port to a host name, an IPv4 address or an IPv6 address in brackets. Other text stays as it is.
+pub fn with_port(text: &str, port: u16) -> String {
+    match !text.contains(':') || text.ends_with(']') {
+        true => format!("{text}:{port}"),
+        false => text.to_owned(),
+    }
+}
+
+/// The addresses that begin with the same bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Subnet {
+    /// One of the addresses.
+    pub first: IpAddr,
+    /// How many bits are the same.
+    pub bits: u8,
+}
+
+impl Subnet {
+    /// Parses `10.0.0.0/8`, `fd00::/8`, or a single address.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (first, bits) = text
+            .split_once('/')
+            .map_or((text, None), |(first, bits)| (first, Some(bits)));
+        let first: IpAddr = first.parse().ok()?;
+        let most = if first.is_ipv4() { 32 } else { 128 };
+        let bits = bits.map_or(Some(most), |bits| bits.parse().ok().filter(|bits| *bits <= most))?;
+        Some(Self { first, bits })
+    }
+
+    /// Whether the subnet contains an address.
+    pub fn contains(&self, address: IpAddr) -> bool {
+        let same_bits = match (self.first, address) {
+            (IpAddr::V4(first), IpAddr::V4(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
+            (IpAddr::V6(first), IpAddr::V6(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
+            _ => return false,
+        };
+        same_bits >= u32::from(self.bits)
+    }
+}
+
+impl fmt::Display for Subnet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.first, self.bits)
+    }
+}
 
 /// The loopback addresses of both families if `text` is `localhost` with a port, otherwise `None`. Resolvers disagree
 /// on which of them the name means, and some return only one (RFC 6761, section 6.3, requires a loopback address).

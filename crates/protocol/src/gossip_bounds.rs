@@ -30,13 +30,13 @@ pub fn entry_bytes(node: &str, address: &SocketAddr) -> usize {
     ENTRY_BYTES + node.len() + if address.is_ipv4() { 4 } else { 16 }
 }
 
-/// Whether gossip may take up a new epoch of a node. `known` are the epochs of this node that it has already, and
-/// `digest_bytes` is the size of its digest with the new one.
+/// Whether gossip may take up a new epoch of a node, or one at a new address. `known` are the epochs of this node that it
+/// has already, and `digest_bytes` is the size of its digest with the new one.
 pub fn admits(epoch: Epoch, known: impl IntoIterator<Item = Epoch>, digest_bytes: usize) -> bool {
     let mut count = 0;
     for other in known {
         // An epoch that has been replaced is of no use to any node.
-        if other >= epoch {
+        if other > epoch {
             return false;
         }
         count += 1;
@@ -73,7 +73,7 @@ mod tests {
         assert!(admits(Epoch(5), known, 1000));
         assert!(!admits(Epoch(5), known, full));
         assert!(!admits(Epoch(2), [Epoch(3)], 1000));
-        assert!(!admits(Epoch(3), [Epoch(3)], 1000), "at another address");
+        assert!(admits(Epoch(3), [Epoch(3)], 1000), "at another address");
     }
 
     #[test]

@@ -120,10 +120,38 @@ impl Roster {
                 if !before.contains_key(node) {
                     self.new_node_at = Some(now);
                 }
+                if let Some(row) = self.row(&gossiped.source) {
+                    row.on_gossiped(gossiped.address);
+                }
                 self.gossip.insert(node.clone(), gossiped);
             }
         }
         self.apply_rules(now);
+    }
+
+    /// Records that this node has moved to another address. Its links and its gossip begin again, as after a pause.
+    pub fn on_moved(&mut self, address: SocketAddr, now: Duration) {
+        self.own.address = address;
+        self.grace_until = now + PAUSE_GRACE;
+        self.has_changed = true;
+    }
+
+    /// Whether an epoch has advertised another address than this one before.
+    pub fn has_moved(&self, source: &Source, address: SocketAddr) -> bool {
+        let row = self.rows.get(&source.node).filter(|row| row.epoch == source.epoch);
+        row.and_then(|row| row.advertised).is_some_and(|known| known != address)
+    }
+
+    /// Whether a node is taken to be running. If not, another node may have its address by now.
+    pub fn is_running(&self, node: &NodeId) -> bool {
+        self.gossip.contains_key(node) || self.rows.get(node).is_some_and(|row| row.state != MemberState::Down)
+    }
+
+    /// The addresses of members to which a link is up, and that gossip does not name.
+    pub fn without_gossip(&self) -> impl Iterator<Item = SocketAddr> {
+        let linked = self.rows.iter().filter(|(_, row)| row.outbound && !row.leaving);
+        let unnamed = linked.filter(|(node, row)| row.state != MemberState::Down && !self.gossip.contains_key(*node));
+        unnamed.map(|(_, row)| row.address)
     }
 
     /// Records that an epoch is in another zone, so that it is not dialed or waited for. An earlier epoch of the node is
@@ -348,12 +376,19 @@ impl Roster {
 
     /// Nodes to keep a link to, with their addresses: nodes that gossip names, and every member that has not left.
     pub fn dial_targets(&self) -> BTreeMap<NodeId, SocketAddr> {
+        let gossiped = || {
+            self.gossip.iter().map(|(node, gossiped)| {
+                let is_same = |row: &&Row| row.epoch == gossiped.source.epoch && row.advertised.is_some();
+                let row = self.rows.get(node).filter(is_same);
+                (node.clone(), row.map_or(gossiped.address, |row| row.address))
+            })
+        };
         let alive = self
             .rows
             .values()
             .filter(|row| row.state != MemberState::Down)
             .map(|row| row.address);
-        let claimed: HashSet<SocketAddr> = alive.chain(self.gossip.values().map(|known| known.address)).collect();
+        let claimed: HashSet<SocketAddr> = alive.chain(gossiped().map(|(_, address)| address)).collect();
         // An address that a live node has taken over no longer belongs to a member that is down.
         let is_lost = |row: &Row| row.state == MemberState::Down && claimed.contains(&row.address);
         let members = self
@@ -362,11 +397,7 @@ impl Roster {
             .filter(|(_, row)| !row.leaving && !is_lost(row))
             .map(|(node, row)| (node.clone(), row.address));
         let mut targets: BTreeMap<NodeId, SocketAddr> = members.collect();
-        targets.extend(
-            self.gossip
-                .iter()
-                .map(|(node, gossiped)| (node.clone(), gossiped.address)),
-        );
+        targets.extend(gossiped());
         targets
     }
 

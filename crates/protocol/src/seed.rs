@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::address::of_localhost;
+use crate::address::{DEFAULT_PORT, of_localhost, with_port};
 use crate::link_problem::{DialFailure, LinkProblem};
 
 /// Interval at which a name is looked up again, also while it leads to members: its addresses change, and further nodes
@@ -91,8 +91,9 @@ impl SeedStatus {
 }
 
 impl Seed {
-    /// Creates a seed from its setting, `host:port` or `ip:port`.
-    pub fn new(name: String) -> Self {
+    /// Creates a seed from its setting, `host:port` or `ip:port`. The port may be left out.
+    pub fn new(name: &str) -> Self {
+        let name = with_port(name, DEFAULT_PORT);
         let literal = name.parse().map(|address| vec![address]).ok();
         let known = literal.or_else(|| of_localhost(&name).map(Vec::from));
         Self {

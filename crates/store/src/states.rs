@@ -28,6 +28,8 @@ pub const ALERTS: &str = "alerts.json";
 pub const EPOCH: &str = "epoch";
 /// File in the data directory with the mesh to which a node belongs.
 pub const MESH: &str = "mesh.json";
+/// File in the data directory with the members that a node remembers.
+pub const MEMBERS: &str = "members.json";
 /// Appended to the name of a damaged file, for the copy that is kept when it is replaced.
 pub const UNREAD: &str = ".unread";
 

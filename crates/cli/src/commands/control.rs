@@ -52,6 +52,9 @@ pub(crate) struct Drain {
 /// Make a node leave the mesh and stop, without waiting for clients
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
+    /// Leave for good: the node and the members forget each other, so that its next start dials only its seeds
+    #[arg(long)]
+    forget: bool,
     #[command(flatten)]
     node: NodeOptions,
 }
@@ -80,7 +83,8 @@ impl Drain {
 
 impl Leave {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        stop(&self.node, "/v1/leave", None)
+        let path = if self.forget { "/v1/leave?forget" } else { "/v1/leave" };
+        stop(&self.node, path, None)
     }
 }
 

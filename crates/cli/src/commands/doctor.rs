@@ -7,6 +7,7 @@ mod groups;
 mod host;
 mod members;
 mod meshes;
+mod network;
 mod node;
 mod secret;
 mod seeds;
@@ -77,7 +78,9 @@ impl Doctor {
                 None => Vec::new(),
             };
             if !self.offline {
-                findings.extend(node::check(&node, self.remove_foreign).await);
+                let mut of_node = node::check(&node, self.remove_foreign).await;
+                network::defer_to_node(&mut findings, &mut of_node);
+                findings.extend(of_node);
             }
             let verdict = findings.iter().map(|finding| finding.verdict).max();
             let report = Report {
@@ -125,7 +128,8 @@ impl Host {
         let mut findings = vec![finding, secret];
         if let Some(config) = &config {
             if !config.secrets.is_empty() {
-                findings.push(seeds::check(&config.seeds, config.advertise.unwrap_or(config.listen)).await);
+                let (address, advertised) = network::check_address(config).await;
+                findings.extend([address, seeds::check(&config.seeds, advertised).await]);
             }
             if let Some(files) = &config.tls {
                 findings.push(certificate::check(files));
@@ -171,6 +175,7 @@ fn configuration_summary(config: &Config, file: Option<&Path>) -> String {
     };
     let mesh = match config.secrets.is_empty() {
         true => "without a mesh".to_owned(),
+        false if config.address_settings().listen_choice.is_some() => format!("in cluster {}", config.cluster),
         false => format!("in cluster {}, listening on {}", config.cluster, config.listen),
     };
     format!("{from}node {} {mesh}", config.name)

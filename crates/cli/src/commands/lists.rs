@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::ask::{Method, NodeOptions, print_table};
 use crate::failure::{Failure, print_stderr};
-use crate::join_problems;
+use crate::join_problems::{self, Joining};
 use crate::output::{self, Format, printable};
 use crate::runtime::block_on;
 use crate::table::Columns;
@@ -69,6 +69,16 @@ impl Members {
                     .print_list(ZONES)?;
             }
             // The list lacks nodes that cannot join, and a node that cannot join lists no other: print the reason.
+            let joining = Joining::of(&client).await;
+            if let Some(problem) = &joining.address_problem {
+                print_stderr(format_args!(
+                    "other hosts cannot reach this node: {}",
+                    printable(problem)
+                ));
+            }
+            for member in joining.missing().filter(|_| rows.len() == 1) {
+                print_stderr(format_args!("no link to the remembered member {}", printable(&member)));
+            }
             for problem in join_problems::seeds(&client).await {
                 print_stderr(format_args!("no link to the seed {}", printable(&problem)));
             }

@@ -18,7 +18,7 @@ fn malformed_arguments_are_refused_before_a_node_is_dialed() {
     for (line, hint) in [
         ("pub alrts system_alerts:critical x", "did you mean `alerts`"),
         ("--node 127.0.0.1 members", "http://127.0.0.1:7480"),
-        ("start --seed nowhere", "the port is missing"),
+        ("start --seed nowhere:", "the port is missing"),
         ("start --name A_b", "--name"),
         ("start --seed 127.0.0.1:7400", "bellwether secret new"),
     ] {

@@ -32,9 +32,9 @@ fn instance_settings_are_merged_by_key() {
 fn a_stronger_list_of_seeds_replaces_the_weaker_with_its_origins() {
     let weak = file("seeds = [\"b:7400\",\n\"c:7400\"]\nsecret_file = \"/nowhere\"").unwrap();
     let middle = environment(&[("SECRET_KEY_BASE", SECRET)]).unwrap();
-    let strong = flag("seeds", Value::Texts(vec!["d:1".to_owned(), "e".to_owned()]));
+    let strong = flag("seeds", Value::Texts(vec!["d:1".to_owned(), "e:".to_owned()]));
     let error = refusal(Config::resolve(strong.over(middle).over(weak)));
-    assert!(error.starts_with("--seed: `e` is not an address"), "{error}");
+    assert!(error.starts_with("--seed: `e:` is not an address"), "{error}");
 }
 
 #[test]

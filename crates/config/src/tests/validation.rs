@@ -56,8 +56,8 @@ fn a_config_built_in_code_is_validated_as_well() {
     assert!(refusal(config.check()).starts_with("`seeds` asks to join other nodes"));
     config.secrets = Secrets::new([SECRET]).unwrap();
     config.check().unwrap();
-    config.seeds = vec!["b".to_owned()];
-    assert!(refusal(config.check()).starts_with("`seeds`: `b` is not an address"));
+    config.seeds = vec!["b:".to_owned()];
+    assert!(refusal(config.check()).starts_with("`seeds`: `b:` is not an address"));
 }
 
 #[test]

@@ -123,7 +123,8 @@ function* members(mesh) {
 /** Unreachable zones are one finding: if the uplink of this zone is cut, all others are. */
 function* zones(mesh) {
   const own = mesh.nodes.get(mesh.viewer)?.snapshot?.zone;
-  const troubled = otherZones(mesh).filter(({ problem }) => problem !== '');
+  // Sites behind NAT never reach each other; the table of zones says so.
+  const troubled = otherZones(mesh).filter(({ problem, never_reached }) => problem !== '' && !never_reached);
   const away = troubled.filter(({ state }) => state === 'unreachable');
   const finding = (level, these, words) => ({ id: `zone ${these[0].zone}`, level, words, since: null, section: 'members', causes: these.map(({ zone }) => `zone:${own}:${zone}`) });
   if (away.length > 0) {

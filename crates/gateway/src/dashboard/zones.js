@@ -27,7 +27,7 @@ function createZone() {
   return {
     element,
     update({ zone }) {
-      const [colour, symbol] = STATES[zone.state] ?? ['unknown', '?'];
+      const [colour, symbol] = (zone.never_reached ? null : STATES[zone.state]) ?? ['unknown', '?'];
       badge.update(colour, [symbol, zone.state], zone.away_ms > 0 ? ` for ${duration(zone.away_ms)}` : '');
       setText(name, zone.zone);
       setText(nodes, `${count(zone.nodes_up)} of ${count(zone.nodes)}`);

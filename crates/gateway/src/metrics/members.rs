@@ -43,9 +43,11 @@ const LANES: [Metric<LaneFigures>; 6] = metrics! {
     bellwether_lane_mtu_bytes: |lane| lane.mtu_bytes;
 };
 
-const ZONES: [Metric<OtherZone>; 5] = metrics! {
+const ZONES: [Metric<OtherZone>; 6] = metrics! {
     /// Whether another zone cannot be reached, although its nodes have not stopped.
     bellwether_zone_unreachable: |zone| u8::from(zone.is_unreachable());
+    /// Whether another zone is unreachable, and this node has never reached it. That raises no alert.
+    bellwether_zone_never_reached: |zone| u8::from(zone.never_reached);
     /// Members of another zone.
     bellwether_zone_nodes: |zone| zone.nodes;
     /// Members of another zone that are not down.

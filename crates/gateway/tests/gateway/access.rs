@@ -283,12 +283,13 @@ async fn a_permission_for_a_severity_covers_all_words_for_it() {
 }
 
 /// Requests that read state.
-const LOOKING: [&str; 28] = [
+const LOOKING: [&str; 29] = [
     "GET /v1/mesh",
     "GET /v1/topics",
     "GET /v1/members",
     "GET /v1/instances",
     "GET /v1/zones",
+    "GET /v1/joining",
     "GET /v1/subscribers",
     "GET /v1/alerts",
     "GET /v1/alerts/a-1",

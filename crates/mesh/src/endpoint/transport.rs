@@ -12,6 +12,9 @@ use super::bulk_window::BulkWindows;
 const IDLE: Duration = Duration::from_secs(6);
 /// Interval of the dialer's keep-alive packets.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// The same interval on a line between zones, where the acceptor sends the messages. When a NAT takes another port,
+/// they stall until the dialer has sent a packet. Above a second, the timer waits until the node wakes up anyway.
+const LINE_KEEP_ALIVE: Duration = Duration::from_millis(1100);
 /// Initial estimate of the round-trip time. With quinn's default of 333 ms, a dial to a peer that starts a moment later
 /// takes more than a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
@@ -72,6 +75,13 @@ pub(super) fn of_dialer(lane: Lane) -> TransportConfig {
             transport.congestion_controller_factory(Arc::new(BulkWindows));
         }
     }
+    transport
+}
+
+/// The parameters of a connection that this node dials to another zone.
+pub(super) fn of_line_dialer(lane: Lane) -> TransportConfig {
+    let mut transport = of_dialer(lane);
+    transport.keep_alive_interval(Some(LINE_KEEP_ALIVE));
     transport
 }
 

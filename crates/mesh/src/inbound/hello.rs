@@ -8,7 +8,7 @@ use bellwether_protocol::control::{Hello, MAX_HELLO, WIRE_VERSION};
 use bellwether_protocol::lane::Lane;
 use quinn::{Connection, RecvStream, SendStream};
 
-use crate::close::Close;
+use crate::close::{Close, is_given_up};
 use crate::control_stream;
 use crate::identity::certified_node;
 use crate::shared::Shared;
@@ -34,8 +34,10 @@ pub(super) async fn read_hello(
         let address = canonical(connection.remote_address());
         shared.unauthenticated.record(address, reason);
     };
-    let (send, mut recv) = connection.accept_bi().await.map_err(|_| {
-        count_refused("no_hello");
+    let (send, mut recv) = connection.accept_bi().await.map_err(|err| {
+        if !is_given_up(&err) {
+            count_refused("no_hello");
+        }
         Close::BadHello
     })?;
     let hello: Hello = control_stream::read(&mut recv, MAX_HELLO).await.map_err(|_| {

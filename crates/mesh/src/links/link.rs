@@ -33,6 +33,8 @@ pub(crate) struct Link {
     pub(crate) gossip_ready: Notify,
     /// Notified to dial at once, because the peer has shown that it is running.
     pub(crate) dial_now: Notify,
+    /// Notified to dial once more, after the present dial.
+    pub(crate) dial_again: Notify,
     pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) stop: CancellationToken,
 }
@@ -41,6 +43,8 @@ pub(crate) struct Link {
 pub(super) struct State {
     /// Node expected at the address; `None` for a seed.
     pub(super) expected: Option<NodeId>,
+    /// Whether a failed dial is repeated only on request: nothing but a remembered member leads to the address.
+    pub(super) dials_once: bool,
     gossip: VecDeque<Vec<u8>>,
     pub(super) gossip_at: Instant,
     /// The session while the link is up. Weak, because the session refers to the link.
@@ -68,6 +72,7 @@ impl Link {
         let (commands, inbox) = mpsc::channel(COMMANDS);
         let state = State {
             expected,
+            dials_once: false,
             gossip: VecDeque::new(),
             gossip_at: Instant::now(),
             session: Weak::new(),
@@ -79,6 +84,7 @@ impl Link {
             state: Mutex::new(state),
             gossip_ready: Notify::new(),
             dial_now: Notify::new(),
+            dial_again: Notify::new(),
             commands,
             stop: CancellationToken::new(),
         };
@@ -94,10 +100,15 @@ impl Link {
     /// answered is dialed only every 15 s.
     pub(super) fn expect(&self, node: &NodeId) {
         let mut state = self.lock();
+        state.dials_once = false;
         let is_first = state.expected.replace(node.clone()).is_none();
         if is_first && state.session.strong_count() == 0 {
             self.dial_now.notify_one();
         }
+    }
+
+    pub(crate) fn dials_once(&self) -> bool {
+        self.lock().dials_once
     }
 
     pub(crate) fn next_gossip(&self) -> Option<Vec<u8>> {
@@ -152,6 +163,9 @@ impl Link {
         }
         state.gossip.push_back(message);
         state.gossip_at = Instant::now();
+        if std::mem::take(&mut state.dials_once) {
+            self.dial_again.notify_one();
+        }
         drop(state);
         self.gossip_ready.notify_one();
     }

@@ -8,6 +8,7 @@
 //! a few contacts with distant nodes in each round. The others go to near nodes instead.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -26,7 +27,7 @@ const MAX_ROUNDS_PER_FAR: usize = 10;
 const MEASURE_EVERY: Duration = Duration::from_secs(5);
 
 /// Returns the address of each link that is up, with the shortest round trip that it has seen.
-pub(super) type RoundTrips = Box<dyn Fn() -> Vec<(SocketAddr, Duration)> + Send + Sync>;
+pub(super) type RoundTrips = Arc<dyn Fn() -> Vec<(SocketAddr, Duration)> + Send + Sync>;
 
 /// Chooses the nodes that are contacted in each round.
 pub(super) struct Rounds {
@@ -121,7 +122,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fewer_nodes_are_contacted_once_the_mesh_is_settled() {
-        let mut rounds = Rounds::new(INTERVAL, Box::new(Vec::new));
+        let mut rounds = Rounds::new(INTERVAL, Arc::new(Vec::new));
         let mut contacted = |epochs| (0..3).filter_map(|_| rounds.contact(address(1), epochs)).count();
         assert_eq!(contacted(20), 3);
         advance(SETTLED_AFTER).await;
@@ -141,7 +142,7 @@ mod tests {
                 let near = (1..nodes_of_site).map(|port| (address(port), FAR / 10));
                 near.chain([(far, FAR)]).collect()
             };
-            let mut rounds = Rounds::new(INTERVAL, Box::new(round_trips));
+            let mut rounds = Rounds::new(INTERVAL, Arc::new(round_trips));
             advance(SETTLED_AFTER).await;
             let mut contacted = Vec::new();
             for _ in 0..30 {

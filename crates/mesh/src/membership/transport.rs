@@ -1,6 +1,7 @@
 //! The transport of chitchat: its messages travel on links. Received ones are filtered before chitchat reads them.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -23,7 +24,10 @@ pub(super) const EMPTY_ACK: [u8; 5] = [0x53, 0xb0, 0, 2, 0];
 
 /// Sends a gossip message to an address, or drops it. The last parameter returns the epochs that have advertised the
 /// address, as far as gossip knows. They may have ended.
-pub(super) type SendGossip = Box<dyn Fn(SocketAddr, Vec<u8>, &dyn Fn() -> Vec<Source>) + Send + Sync>;
+pub(super) type SendGossip = Arc<dyn Fn(SocketAddr, Vec<u8>, &dyn Fn() -> Vec<Source>) + Send + Sync>;
+
+/// The gossip messages that have arrived. It outlives an instance of chitchat; one at a time reads it.
+pub(super) type Inbox = Arc<Mutex<mpsc::Receiver<Received>>>;
 
 /// The state of chitchat, once it has started.
 pub(super) type State = Arc<OnceLock<Arc<tokio::sync::Mutex<Chitchat>>>>;
@@ -43,7 +47,7 @@ impl Transport for LinkTransport {
 /// The socket with which chitchat sends and receives.
 pub(super) struct LinkSocket {
     pub(super) send: SendGossip,
-    pub(super) inbox: mpsc::Receiver<Received>,
+    pub(super) inbox: Inbox,
     pub(super) state: State,
     pub(super) rounds: Rounds,
     pub(super) wakeups: Wakeups,
@@ -81,7 +85,7 @@ impl Socket for LinkSocket {
         self.wakeups.begin();
         loop {
             // An error would end gossip for good. Without a sender the node is stopping, and this task with it.
-            let Some((from, message)) = self.inbox.recv().await else {
+            let Some((from, message)) = poll_fn(|context| self.inbox.lock().poll_recv(context)).await else {
                 return std::future::pending().await;
             };
             if let Some(message) = self.read_state(|chitchat| select(chitchat, &message)).flatten() {

@@ -1,13 +1,14 @@
 //! How a node leaves a mesh, so that its peers have everything before it stops.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::NodeId;
 use tokio::time::Instant;
 
 use super::Mesh;
-use crate::close::Close;
+use crate::close::{Close, FOR_GOOD};
 use crate::links::Command;
 use crate::zones;
 
@@ -45,10 +46,11 @@ impl Mesh {
             let _ = tokio::time::timeout(DRAIN_POLL, &mut leaving).await;
         };
         drop(leaving);
-        let close = self
-            .shared
-            .endpoints
-            .close(Close::Leaving.code(), Close::Leaving.name().as_bytes());
+        let reason = match self.shared.leaves_for_good.load(Ordering::Acquire) {
+            true => FOR_GOOD,
+            false => Close::Leaving.name(),
+        };
+        let close = self.shared.endpoints.close(Close::Leaving.code(), reason.as_bytes());
         // Peers that are gone do not answer the close. Three probe time-outs are enough for peers that still run.
         let _ = tokio::time::timeout(Duration::from_millis(500), close).await;
         self.shared.answerers.end();

@@ -9,8 +9,9 @@ use std::time::Duration;
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_message::{KeyRing, Source, ZoneName};
-use bellwether_protocol::address::canonical;
+use bellwether_protocol::known_members::{KnownMember, KnownMembers};
 use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::own_address::{AddressSettings, Choice, NoAddress};
 use bellwether_protocol::roster::Roster;
 use bellwether_protocol::upstream::Upstreams;
 use tokio::sync::{mpsc, watch};
@@ -19,10 +20,12 @@ use tokio::time::Instant;
 use super::Mesh;
 use crate::copies::{Copies, CopySettings};
 use crate::dial_limits::DialLimits;
-use crate::endpoint::{QuicEndpoints, SocketFactory};
+use crate::endpoint::QuicEndpoints;
+use crate::host::SocketFactory;
 use crate::identity::{Identity, IdentityError};
 use crate::links::{Links, send_gossip};
 use crate::membership::{Gossip, GossipSettings, INBOX};
+use crate::own_address::{AddressKeeper, host_network};
 use crate::questions::Answerers;
 use crate::shared::Shared;
 use crate::supervisor::Supervisor;
@@ -44,14 +47,14 @@ pub struct MeshSettings {
     pub zone: Option<ZoneName>,
     /// Keyring of the cluster.
     pub keyring: Arc<KeyRing>,
-    /// UDP address to listen on; port 0 takes a free one.
-    pub listen: SocketAddr,
+    /// Where the node listens, and what it advertises. Port 0 takes a free one.
+    pub addresses: AddressSettings,
     /// A second address to listen on, with the same port, if the host has it: `::1` beside 127.0.0.1 for `localhost`.
     pub listen_also: Option<IpAddr>,
-    /// Address at which others dial this node. Default: the address it listens on.
-    pub advertise: Option<SocketAddr>,
     /// Addresses where the first member may be found, as `host:port`.
     pub seeds: Vec<String>,
+    /// The members that the node has remembered at its last stop. Default: none.
+    pub known_members: Vec<KnownMember>,
     /// Interval at which the node gossips.
     pub gossip_interval: Duration,
     /// Version of this program, shown to other nodes.
@@ -69,10 +72,15 @@ impl MeshSettings {
             cluster: cluster.to_owned(),
             zone: None,
             keyring,
-            listen,
+            addresses: AddressSettings {
+                listen,
+                listen_choice: None,
+                advertise: None,
+                advertise_in: None,
+            },
             listen_also: None,
-            advertise: None,
             seeds: Vec::new(),
+            known_members: Vec::new(),
             gossip_interval: Duration::from_millis(200),
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             copies: None,
@@ -87,25 +95,33 @@ impl Mesh {
     /// # Errors
     /// [`MeshError`]; nothing is left running once the supervisor is stopped.
     pub async fn start(
-        settings: MeshSettings,
+        mut settings: MeshSettings,
         broker: Broker,
         supervisor: Supervisor,
         sockets: Arc<dyn SocketFactory>,
     ) -> Result<Self, MeshError> {
         let own = Source::clone(broker.source());
-        let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, settings.zone.as_ref())?;
         let (unauthenticated, wakeups) = (Arc::new(UnauthenticatedPeers::default()), Wakeups::default());
-        let address = settings.listen;
-        let bind_error = |source: io::Error| match source.kind() {
-            io::ErrorKind::AddrInUse => MeshError::InUse { address },
-            io::ErrorKind::AddrNotAvailable => MeshError::NotOurs { address },
-            _ => MeshError::Bind { address, source },
+        for member in &mut settings.known_members {
+            // The zone of this node may have changed.
+            member
+                .zone
+                .take_if(|zone| settings.zone.as_ref().is_none_or(|own| own == zone));
+        }
+        let bind = |address| {
+            let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, settings.zone.as_ref())?;
+            let second = settings.listen_also;
+            let bound = QuicEndpoints::bind(sockets.clone(), identity, address, second, &unauthenticated, &wakeups);
+            bound.map_err(|source| match source.kind() {
+                io::ErrorKind::AddrInUse => MeshError::InUse { address },
+                io::ErrorKind::AddrNotAvailable => MeshError::NotOurs { address },
+                _ => MeshError::Bind { address, source },
+            })
         };
-        let second = settings.listen_also;
-        let endpoints = QuicEndpoints::bind(sockets, identity, address, second, &unauthenticated, &wakeups);
-        let endpoints = endpoints.map_err(bind_error)?;
-        let listen = endpoints.listen().first().copied().unwrap_or(address);
-        let advertise = canonical(settings.advertise.unwrap_or(listen));
+        let (endpoints, keeper, address_problem) = listen(&settings, &sockets, bind).await?;
+        let advertise = keeper.current.advertise;
+        let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
+        let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
         let (gossip_inbox, inbox) = mpsc::channel(INBOX);
         let own_member = Member {
             node: own.node.clone(),
@@ -128,7 +144,8 @@ impl Mesh {
             program_version: settings.program_version,
             keyring: watch::Sender::new(settings.keyring),
             replacing_keyring: Mutex::default(),
-            advertise,
+            advertise: watch::Sender::new(advertise),
+            address_problem: Mutex::default(),
             endpoints,
             sources,
             zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
@@ -146,13 +163,17 @@ impl Mesh {
             members: watch::Sender::new(vec![own_member.clone()]),
             roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
             seeds: Mutex::default(),
+            known_members: Mutex::new(known_members),
+            known_changed: watch::Sender::default(),
+            leaves_for_good: AtomicBool::new(false),
             duplicates: Mutex::default(),
             started: Instant::now(),
             wakeups: wakeups.clone(),
-            has_joined: AtomicBool::new(settings.seeds.is_empty()),
+            has_joined: AtomicBool::new(has_joined),
             newer_epoch: AtomicU64::new(0),
             own: own.clone(),
         });
+        shared.set_address_problem(address_problem);
         let weak = Arc::downgrade(&shared);
         let round_trips = move || {
             weak.upgrade()
@@ -165,7 +186,7 @@ impl Mesh {
             cluster: settings.cluster,
             interval: settings.gossip_interval,
             wakeups,
-            round_trips: Box::new(round_trips),
+            round_trips: Arc::new(round_trips),
         };
         let weak = Arc::downgrade(&shared);
         let send = move |to, message, owners: &dyn Fn() -> Vec<Source>| {
@@ -173,14 +194,56 @@ impl Mesh {
                 send_gossip(&shared, to, message, owners);
             }
         };
-        let gossip = Gossip::start(gossip, Box::new(send), inbox);
+        let gossip = Gossip::start(gossip, Arc::new(send), inbox);
         let gossip = gossip.await.map_err(MeshError::Gossip)?;
-        shared.spawn_tasks(Arc::new(gossip), settings.seeds);
+        shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
         Ok(Self {
             shared,
             is_limited_to_zone: false,
         })
     }
+}
+
+/// Chooses the addresses of the node, and listens by `bind`. Also returns why other hosts cannot reach it yet.
+async fn listen(
+    settings: &MeshSettings,
+    sockets: &Arc<dyn SocketFactory>,
+    bind: impl Fn(SocketAddr) -> Result<QuicEndpoints, MeshError>,
+) -> Result<(QuicEndpoints, AddressKeeper, Option<NoAddress>), MeshError> {
+    let mut addresses = settings.addresses.clone();
+    let network = host_network(&addresses, &**sockets, &settings.seeds, &settings.known_members).await;
+    let (mut current, problem) = match addresses.choose(&network, None) {
+        Ok(chosen) => (chosen, None),
+        Err(NoAddress::NoNetwork) => (addresses.on_loopback(), None),
+        Err(problem) if problem.allows_start() => (addresses.on_loopback(), Some(problem)),
+        Err(problem) => return Err(MeshError::NoAddress(problem)),
+    };
+    let is_seed_here = network.routes.iter().any(|route| route.to == current.listen);
+    let endpoints = match bind(current.listen) {
+        // The seed is not this node, but another one on the same host.
+        Err(MeshError::InUse { .. }) if is_seed_here && addresses.listen_choice == Some(Choice::TowardsSeeds) => {
+            current = addresses.on_loopback();
+            addresses.listen_choice = None;
+            bind(current.listen)?
+        }
+        bound => bound?,
+    };
+    let port = endpoints.listen().first().map_or(0, SocketAddr::port);
+    for address in [&mut addresses.listen, &mut current.listen, &mut current.advertise] {
+        if address.port() == 0 {
+            address.set_port(port);
+        }
+    }
+    if !addresses.are_fixed() {
+        let why = network.reason_for(current);
+        tracing::info!(listen = %current.listen, advertise = %current.advertise, why, "chose the address for other nodes");
+    }
+    let keeper = AddressKeeper {
+        settings: addresses,
+        sockets: sockets.clone(),
+        current,
+    };
+    Ok((endpoints, keeper, problem))
 }
 
 /// Why a node could not join a mesh.
@@ -197,11 +260,14 @@ pub enum MeshError {
         address: SocketAddr,
     },
     /// The address is not one of this host's.
-    #[error("{address} is not an address of this host; choose one that is with --listen")]
+    #[error("{address} is not an address of this host; choose one that is with --listen, or name an interface")]
     NotOurs {
         /// The address to listen on.
         address: SocketAddr,
     },
+    /// The settings leave a choice of addresses, and the host has none or several that fit.
+    #[error(transparent)]
+    NoAddress(NoAddress),
     /// The port cannot be opened.
     #[error("cannot listen on {address} (UDP)")]
     Bind {

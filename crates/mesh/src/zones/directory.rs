@@ -41,6 +41,16 @@ impl Zones {
         self.on_learned(is_new, true);
     }
 
+    /// Exchanges the known zones on all lines at once, and with them the address of this node.
+    pub(crate) fn exchange_now(&self) {
+        self.new_zones.send_replace(());
+    }
+
+    /// The known zones, including that of this node once it has been told to another node.
+    pub(crate) fn names(&self) -> Vec<ZoneName> {
+        self.directory.lock().zones().cloned().collect()
+    }
+
     fn on_learned(&self, has_new_zone: bool, is_from_outside: bool) {
         if has_new_zone {
             self.new_zones.send_replace(());
@@ -58,7 +68,7 @@ impl Zones {
 
     fn known(&self, shared: &Shared) -> Vec<KnownZone> {
         let (mut directory, now) = (self.directory.lock(), shared.started.elapsed());
-        directory.on_contact(&self.own, shared.advertise, now);
+        directory.on_contact(&self.own, shared.advertise(), now);
         directory.known(now)
     }
 

@@ -20,6 +20,9 @@ use crate::shared::Shared;
 
 /// Time limit for the handshake and the welcome together.
 pub(super) const DIAL_WITHIN: Duration = Duration::from_secs(5);
+/// Time limit for the first dial of a further lane, beside a number of round trips.
+const FIRST_DIAL_WITHIN: Duration = Duration::from_secs(1);
+const FIRST_DIAL_ROUND_TRIPS: u32 = 8;
 /// The number in the hello of a line that its relay has dialed.
 const NOT_OFFERED: u64 = 0;
 
@@ -81,7 +84,14 @@ impl ZoneLine {
         }
         let cell = connection.cell();
         let dialing = cell.get_or_try_init(|| async {
-            match dial(shared, &self.zone, self.address, lane, NOT_OFFERED).await? {
+            let dial = || dial(shared, &self.zone, self.address, lane, NOT_OFFERED);
+            // The peer runs, so silence means that its answers do not reach this port. The next dial takes another.
+            let first_within = FIRST_DIAL_WITHIN + self.connection.rtt() * FIRST_DIAL_ROUND_TRIPS;
+            let dialed = match timeout(first_within, dial()).await {
+                Ok(dialed) => dialed,
+                Err(_) => dial().await,
+            };
+            match dialed? {
                 (connection, peer) if peer == self.peer => Ok(connection),
                 _ => Err(LinkError::Unexpected),
             }
@@ -131,11 +141,7 @@ pub(super) async fn dial(
     number: u64,
 ) -> Result<(Connection, Source), LinkError> {
     let dialing = async {
-        let (connecting, unrelated) = shared.endpoints.connect_line(lane, address)?;
-        let connection = connecting.await.map_err(|err| match unrelated.get() {
-            Some(node) => LinkError::Unrelated(node.clone()),
-            None => err.into(),
-        })?;
+        let connection = shared.endpoints.connect_line(lane, address)?.finish().await?;
         // Before the hello, which a node of this zone would take for a link.
         if shared.other_zone_of(&connection).as_ref() != Some(zone) {
             Close::Gone.close(&connection);

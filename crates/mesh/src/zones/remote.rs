@@ -9,6 +9,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Instance, NodeId, Source, ZoneName};
 use bellwether_protocol::backoff::Backoff;
+use bellwether_protocol::known_members::KnownMember;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::MemberState;
 use bellwether_protocol::zones::{Line, LineState, Listing, RELAYS, RemoteMembers, ZoneRequest, relays};
@@ -53,6 +54,8 @@ struct Contact {
     relay: Option<NodeId>,
     line: Line,
     was_up: bool,
+    /// Whether this node remembers members of the zone, and so has read it before its start.
+    was_up_earlier: bool,
     /// Since when the line is not up.
     away_since: Option<Duration>,
     /// The name and description of the last problem since then.
@@ -134,7 +137,11 @@ impl Remote {
         };
         match contact.problem.or_else(silent) {
             _ if has_stopped => status.state = "stopped".to_owned(),
-            Some((reason, problem)) => {
+            Some((reason, mut problem)) => {
+                status.never_reached = !contact.was_up && !contact.was_up_earlier;
+                if status.never_reached {
+                    problem = format!("never reached from here, so no messages pass between the two zones: {problem}");
+                }
                 (status.state, status.reason, status.problem) = ("unreachable".to_owned(), Some(reason), problem);
             }
             None => {}
@@ -224,6 +231,8 @@ async fn listen(shared: Arc<Shared>, zones: Arc<Zones>, zone: ZoneName, way: Way
 
 impl RelayChoice {
     pub(super) fn new(shared: &Arc<Shared>, zones: &Arc<Zones>, zone: &ZoneName) -> Self {
+        let is_there = |member: &KnownMember| member.zone.as_ref() == Some(zone);
+        let was_up_earlier = shared.known_members.lock().expected().any(is_there);
         let remote = Arc::new(Remote {
             zone: zone.clone(),
             way: watch::Sender::default(),
@@ -235,6 +244,7 @@ impl RelayChoice {
                 relay: None,
                 line: Line::default(),
                 was_up: false,
+                was_up_earlier,
                 away_since: Some(shared.started.elapsed()),
                 problem: None,
             }),

@@ -133,6 +133,9 @@ impl View<'_> {
         let waited = now.saturating_sub(*self.alone_since.get_or_insert(now));
         let mut expected = zones.directory.lock().addresses(&zones.own, RECENTLY, now);
         expected.extend(shared.seeds.lock().iter().flat_map(|seed| seed.addresses.clone()));
+        let remembered = shared.known_members.lock().members().into_iter();
+        let in_zone = remembered.filter(|member| member.zone.is_none() && !member.has_left);
+        expected.extend(in_zone.map(|member| member.address));
         expected.retain(|address| !shared.is_own_address(*address) && !zones.is_elsewhere(*address, now));
         expected.is_empty() || waited >= ALONE_AFTER
     }
@@ -198,7 +201,10 @@ impl View<'_> {
             };
             for departure in departures {
                 match departure {
-                    Departure::Left(source) => shared.sources.end(&source),
+                    Departure::Left(source) => {
+                        shared.known_members.lock().on_left(&source);
+                        shared.sources.end(&source);
+                    }
                     Departure::Forgotten(source) => shared.sources.expire(&source),
                 }
             }

@@ -14,6 +14,10 @@ pub struct OtherZone {
     pub zone: ZoneName,
     /// `up`, `connecting`, `unreachable`, or `stopped` once all its nodes have stopped cleanly.
     pub state: String,
+    /// Whether the zone is unreachable, and this node has never read it: two sites behind NAT know each other only from
+    /// a third. That raises no alert.
+    #[serde(default)]
+    pub never_reached: bool,
     /// For how long the zone has not been up, in milliseconds; 0 while it is up.
     pub away_ms: u64,
     /// Number of its members.
@@ -45,6 +49,7 @@ impl OtherZone {
         Self {
             zone,
             state: "connecting".to_owned(),
+            never_reached: false,
             away_ms: 0,
             nodes: 0,
             nodes_up: 0,
@@ -62,5 +67,10 @@ impl OtherZone {
     /// Whether no messages arrive from the zone, although its nodes have not stopped.
     pub fn is_unreachable(&self) -> bool {
         self.state == "unreachable"
+    }
+
+    /// Whether the zone is unreachable, and has been reached before.
+    pub fn is_cut_off(&self) -> bool {
+        self.is_unreachable() && !self.never_reached
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bellwether_broker::Broker;
 use bellwether_config::{Config, ConfigError};
 use bellwether_lock::Mutex;
-use bellwether_mesh::{CopySettings, Mesh, MeshError, MeshSettings, Supervisor, WorkStream};
+use bellwether_mesh::{Mesh, MeshError, MeshSettings, Supervisor};
 use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallClock};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
@@ -23,6 +23,7 @@ use crate::directory_lock::DirectoryLock;
 use crate::epoch_file;
 use crate::event_types::EventTypes;
 use crate::host::Host;
+use crate::known_members::MembersFile;
 use crate::later::LaterMessages;
 use crate::processes::{self, Desks};
 use crate::publishing::Elsewhere;
@@ -103,8 +104,14 @@ impl Node {
         let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
         let supervisor = Supervisor::default();
         let (sender, work_streams) = mpsc::channel(WORK_STREAMS);
+        let members_file = MembersFile::of(&config, &data_dir, disk.may_block());
         let mesh = match ring {
-            Some(ring) => Some(start_mesh(&config, ring, &broker, &supervisor, (host, sender), copies).await?),
+            Some(ring) => {
+                let mut settings = mesh_settings(&config, ring);
+                (settings.work_streams, settings.copies) = (Some(sender), copies);
+                settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
+                Some(Mesh::start(settings, broker.clone(), supervisor.clone(), host.sockets).await?)
+            }
             None => {
                 tracing::warn!(
                     node = %config.name,
@@ -114,6 +121,9 @@ impl Node {
             }
         };
         feeds.start(&supervisor)?;
+        if let Some((file, mesh)) = members_file.clone().zip(mesh.clone()) {
+            supervisor.spawn_forever("store members", file.keep_current(mesh));
+        }
         supervisor.spawn_forever("tick", tick(broker.clone(), mesh.clone()));
         let reporting = ReportingNode::start(broker.clone(), mesh.clone(), supervisor.clone(), &config, &data_dir);
         let refused = above.map(|(_, refused)| refused.later_messages());
@@ -151,6 +161,7 @@ impl Node {
                 data_dir,
                 lock: Mutex::new(lock),
                 former_names,
+                members_file,
                 reporting,
                 spans,
                 feeds,
@@ -251,23 +262,14 @@ fn take_epoch(directory: &Path, clock: WallClock, newer: Option<Epoch>) -> Epoch
     epoch.max(Epoch(newer.map_or(0, |newer| newer.0.saturating_add(1))))
 }
 
-async fn start_mesh(
-    config: &Config,
-    ring: Arc<KeyRing>,
-    broker: &Broker,
-    supervisor: &Supervisor,
-    (host, work_streams): (Host, mpsc::Sender<WorkStream>),
-    copies: Option<CopySettings>,
-) -> Result<Mesh, StartError> {
+fn mesh_settings(config: &Config, ring: Arc<KeyRing>) -> MeshSettings {
     let mut settings = MeshSettings::new(&config.cluster, ring, config.listen);
     settings.listen_also = config.second_address("listen").map(|address| address.ip());
     // The configuration was checked.
     settings.zone = config.zone.as_deref().and_then(|zone| zone.parse().ok());
-    settings.advertise = config.advertise;
+    settings.addresses = config.address_settings();
     settings.seeds = config.seeds.clone();
     settings.gossip_interval = config.gossip_interval;
     settings.program_version = config.version.to_owned();
-    settings.work_streams = Some(work_streams);
-    settings.copies = copies;
-    Ok(Mesh::start(settings, broker.clone(), supervisor.clone(), host.sockets).await?)
+    settings
 }

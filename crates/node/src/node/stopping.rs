@@ -40,6 +40,8 @@ impl Node {
         let starts_again = self.newer_epoch().is_some();
         // The next epoch of a refused node takes over its memory. After an earlier stop, the files are not this node's.
         let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
+        // While its links are still up.
+        inner.mesh.iter().for_each(Mesh::note_members);
         let keeps_others = keeps_waiting && !is_planted(Planted::WaitingWorkDropped);
         ReportingNode::report_stop(&inner.reporting);
         // Clients are refused at once. The node itself has one more message, for its witnesses.
@@ -77,6 +79,9 @@ impl Node {
             false => inner.broker.end_subscriptions(),
         }
         inner.supervisor.stop().await;
+        if let (Some(file), Some(mesh), true) = (&inner.members_file, &inner.mesh, keeps_waiting) {
+            file.close(mesh).await;
+        }
         inner.event_types.stop().await;
         lost += self.keep_uncaptured(uncaptured).await;
         lost += inner.groups.close(keeps_waiting).await;

@@ -26,6 +26,10 @@ const ONE_WAY_FOR: Duration = Duration::from_secs(5);
 pub(super) struct Row {
     pub(super) epoch: Epoch,
     pub(super) address: SocketAddr,
+    /// The address that its last inbound link has stated.
+    pub(super) advertised: Option<SocketAddr>,
+    /// The address that gossip has last named for this epoch.
+    gossiped_address: Option<SocketAddr>,
     pub(super) program_version: String,
     pub(super) state: MemberState,
     pub(super) inbound: bool,
@@ -57,6 +61,8 @@ impl Row {
         Self {
             epoch,
             address,
+            advertised: None,
+            gossiped_address: None,
             program_version: program_version.to_owned(),
             state: MemberState::Alive,
             inbound: false,
@@ -82,13 +88,24 @@ impl Row {
         self.program_version = program_version.to_owned();
         // An inbound link states the advertised address. A seed may have been dialed at another one.
         if direction == Direction::In {
-            self.address = address;
+            (self.address, self.advertised) = (address, Some(address));
         }
         if self.state == MemberState::Down {
             self.gossiped = false;
             self.state = MemberState::Alive;
         }
         self.pinged_at = None;
+    }
+
+    /// Records the address that gossip names. Only a change counts: after a move, gossip lags behind the links.
+    pub(super) fn on_gossiped(&mut self, address: SocketAddr) {
+        if self
+            .gossiped_address
+            .replace(address)
+            .is_some_and(|before| before != address)
+        {
+            self.address = address;
+        }
     }
 
     /// Records that it has answered a ping.

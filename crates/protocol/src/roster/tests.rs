@@ -330,3 +330,16 @@ fn a_quiet_roster_has_not_changed() {
     assert_eq!(state(&roster, "a"), Some(MemberState::Down));
     assert_eq!(state(&roster, "b"), Some(MemberState::Alive));
 }
+
+#[test]
+fn a_member_that_moves_is_dialed_where_its_link_or_newer_gossip_says() {
+    let (mut roster, b) = (linked_with_b(Direction::In), source("b", 1));
+    let target = |roster: &Roster| roster.dial_targets()[&b.node].port();
+    roster.on_gossip(vec![gossiped("b", 1, 2)], ms(0));
+    assert!(roster.has_moved(&b, address(3)) && !roster.has_moved(&b, address(2)));
+    roster.on_linked(Direction::In, &b, address(3), "1", ms(100));
+    roster.on_gossip(vec![gossiped("b", 1, 2)], ms(200));
+    assert_eq!(target(&roster), 3, "gossip lags behind");
+    roster.on_gossip(vec![gossiped("b", 1, 4)], ms(300));
+    assert_eq!(target(&roster), 4);
+}

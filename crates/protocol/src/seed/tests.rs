@@ -26,7 +26,7 @@ fn addresses_and_localhost_need_no_look_up() {
         ("[::1]:7400", &["[::1]:7400"]),
         ("localhost:7400", &["127.0.0.1:7400", "[::1]:7400"]),
     ] {
-        let mut seed = Seed::new(name.to_owned());
+        let mut seed = Seed::new(name);
         assert!(!seed.begin_lookup(s(1000)), "{name}");
         let expected: Vec<_> = addresses.iter().map(|text| address(text)).collect();
         assert_eq!(seed.addresses(), expected, "{name}");
@@ -35,7 +35,7 @@ fn addresses_and_localhost_need_no_look_up() {
 
 #[test]
 fn a_name_is_looked_up_again_while_linked_and_old_addresses_are_forgotten() {
-    let mut seed = Seed::new("b:7400".to_owned());
+    let mut seed = Seed::new("b:7400");
     assert!(seed.begin_lookup(s(0)));
     assert!(!seed.begin_lookup(s(9)), "the first look-up has not ended");
     // The answer counts however late it comes.
@@ -54,7 +54,7 @@ fn a_name_is_looked_up_again_while_linked_and_old_addresses_are_forgotten() {
 
 #[test]
 fn an_answer_with_only_this_node_does_not_count() {
-    let mut seed = Seed::new("all:7400".to_owned());
+    let mut seed = Seed::new("all:7400");
     let mut now = s(0);
     for wait in [1, 2, 4, 8, 15, 15] {
         assert!(seed.begin_lookup(now));
@@ -75,8 +75,8 @@ fn an_answer_with_only_this_node_does_not_count() {
 #[test]
 fn a_name_that_leads_to_this_node_alone_stands_for_it_after_a_while() {
     let is_own = |each| each == address(OWN);
-    assert!(Seed::new(OWN.to_owned()).is_this_node(is_own, s(0)));
-    let mut seed = Seed::new("all:7400".to_owned());
+    assert!(Seed::new(OWN).is_this_node(is_own, s(0)));
+    let mut seed = Seed::new("all:7400");
     assert!(!seed.is_this_node(is_own, s(0)), "it is not known yet");
     looked_up(&mut seed, &[OWN], s(1));
     assert!(!seed.is_this_node(is_own, s(1)));
@@ -89,7 +89,7 @@ fn a_name_that_leads_to_this_node_alone_stands_for_it_after_a_while() {
 
 #[test]
 fn the_most_specific_problem_of_all_addresses_is_shown() {
-    let mut seed = Seed::new("localhost:7400".to_owned());
+    let mut seed = Seed::new("localhost:7400");
     assert_eq!(problem(&mut seed, |_| Contact::Pending, s(0)), None);
     let contact = |each: SocketAddr| match each.is_ipv4() {
         true => Contact::Failed(DialFailure::NoAnswer),
@@ -107,7 +107,7 @@ fn the_most_specific_problem_of_all_addresses_is_shown() {
 
 #[test]
 fn a_name_without_an_answer_is_a_problem_after_a_while() {
-    let mut seed = Seed::new("b:7400".to_owned());
+    let mut seed = Seed::new("b:7400");
     assert!(seed.begin_lookup(s(0)));
     assert_eq!(problem(&mut seed, |_| Contact::Pending, s(0)), None);
     let slow = problem(&mut seed, |_| Contact::Pending, s(3)).unwrap();
@@ -121,7 +121,7 @@ fn a_name_without_an_answer_is_a_problem_after_a_while() {
 
 #[test]
 fn a_problem_is_logged_once_and_then_every_ten_minutes() {
-    let mut seed = Seed::new("192.0.2.1:7400".to_owned());
+    let mut seed = Seed::new("192.0.2.1:7400");
     let failed = |failure: DialFailure| move |_| Contact::Failed(failure.clone());
     let silent = problem(&mut seed, failed(DialFailure::NoAnswer), s(1)).unwrap();
     assert!(!seed.is_due_in_log(&silent, s(1)), "its node may be starting");
@@ -131,7 +131,7 @@ fn a_problem_is_logged_once_and_then_every_ten_minutes() {
     assert!(seed.is_due_in_log(&refused, s(6)), "this is another problem");
     assert!(!seed.is_due_in_log(&silent, s(7)));
     assert!(seed.is_due_in_log(&silent, s(4) + LOG_AGAIN_AFTER));
-    let mut other = Seed::new("192.0.2.1:7400".to_owned());
+    let mut other = Seed::new("192.0.2.1:7400");
     let refused = problem(&mut other, failed(DialFailure::OtherSecret), s(0)).unwrap();
     assert!(other.is_due_in_log(&refused, s(0)), "it will not pass by itself");
 }

@@ -8,8 +8,8 @@ use bellwether_message::NodeId;
 
 use super::finding::{Finding, Verdict, shortened};
 
-const MEMBERS: &str = "members";
-const LINKS: &str = "links";
+pub(super) const MEMBERS: &str = "members";
+pub(super) const LINKS: &str = "links";
 const NAMES: &str = "names";
 const VERSIONS: &str = "versions";
 const MTU: &str = "mtu";

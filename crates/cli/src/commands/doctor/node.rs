@@ -1,6 +1,7 @@
 //! Checks a running node and, through it, its mesh.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bellwether_client::{CallError, Client, InstanceInfo, Member, Snapshot};
@@ -11,11 +12,12 @@ use tokio::time::Instant;
 use super::clock::Clocks;
 use super::finding::{Finding, Verdict, shortened};
 use super::meshes::OtherMesh;
-use super::{groups, members, storage, zones};
+use super::{groups, members, network, storage, zones};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
+use crate::join_problems::{self, Joining};
+use crate::snapshots;
 use crate::version::VERSION;
-use crate::{join_problems, snapshots};
 
 const CHECK: &str = "node";
 const ALERTS: &str = "alerts";
@@ -33,6 +35,7 @@ struct MeshState {
     round_trip: Duration,
     /// Why the queried node has no link to some of its seeds.
     seed_problems: Vec<String>,
+    joining: Joining,
     /// Nodes that cannot join because their name is taken.
     duplicates: Vec<String>,
     /// The open alerts, the most severe first.
@@ -56,7 +59,12 @@ pub(super) async fn check(options: &ConnectOptions, removes_foreign: bool) -> Ve
         Err(failure) => return vec![unreachable(failure)],
     };
     match collect(&client, removes_foreign).await {
-        Ok(mesh) => mesh.evaluate(&client),
+        Ok(mesh) => {
+            let mut findings = mesh.evaluate(&client);
+            // The causes come first, after the line about the node.
+            findings.splice(1..1, mesh.check_network(&client).await);
+            findings
+        }
         Err(err) => vec![refused(&client, &err)],
     }
 }
@@ -90,6 +98,7 @@ async fn collect(client: &Client, removes_foreign: bool) -> Result<MeshState, Ca
         clocks: Clocks::default(),
         round_trip,
         seed_problems: join_problems::seeds(client).await,
+        joining: Joining::of(client).await,
         duplicates: join_problems::names(client).await,
         alerts: Vec::new(),
         other: OtherMesh::default(),
@@ -115,6 +124,24 @@ impl MeshState {
         self.snapshots.get(&queried.node)
     }
 
+    /// Finds out why the queried node does not reach others, if it does not.
+    async fn check_network(&self, client: &Client) -> Vec<Finding> {
+        if let Some(problem) = &self.joining.address_problem {
+            return vec![network::no_address(problem.clone())];
+        }
+        let Some(queried) = self.queried() else {
+            return Vec::new();
+        };
+        let sought = network::unanswered(client, &queried.members, &self.joining).await;
+        let own: Option<SocketAddr> = queried.address.as_ref().and_then(|address| address.parse().ok());
+        let mut findings: Vec<Finding> = own.map(network::address_in_use).into_iter().collect();
+        match client.node().is_on_this_host() {
+            true => findings.extend(network::check_paths(own.map(|own| own.ip()), sought).await),
+            false => findings.extend(network::not_probed(&sought)),
+        }
+        findings
+    }
+
     fn evaluate(&self, client: &Client) -> Vec<Finding> {
         let queried = self.queried();
         let round_trip_us = |peer: &NodeId| -> u64 {
@@ -127,7 +154,7 @@ impl MeshState {
         };
         let to_queried_us = self.round_trip.as_micros() as u64;
         let mut findings = vec![
-            node_status(client, queried, &self.seed_problems),
+            node_status(client, queried, &self.seed_problems, &self.joining),
             members::members(&self.members, queried, &self.snapshots),
             members::links(&self.snapshots),
             members::names(&self.duplicates, &self.snapshots),
@@ -140,6 +167,11 @@ impl MeshState {
             groups::check(&self.snapshots),
         ];
         findings.extend(queried.and_then(zones::check));
+        if self.joining.address_problem.is_some() {
+            // Without its address, the node knows nothing about the others.
+            findings
+                .retain(|finding| ![members::MEMBERS, members::LINKS, zones::CHECK, ALERTS].contains(&finding.check));
+        }
         findings
     }
 }
@@ -159,7 +191,7 @@ fn check_alerts(open: &[OpenAlert]) -> Finding {
 }
 
 /// The state of the queried node.
-fn node_status(client: &Client, queried: Option<&Snapshot>, seed_problems: &[String]) -> Finding {
+fn node_status(client: &Client, queried: Option<&Snapshot>, seed_problems: &[String], joining: &Joining) -> Finding {
     let node = client.node();
     let Some(queried) = queried else {
         return Finding::unknown(CHECK, format!("the node at {node} answers, but has sent no status"));
@@ -173,16 +205,22 @@ fn node_status(client: &Client, queried: Option<&Snapshot>, seed_problems: &[Str
         [] => String::new(),
         problems => format!("; no link to its seed {}", problems.join("; nor to ")),
     };
-    match queried.ready {
-        true => Finding::ok(CHECK, found + &no_link),
-        false => Finding::new(
-            CHECK,
-            Verdict::Warning,
-            format!("{found}, but has not joined its mesh yet{no_link}"),
-        )
-        .why("messages from other nodes may not reach it, and its messages may not reach them")
-        .advice("correct what keeps it from its seeds, or wait some seconds if it has just started"),
+    if joining.address_problem.is_some() {
+        return Finding::ok(CHECK, found);
     }
+    if queried.ready {
+        return Finding::ok(CHECK, found + &no_link);
+    }
+    let mut found = format!("{found}, but has not joined its mesh yet{no_link}");
+    let mut advice = "correct what keeps it from its seeds, or wait some seconds if it has just started";
+    if !joining.missing_members.is_empty() {
+        found += &format!("; it remembers {}", shortened(joining.missing(), ", "));
+        advice = "start one of these, or name a running member with --seed; if they are gone for good, run `bellwether \
+                  leave --forget`, and start the node again without seeds";
+    }
+    Finding::new(CHECK, Verdict::Warning, found)
+        .why("messages from other nodes may not reach it, and its messages may not reach them")
+        .advice(advice)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bellwether::config::{DEFAULT_PORT, with_port};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -16,18 +17,19 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 /// A seed, and the result of looking up its name.
 type Lookup = (String, io::Result<Vec<SocketAddr>>);
 
-/// Checks the seeds of a node. `listen` is the address that it advertises or, without one, listens on.
-pub(super) async fn check(seeds: &[String], listen: SocketAddr) -> Finding {
+/// Checks the seeds of a node. `advertised` is its address, if it has one.
+pub(super) async fn check(seeds: &[String], advertised: Option<SocketAddr>) -> Finding {
     let running: Vec<_> = seeds.iter().cloned().map(|seed| tokio::spawn(look_up(seed))).collect();
     let mut lookups = Vec::new();
     for lookup in running {
         // An error would mean that the look-up has panicked.
         lookups.extend(lookup.await.ok());
     }
-    evaluate(&lookups, listen)
+    evaluate(&lookups, advertised)
 }
 
 async fn look_up(seed: String) -> Lookup {
+    let seed = with_port(&seed, DEFAULT_PORT);
     let addresses = match timeout(LOOKUP_TIMEOUT, lookup_host(&seed)).await {
         Ok(addresses) => addresses.map(Iterator::collect),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the lookup timed out")),
@@ -35,7 +37,7 @@ async fn look_up(seed: String) -> Lookup {
     (seed, addresses)
 }
 
-fn evaluate(lookups: &[Lookup], listen: SocketAddr) -> Finding {
+fn evaluate(lookups: &[Lookup], advertised: Option<SocketAddr>) -> Finding {
     if lookups.is_empty() {
         return Finding::ok(CHECK, "there are none: other nodes must have this one as a seed");
     }
@@ -65,7 +67,7 @@ fn evaluate(lookups: &[Lookup], listen: SocketAddr) -> Finding {
     }
     let mut addresses = lookups.iter().filter_map(|(_, found)| found.as_ref().ok()).flatten();
     if let Some(far) = addresses.find(|address| !address.ip().is_loopback())
-        && listen.ip().is_loopback()
+        && let Some(listen) = advertised.filter(|advertised| advertised.ip().is_loopback())
     {
         let found = format!("this node advertises {listen}, but its seed is at {far}");
         return Finding::new(CHECK, Verdict::Critical, found)
@@ -90,8 +92,8 @@ mod tests {
 
     #[test]
     fn seeds_must_resolve_and_be_able_to_reach_this_node() {
-        let here = "192.0.2.1:7400".parse().unwrap();
-        let near = "127.0.0.1:7400".parse().unwrap();
+        let here = "192.0.2.1:7400".parse().ok();
+        let near = "127.0.0.1:7400".parse().ok();
         let far = || seed("b:7400", &["192.0.2.2:7400", "[2001:db8::2]:7400"]);
         assert_eq!(evaluate(&[], here).verdict, Verdict::Ok);
         let known = evaluate(&[far(), seed("192.0.2.3:7400", &["192.0.2.3:7400"])], here);
@@ -114,7 +116,7 @@ mod tests {
 
     #[tokio::test]
     async fn literal_addresses_need_no_lookup() {
-        let finding = check(&["127.0.0.1:7400".to_owned()], "127.0.0.1:7401".parse().unwrap()).await;
+        let finding = check(&["127.0.0.1".to_owned()], "127.0.0.1:7401".parse().ok()).await;
         assert_eq!(finding.result(), (Verdict::Ok, "127.0.0.1:7400"));
     }
 }

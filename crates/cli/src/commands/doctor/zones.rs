@@ -1,10 +1,10 @@
 //! Checks the lines to other zones, and whether a mesh would be better off with zones. Pure.
 
-use bellwether_client::Snapshot;
+use bellwether_client::{OtherZone, Snapshot};
 
 use super::finding::{Finding, Verdict, shortened};
 
-const CHECK: &str = "zones";
+pub(super) const CHECK: &str = "zones";
 /// Round trip in microseconds from which two nodes are taken to be at different sites.
 const FAR_US: u64 = 40_000;
 /// Number of members from which zones save much between sites.
@@ -24,6 +24,10 @@ pub(super) fn check(queried: &Snapshot) -> Option<Finding> {
         return hint.map(|hint| Finding::ok(CHECK, hint));
     };
     let zones = &queried.other_zones;
+    // Sites behind NAT reach only their hub.
+    let reaches_any = zones.iter().any(|zone| zone.state == "up");
+    let is_expected = |zone: &&OtherZone| zone.never_reached && reaches_any;
+    let (apart, zones): (Vec<_>, Vec<_>) = zones.iter().partition(is_expected);
     let troubled = zones.iter().filter(|zone| !zone.problem.is_empty());
     let problems = shortened(troubled.map(|zone| format!("{}: {}", zone.zone, zone.problem)), "; ");
     let finding = if zones.iter().any(|zone| zone.is_unreachable()) {
@@ -49,14 +53,17 @@ pub(super) fn check(queried: &Snapshot) -> Option<Finding> {
             false => format!("others: {}", shortened(described, ", ")),
         };
         let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-        Finding::ok(CHECK, format!("this is {own}; {others}{hint}"))
+        let apart = match shortened(apart.iter().map(|zone| zone.zone.to_string()), ", ") {
+            none if none.is_empty() => none,
+            names => format!("; never reached, so no messages pass (for that, one side must let UDP in): {names}"),
+        };
+        Finding::ok(CHECK, format!("this is {own}; {others}{apart}{hint}"))
     };
     Some(finding)
 }
 
 #[cfg(test)]
 mod tests {
-    use bellwether_client::OtherZone;
     use serde_json::json;
 
     use super::*;
@@ -83,5 +90,12 @@ mod tests {
         );
         queried.other_zones[2].state = "unreachable".to_owned();
         assert_eq!(check(&queried).unwrap().verdict, Verdict::Critical);
+        queried.other_zones[2].never_reached = true;
+        let apart = check(&queried).unwrap();
+        assert!(
+            apart.verdict == Verdict::Ok && apart.found.ends_with("let UDP in): z3"),
+            "{}",
+            apart.found
+        );
     }
 }

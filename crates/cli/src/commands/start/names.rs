@@ -40,6 +40,10 @@ fn resolve_with(mut resolve: impl FnMut() -> Result<Config, Failure>) -> Result<
             let failure = match resolve() {
                 Ok(config) => return Ok(Some(Resolved { config, signals })),
                 Err(failure) if is_unresolved(&failure) => failure,
+                // Not an error of usage, so that a service manager tries again: a VPN may come up later.
+                Err(Failure::Usage(error)) if matches!(error.downcast_ref(), Some(ConfigError::UnknownName { .. })) => {
+                    return Err(error.into());
+                }
                 Err(failure) => return Err(failure),
             };
             let signals = match &mut signals {

@@ -26,7 +26,13 @@ pub(in crate::commands) fn notice_text(notice: &Delivery) -> Option<String> {
 }
 
 pub(in crate::commands) fn subscribed_text(report: &Subscribed) -> String {
-    let text = format!("live on {} of {} nodes", report.live, report.nodes);
+    let mut text = format!("live on {} of {} nodes", report.live, report.nodes);
+    if !report.unreached_zones.is_empty() {
+        text += &format!(
+            ", without the unreached zones {}",
+            printable(&report.unreached_zones.join(", "))
+        );
+    }
     match report.not_yet[..] {
         [] if report.joined => text,
         [] => format!("{text} (this node has not joined its mesh yet)"),

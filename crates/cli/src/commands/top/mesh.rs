@@ -69,7 +69,8 @@ impl Mesh {
 
     /// The worst problem with another zone, with its remedy.
     pub(super) fn zone_problem(&self, now: Instant) -> Option<String> {
-        let troubled = || self.other_zones(now).iter().filter(|zone| !zone.problem.is_empty());
+        let is_troubled = |zone: &&OtherZone| !zone.problem.is_empty() && !zone.never_reached;
+        let troubled = || self.other_zones(now).iter().filter(is_troubled);
         let OtherZone { zone, problem, .. } = troubled().min_by_key(|zone| !zone.is_unreachable())?;
         Some(match troubled().count() - 1 {
             0 => format!("zone {zone}: {}", printable(problem)),

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use bellwether_protocol::address::Subnet;
 use bellwether_text::excerpt;
 use bellwether_text::value::trim;
 
@@ -50,15 +51,10 @@ impl FromIterator<Network> for Networks {
 impl Network {
     /// Whether the network contains an address.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let Self::Prefix { first, bits } = self else {
-            return is_public(address);
-        };
-        let same_bits = match (first, address) {
-            (IpAddr::V4(first), IpAddr::V4(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
-            (IpAddr::V6(first), IpAddr::V6(address)) => (first.to_bits() ^ address.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        same_bits >= u32::from(*bits)
+        match *self {
+            Self::Public => is_public(address),
+            Self::Prefix { first, bits } => Subnet { first, bits }.contains(address),
+        }
     }
 }
 
@@ -79,16 +75,7 @@ impl FromStr for Network {
         if text.eq_ignore_ascii_case(PUBLIC) {
             return Ok(Self::Public);
         }
-        let err = || NetworkError { given: excerpt(text) };
-        let (first, bits) = text
-            .split_once('/')
-            .map_or((text, None), |(first, bits)| (first, Some(bits)));
-        let first: IpAddr = first.parse().map_err(|_| err())?;
-        let most = if first.is_ipv4() { 32 } else { 128 };
-        let bits = match bits {
-            None => most,
-            Some(bits) => bits.parse().ok().filter(|bits| *bits <= most).ok_or_else(err)?,
-        };
+        let Subnet { first, bits } = Subnet::parse(text).ok_or_else(|| NetworkError { given: excerpt(text) })?;
         Ok(Self::Prefix { first, bits })
     }
 }

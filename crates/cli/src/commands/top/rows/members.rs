@@ -50,7 +50,7 @@ fn zone(zone: &OtherZone) -> Row {
     let cells = known.into_iter().chain(numbers(5)).chain(line).chain(numbers(3));
     Row {
         cells: cells.chain(std::iter::repeat_n(Cell::text(""), 3)).collect(),
-        health: match zone.is_unreachable() {
+        health: match zone.is_cut_off() {
             true => Health::Bad,
             false if zone.nodes_up < zone.nodes || !problems.is_empty() => Health::Poor,
             false => Health::Fine,

@@ -1,0 +1,201 @@
+//! Checks that this host has the address of its node, and finds out why other nodes do not answer.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use bellwether::host::{NoAddress, PathState, SocketFactory, UdpSockets, examine_path, host_network};
+use bellwether::{Config, remembered_members};
+use bellwether_client::{Client, Member};
+use serde::Deserialize;
+
+use super::finding::{Finding, Verdict, shortened};
+use crate::join_problems::Joining;
+
+const ADDRESS: &str = "address";
+/// Maximum number of addresses that are probed.
+const MAX_PROBED: usize = 8;
+
+/// Checks the address that a node with this configuration takes on this host. Also returns the one that it advertises.
+pub(super) async fn check_address(config: &Config) -> (Finding, Option<SocketAddr>) {
+    let settings = config.address_settings();
+    let network = host_network(&settings, &UdpSockets, &config.seeds, &remembered_members(config)).await;
+    let chosen = match settings.choose(&network, None) {
+        Ok(chosen) => chosen,
+        // The check of the seeds says whether that is enough.
+        Err(NoAddress::NoNetwork) => settings.on_loopback(),
+        Err(problem) => return (no_address(problem.to_string()), None),
+    };
+    if !UdpSockets.has_address(chosen.listen) {
+        let found = format!("`listen` is {}, which is not an address of this host", chosen.listen);
+        return (no_address(found), None);
+    }
+    let mut found = format!("other nodes dial {}", chosen.advertise);
+    if !settings.are_fixed() {
+        found += &format!(": {}", network.reason_for(chosen));
+    }
+    (Finding::ok(ADDRESS, found), Some(chosen.advertise))
+}
+
+/// The address of a running node.
+pub(super) fn address_in_use(address: SocketAddr) -> Finding {
+    Finding::ok(ADDRESS, format!("other nodes dial {address}"))
+}
+
+/// Keeps one result about the address. The running node knows it better than the settings of this shell, which add why
+/// it was chosen.
+pub(super) fn defer_to_node(of_host: &mut [Finding], of_node: &mut Vec<Finding>) {
+    let position = |findings: &[Finding]| findings.iter().position(|finding| finding.check == ADDRESS);
+    let (Some(at), Some(running)) = (position(of_host), position(of_node)) else {
+        return;
+    };
+    let (planned, running) = (&mut of_host[at], of_node.remove(running));
+    match (planned.verdict, running.verdict) {
+        (Verdict::Ok, Verdict::Ok) if planned.found.starts_with(&running.found) => {}
+        (Verdict::Critical, Verdict::Ok) => {
+            planned.verdict = Verdict::Warning;
+            planned.found = format!("{}; but at the next start: {}", running.found, planned.found);
+        }
+        _ => *planned = running,
+    }
+}
+
+/// The result if other hosts cannot reach the node.
+pub(super) fn no_address(found: String) -> Finding {
+    Finding::new(ADDRESS, Verdict::Critical, found)
+        .why("other hosts cannot reach the node, and it cannot reach them: they are not at fault")
+        .advice(
+            "compare `ip address` and `ip route` with `listen`; that may also be an interface (eth0), a subnet, or \
+             0.0.0.0:7400, with which the node follows its host",
+        )
+}
+
+/// The addresses at which the queried node looks for others in vain, each with a description. `members` are those of its
+/// zone.
+pub(super) async fn unanswered(client: &Client, members: &[Member], joining: &Joining) -> Vec<(SocketAddr, String)> {
+    #[derive(Deserialize)]
+    struct Seed {
+        addresses: Vec<SocketAddr>,
+        reason: Option<String>,
+    }
+
+    let mut sought = Vec::new();
+    // A node that has found its mesh does not need its seeds, which may be retired.
+    if !members.iter().any(|member| member.state == "alive" && member.outbound) {
+        let mut seeds: Vec<Seed> = client.get("/v1/seeds").await.unwrap_or_default();
+        seeds.retain(|seed| matches!(seed.reason.as_deref(), Some("no_answer" | "no_socket")));
+        let addresses = seeds.into_iter().flat_map(|seed| seed.addresses);
+        sought.extend(addresses.map(|address| (address, format!("the seed {address}"))));
+        let missing = joining.missing_members.iter().filter(|member| member.zone.is_none());
+        sought.extend(missing.map(|member| (member.address, format!("{} at {}", member.node, member.address))));
+    }
+    for member in members.iter().filter(|member| !member.outbound) {
+        let address = member.address.parse().ok();
+        sought.extend(address.map(|address| (address, format!("{} at {address}", member.node))));
+    }
+    let mut seen = BTreeSet::new();
+    sought.retain(|(address, _)| seen.insert(*address));
+    sought.truncate(MAX_PROBED);
+    sought
+}
+
+/// Probes addresses from the node's own one, and returns a result for each cause of silence.
+pub(super) async fn check_paths(from: Option<IpAddr>, sought: Vec<(SocketAddr, String)>) -> Vec<Finding> {
+    let probe = |(address, name)| tokio::spawn(async move { (name, examine_path(from, address).await) });
+    let running: Vec<_> = sought.into_iter().map(probe).collect();
+    let mut paths = Vec::new();
+    for path in running {
+        // An error would mean that the probe has panicked.
+        paths.extend(path.await.ok());
+    }
+    evaluate(&paths)
+}
+
+/// The result if the node runs on another host, from which the paths may differ.
+pub(super) fn not_probed(sought: &[(SocketAddr, String)]) -> Option<Finding> {
+    let names = shortened(sought.iter().map(|(_, name)| name.as_str()), ", ");
+    let finding = Finding::new("answers", Verdict::Warning, format!("no answer from {names}"))
+        .why("the cause can be found only from the host of the node")
+        .advice("run `bellwether doctor` there");
+    (!sought.is_empty()).then_some(finding)
+}
+
+fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
+    let found = |describe: fn(PathState) -> Option<&'static str>| {
+        let texts = paths
+            .iter()
+            .filter_map(|(name, state)| Some(format!("{name}: {}", describe(*state)?)));
+        shortened(texts, "; ")
+    };
+    let silent = found(|state| match state {
+        PathState::NoNode => Some("its host says that no node listens there, or a firewall rejects UDP"),
+        PathState::NoRoute => Some("this host has no route there"),
+        PathState::Silent => Some("no answer, and no sign of its host"),
+        _ => None,
+    });
+    let filtered = found(|state| (state == PathState::Filtered).then_some("UDP or its answers are filtered"));
+    let narrow = found(|state| (state == PathState::TooNarrow).then_some("small packets pass, but none of 1200 bytes"));
+    let mut findings = vec![
+        Finding::new("answers", Verdict::Warning, silent)
+            .why("no node runs at these addresses, or their hosts are off or cannot be reached")
+            .advice("start a node there, or name any running member with --seed or in `seeds`"),
+        Finding::new("firewall", Verdict::Warning, filtered)
+            .why("the host is there, but a firewall at either end or on the way drops the packets")
+            .advice("allow UDP to and from the port of the nodes (7400 by default) on both hosts and in between; does `listen` name the network that leads there?"),
+        Finding::new("packet_size", Verdict::Warning, narrow)
+            .why("QUIC needs UDP packets of 1200 bytes that are not fragmented, and no link comes up without them")
+            .advice(
+                "raise the MTU of the path to 1280 or more: look at tunnels and VPNs, and at `ip link` on both hosts",
+            ),
+    ];
+    findings.retain(|finding| !finding.found.is_empty());
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_running_node_knows_its_address_better_than_the_settings() {
+        let in_use = || address_in_use("10.0.0.2:7400".parse().unwrap());
+        let planned = |found: &str| Finding::ok(ADDRESS, format!("other nodes dial {found}"));
+        let gone = || no_address("gone".to_owned());
+        for (of_host, of_node, verdict, end) in [
+            (planned("10.0.0.2:7400: why"), in_use(), Verdict::Ok, ": why"),
+            (planned("127.0.0.1:7400"), in_use(), Verdict::Ok, "10.0.0.2:7400"),
+            (gone(), in_use(), Verdict::Warning, "at the next start: gone"),
+            (planned("127.0.0.1:7400"), gone(), Verdict::Critical, "gone"),
+        ] {
+            let (mut of_host, mut of_node) = (vec![of_host], vec![of_node]);
+            defer_to_node(&mut of_host, &mut of_node);
+            let (found_verdict, found) = of_host[0].result();
+            assert!(
+                found_verdict == verdict && found.ends_with(end) && of_node.is_empty(),
+                "{found}"
+            );
+        }
+    }
+
+    #[test]
+    fn each_cause_is_one_result_with_its_addresses() {
+        let paths = [
+            ("a", PathState::NoNode),
+            ("b", PathState::TooNarrow),
+            ("c", PathState::Silent),
+            ("d", PathState::Open),
+        ];
+        let findings = evaluate(&paths.map(|(name, state)| (name.to_owned(), state)));
+        let found: Vec<_> = findings
+            .iter()
+            .map(|finding| (finding.check, &*finding.found))
+            .collect();
+        let silent = "a: its host says that no node listens there; c: no answer, and no sign of its host";
+        assert_eq!(
+            found,
+            [
+                ("answers", silent),
+                ("packet_size", "b: small packets pass, but none of 1200 bytes")
+            ]
+        );
+    }
+}

@@ -1,0 +1,103 @@
+//! What the mesh needs of its host: UDP sockets, and the host's addresses.
+
+use std::fmt;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+
+use bellwether_protocol::own_address::HostAddress;
+use quinn::AsyncUdpSocket;
+use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::tokio_socket::TokioSocket;
+
+/// Size in bytes of the kernel's socket buffers. With the defaults, loopback loses 3.5 % of the packets under load.
+const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
+
+/// Creates UDP sockets, and knows the addresses of the host. This is all that a simulated network has to replace; one
+/// whose nodes have fixed addresses needs only [`socket`](Self::socket).
+pub trait SocketFactory: Send + Sync + fmt::Debug {
+    /// Creates a socket bound to `bind`.
+    ///
+    /// # Errors
+    /// The error of the operating system.
+    fn socket(&self, bind: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>>;
+
+    /// The addresses of the host, without link-local ones; none if they cannot be listed.
+    fn addresses(&self) -> Vec<HostAddress> {
+        Vec::new()
+    }
+
+    /// Whether the host has an address; true if that is unknown. The port does not matter. Called every second.
+    fn has_address(&self, _address: SocketAddr) -> bool {
+        true
+    }
+
+    /// The address from which the host sends to `_to`; `None` without a route. Sends nothing.
+    fn source_for(&self, _to: SocketAddr) -> Option<IpAddr> {
+        None
+    }
+}
+
+/// Real UDP sockets on the current tokio runtime.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct UdpSockets;
+
+impl SocketFactory for UdpSockets {
+    fn socket(&self, bind: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        let socket = Socket::new(Domain::for_address(bind), Type::DGRAM, Some(Protocol::UDP))?;
+        // Best effort: the limits of an unprivileged process are net.core.{r,w}mem_max.
+        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER);
+        let _ = socket.set_send_buffer_size(SOCKET_BUFFER);
+        if bind.is_ipv6() && bind.ip().is_unspecified() {
+            // `[::]` also serves IPv4, whatever the system's default is (net.ipv6.bindv6only).
+            socket.set_only_v6(false)?;
+        }
+        socket.bind(&bind.into())?;
+        Ok(Arc::new(TokioSocket::new(UdpSocket::from(socket))?))
+    }
+
+    fn addresses(&self) -> Vec<HostAddress> {
+        let listed = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
+        let routable = listed.filter(|interface| !interface.is_link_local());
+        let described = routable.map(|interface| HostAddress {
+            ip: interface.ip(),
+            is_connected: interface.is_oper_up(),
+            interface: interface.name,
+        });
+        described.collect()
+    }
+
+    fn has_address(&self, mut address: SocketAddr) -> bool {
+        // Much cheaper than a list of the interfaces, and needs no netlink socket.
+        address.set_port(0);
+        !UdpSocket::bind(address).is_err_and(|err| err.kind() == io::ErrorKind::AddrNotAvailable)
+    }
+
+    fn source_for(&self, to: SocketAddr) -> Option<IpAddr> {
+        let socket = UdpSocket::bind(any_port_for(to)).ok()?;
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    }
+}
+
+/// The address to bind for sending to `to` from any address and a free port.
+pub(crate) fn any_port_for(to: SocketAddr) -> SocketAddr {
+    match to {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_has_loopback_and_no_address_for_documentation() {
+        let (here, elsewhere) = ((Ipv4Addr::LOCALHOST, 7400).into(), ([192, 0, 2, 77], 7400).into());
+        assert!(UdpSockets.has_address(here) && !UdpSockets.has_address(elsewhere));
+        assert_eq!(UdpSockets.source_for(here), Some(here.ip()));
+        assert!(UdpSockets.addresses().iter().any(|address| address.ip == here.ip()));
+    }
+}
