@@ -9,11 +9,11 @@ use std::time::Duration;
 use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, SharedRecord};
 #[doc(inline)]
 pub use crate::rules::alert_book::{AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
-use bellwether_catalogue::alert::{ALERT_KEY, OBSERVED, key, mark_as_end};
+use bellwether_catalogue::alert::{ALERT_KEY, NODE_FAILURE, OBSERVED, key, mark_as_end};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
-use bellwether_message::{Epoch, NodeId};
+use bellwether_message::{Epoch, NodeId, Source};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -119,6 +119,21 @@ impl AlertsState {
         let book = self.book.lock();
         let failed = book.ongoing().filter_map(|alert| alert.failed_member());
         failed.collect()
+    }
+
+    /// The [failed members](Self::failed_members), each with the node that has reported it.
+    pub(crate) fn reported_failures(&self) -> Vec<((NodeId, Epoch), NodeId)> {
+        let book = self.book.lock();
+        let reported = book
+            .ongoing()
+            .filter_map(|alert| Some((alert.failed_member()?, alert.reporter.clone())));
+        reported.collect()
+    }
+
+    /// Whether the alert about the failure of an epoch was acknowledged with a resolution.
+    pub(crate) fn is_retired(&self, Source { node, epoch }: &Source) -> bool {
+        let (key, observed) = (key(NODE_FAILURE, node.as_str()), format!("{node}/{epoch}"));
+        self.book.lock().is_resolved(&key, &observed)
     }
 
     /// The types and subjects of alerts about this observation that are not over, and whose node is gone.

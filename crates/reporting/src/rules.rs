@@ -28,6 +28,7 @@ pub mod mesh_identity;
 
 pub mod bus_rules;
 pub mod resources;
+pub mod stale_failures;
 pub mod threshold;
 
 pub mod alert_book;

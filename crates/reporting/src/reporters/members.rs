@@ -13,8 +13,8 @@ use bellwether_broker::Delivery;
 use bellwether_catalogue::Message;
 use bellwether_catalogue::alert::{CLEARS_KEY, NODE_FAILURE, key};
 use bellwether_catalogue::families::lifecycle::{NodeEvent, NodeLifecycle};
-use bellwether_mesh::{Member, MemberState, Mesh, ReplayFrom, Subscription};
-use bellwether_message::{Epoch, Instance, NodeId};
+use bellwether_mesh::{KnownMember, Member, MemberState, Mesh, ReplayFrom, Subscription};
+use bellwether_message::{Epoch, Instance, NodeId, Source};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
@@ -22,6 +22,7 @@ use self::messages::{cluster_health, cluster_membership, read_report};
 use crate::integration::Integration;
 use crate::node::ReportingNode;
 use crate::rules::cluster_watch::{self, Announcement, Change, ClusterWatch, Effect, Liveness, ObservedMember};
+use crate::rules::stale_failures::{Failure, Seen, StaleFailures};
 use crate::ticks::if_any;
 
 /// Type of the alert that a node is back. The types are also the topics.
@@ -61,6 +62,22 @@ async fn found_all(mesh: &Mesh) {
     }
 }
 
+/// Tells the mesh of missing members whose alert an operator has resolved, so that no first join waits for them.
+fn note_retired(node: &ReportingNode, mesh: &Mesh) {
+    for (
+        KnownMember {
+            node: member, epoch, ..
+        },
+        _,
+    ) in mesh.missing_members()
+    {
+        let source = Source { node: member, epoch };
+        if node.state.alerts.is_retired(&source) {
+            mesh.on_retired(&source);
+        }
+    }
+}
+
 /// Returns the view in which members that `were_up` and have failed since are still alive, except those whose failure a
 /// node has `announced`.
 fn before_failures(
@@ -85,6 +102,7 @@ struct Reporter {
     watch: ClusterWatch,
     /// Members whose gossip has stopped and that are not known to be down.
     suspects: BTreeSet<NodeId>,
+    stale: StaleFailures,
     started_at: Instant,
 }
 
@@ -95,6 +113,7 @@ impl Reporter {
             own: node.id().clone(),
             watch: ClusterWatch::new(node.id().clone()),
             suspects: BTreeSet::new(),
+            stale: StaleFailures::default(),
             started_at: Instant::now(),
         }
     }
@@ -162,10 +181,50 @@ impl Reporter {
                 Some(delivery) = if_any(lifecycle.as_mut().map(|lifecycle| lifecycle.next())) => {
                     self.on_delivery(&delivery)
                 }
-                _ = heartbeats.tick() => self.watch.tick(self.now()),
+                _ = heartbeats.tick() => {
+                    self.check_failures(node, mesh);
+                    note_retired(node, mesh);
+                    self.watch.tick(self.now())
+                }
                 () = tokio::time::sleep_until(self.started_at + tick) => self.watch.tick(self.now()),
             };
             self.publish(effects);
+        }
+    }
+
+    /// Ends the alerts `node_failure` that are [stale](crate::rules::stale_failures).
+    fn check_failures(&mut self, node: &ReportingNode, mesh: &Mesh) {
+        let reported = node.state.alerts.reported_failures();
+        let members = if reported.is_empty() {
+            Vec::new()
+        } else {
+            mesh.zone_members()
+        };
+        let seen = |name: &NodeId, epoch: Epoch| match members.iter().find(|member| member.node == *name) {
+            Some(member) if member.state == MemberState::Own => Seen::Own,
+            Some(member) if member.state == MemberState::Alive && member.inbound && member.outbound => Seen::Linked,
+            None if mesh.has_left(name, epoch) => Seen::Left,
+            None if mesh.has_joined() && !mesh.has_unlinked_nodes() && mesh.zone_of(name).is_none() => Seen::Gone,
+            _ => Seen::Troubled,
+        };
+        let failures = reported.into_iter().map(|((node, epoch), raiser)| Failure {
+            seen: seen(&node, epoch),
+            raiser: seen(&raiser, Epoch(0)),
+            node,
+        });
+        let first = members.iter().find(|member| member.state != MemberState::Down);
+        let is_first = first.is_some_and(|first| first.node == self.own);
+        for Failure { node, seen, .. } in self.stale.on_failures(failures.collect(), is_first, self.now()) {
+            let message = match seen {
+                Seen::Left => format!("Node {node} has stopped cleanly"),
+                _ => format!("Node {node} is back"),
+            };
+            let context = || json!({"node": node, CLEARS_KEY: key(NODE_FAILURE, node.as_str())});
+            let _ = self
+                .integration
+                .clone()
+                .about_node(&node)
+                .broadcast_alert(RECOVERY, "info", &message, context);
         }
     }
 

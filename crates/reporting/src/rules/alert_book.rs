@@ -313,6 +313,15 @@ impl AlertBook {
         record.is_some_and(|record| record.entries(self.settings.dedupe_for).any(|entry| !entry.is_over()))
     }
 
+    /// Whether an alert with this key about this observation is kept that was acknowledged with a resolution.
+    pub fn is_resolved(&self, key: &str, observed: &str) -> bool {
+        let record = self.records.get(compared_key(key));
+        let mut entries = record
+            .into_iter()
+            .flat_map(|record| record.entries(self.settings.dedupe_for));
+        entries.any(|entry| entry.resolution().is_some() && entry.latest.alert.observed.as_deref() == Some(observed))
+    }
+
     fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         let records = self.records.values();
         records.flat_map(|record| record.entries(self.settings.dedupe_for))
