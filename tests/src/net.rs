@@ -60,6 +60,11 @@ impl Net {
         command
     }
 
+    /// Runs a shell command on a host, which must succeed. Returns its output.
+    pub fn shell(&self, host: &str, command: &str) -> String {
+        run(Command::new("ip").args(["netns", "exec", &self.namespace(host), "sh", "-c", command]))
+    }
+
     /// Moves the calling thread to a host: sockets it opens and processes it starts are there from now on. There is no
     /// way back.
     #[cfg(target_os = "linux")]
@@ -209,10 +214,11 @@ fn remove(is_wanted: impl Fn(&str) -> bool) {
     }
 }
 
-fn run(command: &mut Command) {
+fn run(command: &mut Command) -> String {
     let output = command.output();
     let is_done = output.as_ref().is_ok_and(|output| output.status.success());
     assert!(is_done, "{command:?}: {output:?}");
+    String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
 }
 
 #[cfg(test)]

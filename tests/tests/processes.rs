@@ -16,6 +16,7 @@ mod processes {
     mod jobs;
     mod joining;
     mod membership;
+    mod networks;
     mod orders;
     mod publishing;
     mod reporting;

@@ -28,6 +28,8 @@ const PORT: u16 = 7400;
 const FIRST_EPHEMERAL: u16 = 40_000;
 /// Buffer of a path with limited bandwidth. Datagrams beyond it are lost, as in a router.
 const NARROW_BUFFER: Duration = Duration::from_millis(200);
+/// What NAT adds to its ports each time it takes other ones.
+const NAT_STEP: u16 = 100;
 /// Time for which NAT lets answers in.
 const MAPPED_FOR: Duration = Duration::from_secs(30);
 
@@ -87,6 +89,10 @@ struct State {
     last_due: BTreeMap<(usize, usize), Instant>,
     /// Hosts that others reach only from an address to which they have sent.
     behind_nat: Hosts,
+    /// What NAT adds to the ports from which these hosts dial.
+    nat_offset: u16,
+    /// Whether NAT lets everything in that is for the port on which a node listens.
+    forwards_listening: bool,
     /// When a host behind NAT has last sent from one address to another.
     mapped_at: BTreeMap<(SocketAddr, SocketAddr), Instant>,
     packets: Packets,
@@ -115,6 +121,8 @@ impl SimNet {
             free_at: BTreeMap::new(),
             last_due: BTreeMap::new(),
             behind_nat: Hosts::default(),
+            nat_offset: 0,
+            forwards_listening: false,
             mapped_at: BTreeMap::new(),
             packets: Packets::new(keep_packets),
         };
@@ -145,6 +153,18 @@ impl SimNet {
     /// Lets only answers through to these hosts, except from each other.
     pub fn put_behind_nat(&self, hosts: Hosts) {
         self.lock().behind_nat = hosts;
+    }
+
+    /// Lets everything through to the port on which nodes behind NAT listen.
+    pub fn forward_listening_ports(&self) {
+        self.lock().forwards_listening = true;
+    }
+
+    /// Makes NAT forget its mappings, and take other ports for the ports from which hosts dial.
+    pub fn renumber_nat(&self) {
+        let mut state = self.lock();
+        state.nat_offset += NAT_STEP;
+        state.mapped_at.clear();
     }
 
     /// Imposes conditions until they are lifted. Returns an id for [`lift`](Self::lift).
@@ -218,9 +238,13 @@ impl SimNet {
         let mut state = self.lock();
         let mut address = asked;
         if address.port() == 0 {
-            let next = state.next_port.entry(host_of(asked)).or_insert(FIRST_EPHEMERAL);
-            address.set_port(*next);
-            *next += 1;
+            let mut port = state.next_port.get(&host_of(asked)).copied().unwrap_or(FIRST_EPHEMERAL);
+            // Sockets may have come with a host that has got this address.
+            while state.bound.contains_key(&SocketAddr::new(asked.ip(), port)) {
+                port += 1;
+            }
+            address.set_port(port);
+            state.next_port.insert(host_of(asked), port + 1);
         }
         if state.bound.contains_key(&address) {
             return Err(io::ErrorKind::AddrInUse.into());
@@ -247,11 +271,18 @@ impl SimNet {
 
 impl State {
     /// Decides when a datagram arrives, if at all. Returns true if it is due before all others.
-    fn send(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> bool {
+    fn send(&mut self, mut from: SocketAddr, mut to: SocketAddr, bytes: &[u8]) -> bool {
+        let is_inside = [from, to].map(|address| self.behind_nat.has(host_of(address)));
+        if is_inside == [false, true] && to.port() != PORT {
+            to.set_port(to.port().wrapping_sub(self.nat_offset));
+        }
         let before = self.in_flight.first_key_value().map(|(due, _)| *due);
         let copies = self.copies(from, to, bytes.len()).unwrap_or_default();
         self.packets
             .record(clock::elapsed_micros(), from, to, bytes.len(), copies.len());
+        if is_inside == [true, false] && from.port() != PORT {
+            from.set_port(from.port().wrapping_add(self.nat_offset));
+        }
         for due in copies {
             let bytes = bytes.to_vec();
             self.put_in_flight(due, InFlight { from, to, bytes });
@@ -275,7 +306,7 @@ impl State {
     fn passes_nat(&mut self, from: SocketAddr, to: SocketAddr) -> bool {
         match [from, to].map(|address| self.behind_nat.has(host_of(address))) {
             [true, false] => drop(self.mapped_at.insert((from, to), Instant::now())),
-            [false, true] => {
+            [false, true] if !self.forwards_listening || to.port() != PORT => {
                 return self
                     .mapped_at
                     .get(&(to, from))

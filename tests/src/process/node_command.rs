@@ -23,7 +23,7 @@ const HTTP_PORT: u16 = 7480;
 pub struct NodeCommand {
     name: String,
     command: Command,
-    listen: String,
+    listen: Option<String>,
     http: String,
     log: Log,
 }
@@ -37,7 +37,7 @@ impl NodeCommand {
         Self {
             name: name.to_owned(),
             command,
-            listen: ANY_PORT.to_owned(),
+            listen: Some(ANY_PORT.to_owned()),
             http: ANY_PORT.to_owned(),
             log,
         }
@@ -45,7 +45,13 @@ impl NodeCommand {
 
     /// Sets the address on which to listen for nodes.
     pub fn listen(mut self, address: impl ToString) -> Self {
-        self.listen = address.to_string();
+        self.listen = Some(address.to_string());
+        self
+    }
+
+    /// Leaves it to the node where it listens for nodes.
+    pub fn without_listen(mut self) -> Self {
+        self.listen = None;
         self
     }
 
@@ -95,7 +101,7 @@ impl NodeCommand {
     /// Runs the node on a host of a test network, and listens there, also for clients of other hosts.
     pub fn on_host(mut self, net: &Net, host: &str) -> Self {
         self.command.env("BELLWETHER_INSECURE_DOORS", "true");
-        self.listen = net.address(host).to_string();
+        self.listen = Some(net.address(host).to_string());
         self.http = SocketAddr::new(net.ip(host), HTTP_PORT).to_string();
         let program = self.command.as_std().get_program().to_owned();
         self.run_by(net.program(host, program))
@@ -176,6 +182,8 @@ impl NodeCommand {
         let Self {
             command, listen, http, ..
         } = self;
-        command.args(["--listen", listen, "--http", http])
+        command
+            .args(listen.iter().flat_map(|listen| ["--listen", listen]))
+            .args(["--http", http])
     }
 }

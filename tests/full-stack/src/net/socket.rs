@@ -3,13 +3,12 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use bellwether::SocketFactory;
+use bellwether::host::{HostAddress, SocketFactory};
 use bellwether_lock::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
@@ -19,15 +18,33 @@ use super::SimNet;
 /// Capacity of a socket's receive buffer in datagrams. More are dropped. A kernel's buffer holds some megabytes.
 const MAILBOX: usize = 4096;
 
-/// Bound addresses with their receive buffers.
-type Bound = Vec<(SocketAddr, Arc<Mailbox>)>;
-
 /// The sockets of one epoch of a node, which are killed together.
 #[derive(Debug, Clone)]
 pub struct HostSockets {
     net: SimNet,
-    is_dead: Arc<AtomicBool>,
-    bound: Arc<Mutex<Bound>>,
+    host: Arc<Mutex<HostState>>,
+}
+
+#[derive(Debug, Default)]
+struct HostState {
+    is_dead: bool,
+    /// Whether the host has only the `address`. Otherwise it has each that a socket asks for.
+    has_one_address: bool,
+    address: Option<IpAddr>,
+    /// The address for which each socket has asked, with its port, and its receive buffer.
+    sockets: Vec<(SocketAddr, Arc<Mailbox>)>,
+}
+
+impl HostState {
+    /// Where a socket sends and receives at present, if anywhere.
+    fn place_of(&self, bound: SocketAddr) -> Option<SocketAddr> {
+        let is_served = |ip: &IpAddr| bound.ip().is_unspecified() || bound.ip() == *ip;
+        match (self.is_dead, self.has_one_address) {
+            (true, _) => None,
+            (false, false) => Some(bound),
+            (false, true) => self.address.filter(is_served).map(|ip| (ip, bound.port()).into()),
+        }
+    }
 }
 
 impl HostSockets {
@@ -35,41 +52,78 @@ impl HostSockets {
     pub fn new(net: &SimNet) -> Self {
         Self {
             net: net.clone(),
-            is_dead: Arc::default(),
-            bound: Arc::default(),
+            host: Arc::default(),
         }
     }
 
     /// Simulates the death of the process: nothing is sent or received by these sockets any more, and their ports are
     /// free.
     pub fn kill(&self) {
-        self.is_dead.store(true, Ordering::Release);
-        for (address, mailbox) in self.bound.lock().drain(..) {
-            self.net.unbind(address, &mailbox);
+        self.change(|host| host.is_dead = true);
+    }
+
+    /// Gives the host one address in place of the previous one, or none. Sockets on `0.0.0.0` follow it; others fall
+    /// silent until their address is back.
+    pub fn set_address(&self, address: Option<IpAddr>) {
+        self.change(|host| (host.has_one_address, host.address) = (true, address));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut HostState)) {
+        let mut host = self.host.lock();
+        let places = |host: &HostState| -> Vec<_> {
+            let placed = host
+                .sockets
+                .iter()
+                .map(|(bound, mailbox)| Some((host.place_of(*bound)?, mailbox.clone())));
+            placed.flatten().collect()
+        };
+        for (place, mailbox) in places(&host) {
+            self.net.unbind(place, &mailbox);
         }
+        change(&mut host);
+        // Two hosts may swap their addresses, one after the other.
+        self.net.lock().bound.extend(places(&host));
     }
 }
 
 impl SocketFactory for HostSockets {
-    fn socket(&self, bind: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        let mailbox = Arc::<Mailbox>::default();
-        let address = self.net.bind(bind, mailbox.clone())?;
-        let mut bound = self.bound.lock();
-        bound.push((address, mailbox.clone()));
-        drop(bound);
+    fn socket(&self, mut bind: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        let (mut host, mailbox) = (self.host.lock(), Arc::<Mailbox>::default());
+        match host.place_of(bind) {
+            Some(place) => bind.set_port(self.net.bind(place, mailbox.clone())?.port()),
+            None if host.is_dead || bind.ip().is_unspecified() => {}
+            None => return Err(io::ErrorKind::AddrNotAvailable.into()),
+        }
+        host.sockets.push((bind, mailbox.clone()));
         Ok(Arc::new(SimSocket {
-            net: self.net.clone(),
-            is_dead: self.is_dead.clone(),
-            address,
+            sockets: self.clone(),
+            address: bind,
             mailbox,
         }))
+    }
+
+    fn addresses(&self) -> Vec<HostAddress> {
+        let described = self.host.lock().address.map(|ip| HostAddress {
+            interface: "eth0".to_owned(),
+            ip,
+            is_connected: true,
+        });
+        described.into_iter().collect()
+    }
+
+    fn has_address(&self, address: SocketAddr) -> bool {
+        let host = self.host.lock();
+        !host.has_one_address || host.address == Some(address.ip())
+    }
+
+    fn source_for(&self, _to: SocketAddr) -> Option<IpAddr> {
+        self.host.lock().address
     }
 }
 
 /// A bound socket.
 pub struct SimSocket {
-    net: SimNet,
-    is_dead: Arc<AtomicBool>,
+    sockets: HostSockets,
     address: SocketAddr,
     mailbox: Arc<Mailbox>,
 }
@@ -113,8 +167,9 @@ impl AsyncUdpSocket for SimSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        if !self.is_dead.load(Ordering::Acquire) {
-            self.net.send(self.address, transmit.destination, transmit.contents);
+        let place = self.sockets.host.lock().place_of(self.address);
+        if let Some(from) = place {
+            self.sockets.net.send(from, transmit.destination, transmit.contents);
         }
         Ok(())
     }
@@ -163,7 +218,11 @@ impl AsyncUdpSocket for SimSocket {
 
 impl Drop for SimSocket {
     fn drop(&mut self) {
-        self.net.unbind(self.address, &self.mailbox);
+        let mut host = self.sockets.host.lock();
+        host.sockets.retain(|(_, mailbox)| !Arc::ptr_eq(mailbox, &self.mailbox));
+        if let Some(place) = host.place_of(self.address) {
+            self.sockets.net.unbind(place, &self.mailbox);
+        }
     }
 }
 

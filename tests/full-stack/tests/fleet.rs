@@ -1,0 +1,523 @@
+//! The life of a fleet: hosts reboot, get other addresses, are replaced and cut off, and stay one mesh.
+
+#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether::{Delivery, Draft, Host, Instance, Node, NodeId, Pattern, Subscription, Topic};
+use bellwether_full_stack::clock;
+use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
+use bellwether_full_stack::rng::Rng;
+use bellwether_store::recorded_disk::RecordedDisk;
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep, timeout};
+
+const SECRET: &str = "the secret of a simulated cluster, long enough";
+/// Time from an event until the fleet is one mesh without an open alert, in simulated time.
+const HEALED_WITHIN: Duration = Duration::from_secs(10);
+/// Longer than members that are down stay in the view and in gossip.
+const SIX_MINUTES: Duration = Duration::from_secs(360);
+
+/// A host and its node, which listens on every address.
+#[derive(Default)]
+struct Machine {
+    /// The last byte of its address.
+    at: usize,
+    seed: Option<usize>,
+    zone: &'static str,
+    /// Whether the node has no `listen` instead, and so a free port.
+    follows_seed: bool,
+    disk: RecordedDisk,
+    running: Option<(Node, HostSockets)>,
+}
+
+/// Hosts by their numbers. The first address of each ends with its number.
+struct Fleet {
+    net: SimNet,
+    folder: TempDir,
+    hosts: BTreeMap<usize, Machine>,
+}
+
+impl Fleet {
+    /// Hosts in these zones, or without one for an empty name. The first is the seed of the others.
+    fn plan(zones: &[&'static str]) -> Self {
+        clock::begin();
+        let (delay_ms, jitter_ms, mtu) = (2, 1, 1452);
+        let path = net::Path {
+            delay_ms,
+            jitter_ms,
+            mtu,
+        };
+        let net = SimNet::new(1, path, false);
+        tokio::spawn(net.clone().run());
+        let machine = |(at, zone): (usize, &&'static str)| {
+            let (seed, zone) = ((at > 1).then_some(1), *zone);
+            (
+                at,
+                Machine {
+                    at,
+                    seed,
+                    zone,
+                    ..Machine::default()
+                },
+            )
+        };
+        Self {
+            net,
+            folder: tempfile::tempdir().unwrap(),
+            hosts: (1..).zip(zones).map(machine).collect(),
+        }
+    }
+
+    async fn of(zones: &[&'static str]) -> Self {
+        let mut fleet = Self::plan(zones);
+        fleet.start_all().await;
+        fleet.is_one_mesh_after("the first start").await;
+        fleet
+    }
+
+    fn numbers(&self) -> Vec<usize> {
+        self.hosts.keys().copied().collect()
+    }
+
+    fn host(&mut self, host: usize) -> &mut Machine {
+        self.hosts.get_mut(&host).unwrap()
+    }
+
+    fn node(&self, host: usize) -> &Node {
+        &self.hosts[&host].running.as_ref().unwrap().0
+    }
+
+    async fn start(&mut self, host: usize) {
+        let (sockets, data_dir) = (HostSockets::new(&self.net), self.folder.path().join(host.to_string()));
+        let machine = self.host(host);
+        sockets.set_address(Some(address_of(machine.at).ip()));
+        let mut builder = Node::builder(NodeId::new(&format!("n{host}")).unwrap())
+            .secrets([SECRET])
+            .unwrap()
+            .data_dir(data_dir)
+            .disk(Arc::new(machine.disk.clone()))
+            .integration(|reports| {
+                // Health and metrics are those of the real machine.
+                (reports.enabled, reports.report_health, reports.report_metrics) = (true, false, false);
+            })
+            .host(Host {
+                sockets: Arc::new(sockets.clone()),
+                clock: clock::of(1),
+            });
+        if !machine.follows_seed {
+            builder = builder.listen("0.0.0.0:7400".parse().unwrap());
+        }
+        if let Some(seed) = machine.seed {
+            builder = builder.seed(address_of(seed).ip().to_string());
+        }
+        if !machine.zone.is_empty() {
+            builder = builder.zone(machine.zone);
+        }
+        machine.running = Some((builder.start().await.unwrap(), sockets));
+    }
+
+    async fn start_all(&mut self) {
+        for host in self.numbers() {
+            self.start(host).await;
+        }
+    }
+
+    async fn stop(&mut self, host: usize) {
+        let (node, sockets) = self.host(host).running.take().unwrap();
+        node.shutdown().await;
+        sockets.kill();
+    }
+
+    /// The hosts lose their power at the same moment.
+    async fn lose_power(&mut self, hosts: &[usize]) {
+        let mut ending = Vec::new();
+        for host in hosts {
+            let machine = self.host(*host);
+            let (node, sockets) = machine.running.take().unwrap();
+            sockets.kill();
+            machine.disk = machine
+                .disk
+                .after_power_failure(machine.disk.operation_count(), &mut |_| 0);
+            // What its stop writes to the data directory is undone.
+            let data_dir = self.folder.path().join(host.to_string());
+            let files = std::fs::read_dir(&data_dir).unwrap().flatten();
+            let files: Vec<_> = files
+                .filter_map(|file| Some((file.path(), std::fs::read(file.path()).ok()?)))
+                .collect();
+            ending.push((tokio::spawn(async move { node.leave().await }), data_dir, files));
+        }
+        for (leaving, data_dir, files) in ending {
+            leaving.await.unwrap();
+            std::fs::remove_dir_all(&data_dir).unwrap();
+            std::fs::create_dir(&data_dir).unwrap();
+            for (path, content) in files {
+                std::fs::write(path, content).unwrap();
+            }
+        }
+    }
+
+    async fn retire(&mut self, host: usize) {
+        self.stop(host).await;
+        self.hosts.remove(&host);
+    }
+
+    /// Gives a host another address, or takes its address away.
+    fn set_address(&mut self, host: usize, at: Option<usize>) {
+        let machine = self.host(host);
+        machine.at = at.unwrap_or(machine.at);
+        if let Some((_, sockets)) = &machine.running {
+            sockets.set_address(at.map(|at| address_of(at).ip()));
+        }
+    }
+
+    fn cut(&self, one: &[usize], other: &[usize]) -> u64 {
+        let [one, other] = [one, other].map(|hosts| Hosts::of(hosts.iter().map(|host| self.hosts[host].at)));
+        self.net.impose(Condition::both_ways(one, other, Impairment::Cut))
+    }
+
+    fn open_alerts(&self, host: usize) -> Vec<String> {
+        let open = self.node(host).alerts().open().into_iter();
+        open.map(|alert| alert.key).collect()
+    }
+
+    /// What keeps the running nodes from being one mesh without an open alert.
+    fn problem(&self) -> Option<String> {
+        let running: Vec<_> = self.hosts.iter().filter(|(_, host)| host.running.is_some()).collect();
+        running.iter().find_map(|(host, _)| {
+            let (node, alerts) = (self.node(**host), self.open_alerts(**host));
+            let members = node.members();
+            let is_linked = |(other, machine): &(&usize, &Machine)| {
+                let (name, ip) = (self.node(**other).id(), address_of(machine.at).ip());
+                let row = members.iter().find(|member| member.node == *name);
+                row.is_some_and(|row| row.inbound && row.outbound && row.address.ip() == ip)
+            };
+            let is_fine = running.iter().all(is_linked) && node.readiness().ready && alerts.is_empty();
+            (!is_fine).then(|| format!("n{host} has {alerts:?}, {:?} and {members:#?}", node.readiness()))
+        })
+    }
+
+    /// Waits for the whole time, so that alerts which come late count, too.
+    async fn is_one_mesh_after(&self, event: &str) {
+        sleep(HEALED_WITHIN).await;
+        if let Some(problem) = self.problem() {
+            panic!("{HEALED_WITHIN:?} after {event}, {problem}");
+        }
+    }
+
+    async fn subscribe(&self, host: usize) -> Subscription {
+        let subscribing = self
+            .node(host)
+            .subscribe(Instance::Events, [Pattern::new("t").unwrap()]);
+        let (subscription, report) = subscribing.await.unwrap();
+        assert!(report.is_complete(), "{report:?}");
+        subscription
+    }
+
+    fn publish(&self, host: usize, text: &str) {
+        let draft = Draft::new(Topic::new("t").unwrap(), "e").text(text.to_owned());
+        self.node(host).publish(Instance::Events, &draft).unwrap();
+    }
+}
+
+/// The next message of another node than `own`. Gaps and ends of epochs fail the test.
+async fn next_text(subscription: &mut Subscription, own: &Node) -> String {
+    loop {
+        match timeout(HEALED_WITHIN, subscription.next()).await.unwrap() {
+            Some(Delivery::Message(message)) if message.source().node == *own.id() => {}
+            Some(Delivery::Message(message)) => return String::from_utf8(message.payload().to_vec()).unwrap(),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// The quiet hours of a day are left out: only the wall clocks pass them.
+#[tokio::test(start_paused = true)]
+async fn a_fleet_of_twelve_lives_through_a_month() {
+    const FIRST_MEMBERS: usize = 12;
+    let mut fleet = Fleet::of(&[""; FIRST_MEMBERS]).await;
+    let (mut rng, mut unused) = (Rng::new(1), FIRST_MEMBERS + 1..);
+    for day in 1..=30 {
+        clock::set(1, 24 * 3600 * 1000);
+        let hosts = fleet.numbers();
+        let host = *rng.pick(&hosts);
+        let event = match day {
+            9 | 30 => {
+                fleet.lose_power(&hosts).await;
+                // The DHCP server has lost its leases, too, and gives the same addresses to other hosts.
+                let addresses: Vec<usize> = fleet.hosts.values().map(|machine| machine.at).collect();
+                for (host, at) in hosts.iter().zip(addresses.iter().cycle().skip(day / 30)) {
+                    fleet.set_address(*host, Some(*at));
+                }
+                for host in hosts {
+                    sleep(Duration::from_millis(rng.within(0, 1500))).await;
+                    fleet.start(host).await;
+                }
+                "all have lost their power"
+            }
+            _ if day % 2 == 0 && hosts[0] <= FIRST_MEMBERS => {
+                let (at, seed) = (unused.next().unwrap(), Some(fleet.host(hosts[0]).at));
+                fleet.hosts.insert(
+                    at,
+                    Machine {
+                        at,
+                        seed,
+                        ..Machine::default()
+                    },
+                );
+                fleet.start(at).await;
+                fleet.is_one_mesh_after(&format!("day {day}: n{at} is new")).await;
+                fleet.retire(hosts[0]).await;
+                "the oldest host was retired"
+            }
+            _ if day % 3 == 0 => {
+                fleet.set_address(host, unused.next());
+                "it has another address"
+            }
+            _ => {
+                match day % 3 {
+                    1 => fleet.stop(host).await,
+                    _ => fleet.lose_power(&[host]).await,
+                }
+                let is_long = day == 29;
+                sleep(if is_long {
+                    SIX_MINUTES
+                } else {
+                    Duration::from_secs(rng.within(1, 20))
+                })
+                .await;
+                if rng.in_thousand(500) {
+                    fleet.set_address(host, unused.next());
+                }
+                fleet.start(host).await;
+                "it has rebooted"
+            }
+        };
+        fleet.is_one_mesh_after(&format!("day {day} (n{host}): {event}")).await;
+    }
+    assert!(fleet.numbers().iter().all(|host| *host > FIRST_MEMBERS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_seed_both_sides_of_a_long_cut_find_each_other() {
+    let mut fleet = Fleet::of(&[""; 5]).await;
+    fleet.retire(1).await;
+    for (one, other) in [(&[2][..], &[3, 4, 5][..]), (&[2, 3], &[4, 5])] {
+        let cut = fleet.cut(one, other);
+        sleep(SIX_MINUTES).await;
+        assert_eq!(fleet.node(2).members().len(), one.len());
+        fleet.net.lift(cut);
+        fleet.is_one_mesh_after("the end of the cut").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn zones_find_each_other_when_the_seed_between_them_is_gone() {
+    let mut fleet = Fleet::of(&["x", "x", "y", "y"]).await;
+    fleet.retire(1).await;
+    fleet.lose_power(&[2, 3, 4]).await;
+    fleet.start_all().await;
+    fleet.is_one_mesh_after("a power failure").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_node_waits_for_the_members_that_have_not_left() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    fleet.retire(3).await;
+    fleet.lose_power(&[2]).await;
+    sleep(HEALED_WITHIN).await;
+    fleet.stop(1).await;
+    fleet.start(1).await;
+    sleep(HEALED_WITHIN).await;
+    let waiting_for = fleet.node(1).readiness().waiting_for;
+    assert!(
+        waiting_for.contains("(n2 at 10.0.0.2:7400)") && waiting_for.contains("leave --forget"),
+        "{waiting_for}"
+    );
+
+    let alerts = fleet.node(1).alerts();
+    let down = alerts.open().remove(0);
+    alerts
+        .acknowledge(&down.alert_id, "operator", None, Some("retired"))
+        .unwrap();
+    fleet.is_one_mesh_after("the host was retired").await;
+    fleet.stop(1).await;
+    fleet.start(1).await;
+    assert!(fleet.node(1).readiness().ready);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_left_for_good_neither_dials_nor_is_dialed() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    fleet.node(3).forget_members().await.unwrap();
+    fleet.stop(3).await;
+    fleet.host(3).seed = None;
+    fleet.start(3).await;
+    assert!(fleet.node(3).readiness().ready);
+    sleep(SIX_MINUTES).await;
+    assert_eq!([1, 2, 3].map(|host| fleet.node(host).members().len()), [2, 2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_host_at_the_address_of_the_seed_is_found() {
+    for loses_power in [false, true] {
+        let mut fleet = Fleet::of(&[""; 3]).await;
+        match loses_power {
+            true => fleet.lose_power(&[1]).await,
+            false => fleet.stop(1).await,
+        }
+        fleet.hosts.remove(&1);
+        fleet.hosts.insert(
+            4,
+            Machine {
+                at: 1,
+                ..Machine::default()
+            },
+        );
+        fleet.start(4).await;
+        sleep(HEALED_WITHIN).await;
+        let members = fleet.node(4).members();
+        assert_eq!(
+            members
+                .iter()
+                .filter(|member| member.inbound && member.outbound)
+                .count(),
+            3,
+            "{members:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_follows_its_host_to_other_addresses_and_loses_nothing() {
+    for (zones, follows_seed) in [([""; 4], false), ([""; 4], true), (["x", "x", "y", "z"], false)] {
+        let mut fleet = Fleet::plan(&zones);
+        (fleet.host(3).follows_seed, fleet.host(4).follows_seed) = (follows_seed, follows_seed);
+        fleet.start_all().await;
+        fleet.is_one_mesh_after("the first start").await;
+        let mut subscriptions = [(2, fleet.subscribe(2).await), (3, fleet.subscribe(3).await)];
+        // To a new address, back again, two hosts at once, and two that swap theirs.
+        for moves in [&[(3, 30)][..], &[(3, 3)], &[(3, 23), (4, 24)], &[(3, 24), (4, 23)]] {
+            let event = format!("{moves:?} in {zones:?}, following the seed: {follows_seed}");
+            for (host, at) in moves {
+                fleet.set_address(*host, Some(*at));
+            }
+            [2, 3].into_iter().for_each(|host| fleet.publish(host, &event));
+            fleet.is_one_mesh_after(&event).await;
+            for (host, subscription) in &mut subscriptions {
+                assert_eq!(next_text(subscription, fleet.node(*host)).await, event);
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_is_not_ready_while_its_host_has_no_address() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    for at in [3, 30] {
+        fleet.set_address(3, None);
+        sleep(Duration::from_secs(30)).await;
+        let waiting_for = fleet.node(3).readiness().waiting_for;
+        assert!(
+            waiting_for.contains("10.0.0.3 is not an address of this host"),
+            "{waiting_for}"
+        );
+        fleet.set_address(3, Some(at));
+        fleet.is_one_mesh_after("the return of its network").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_go_on_within_two_seconds_when_a_nat_takes_other_ports() {
+    for zones in [["hub", "shop"], ["", ""]] {
+        let mut fleet = Fleet::plan(&zones);
+        fleet.net.put_behind_nat(Hosts::of([2]));
+        if zones[0].is_empty() {
+            fleet.net.forward_listening_ports();
+        }
+        fleet.start_all().await;
+        fleet.is_one_mesh_after("the first start").await;
+        let mut subscriptions = [(1, fleet.subscribe(1).await), (2, fleet.subscribe(2).await)];
+        for round in 0..12 {
+            // At another moment between two keep-alive packets each time.
+            sleep(Duration::from_millis(5000 + 270 * round)).await;
+            fleet.net.renumber_nat();
+            let began = Instant::now();
+            [1, 2].into_iter().for_each(|host| fleet.publish(host, "m"));
+            for (host, subscription) in &mut subscriptions {
+                next_text(subscription, fleet.node(*host)).await;
+            }
+            assert!(
+                began.elapsed() < Duration::from_secs(2),
+                "{zones:?}: {:?}",
+                began.elapsed()
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_restarted_while_it_is_cut_off_leaves_no_alert() {
+    let mut fleet = Fleet::of(&[""; 4]).await;
+    let cut = fleet.cut(&[3], &[1, 2, 4]);
+    sleep(HEALED_WITHIN).await;
+    assert_eq!(fleet.open_alerts(3).len(), 3);
+    fleet.stop(3).await;
+    fleet.start(3).await;
+    fleet.retire(4).await;
+    fleet.net.lift(cut);
+    fleet.is_one_mesh_after("the end of the cut").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_stays_while_its_raiser_does_not_reach_the_node() {
+    let fleet = Fleet::of(&[""; 3]).await;
+    fleet.cut(&[1], &[3]);
+    for wait in [Duration::from_secs(30), SIX_MINUTES] {
+        sleep(wait).await;
+        assert!(
+            fleet.open_alerts(2).contains(&"node_failure:n3".to_owned()),
+            "{:?}",
+            fleet.open_alerts(2)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shops_that_never_reach_each_other_are_no_incident_but_a_lost_shop_is() {
+    let mut fleet = Fleet::plan(&["hub", "s2", "s3", "s4", "s5"]);
+    fleet.net.put_behind_nat(Hosts::of(2..=5));
+    for shop in 2..5 {
+        fleet.cut(&[shop], &(shop + 1..=5).collect::<Vec<_>>());
+    }
+    fleet.start_all().await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(fleet.open_alerts(1), [""; 0]);
+    let apart = fleet
+        .node(2)
+        .other_zones()
+        .into_iter()
+        .filter(|zone| zone.never_reached);
+    assert_eq!(
+        apart.map(|zone| zone.zone.to_string()).collect::<Vec<_>>(),
+        ["s3", "s4", "s5"]
+    );
+
+    // The hub is restarted before it has raised the alert.
+    let cut = fleet.cut(&[1], &[5]);
+    fleet.stop(1).await;
+    fleet.start(1).await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(fleet.open_alerts(1), ["zone_unreachable:hub:s5"]);
+    // The alert stays true if the hub forgets that it has reached the shop.
+    fleet.stop(1).await;
+    std::fs::remove_file(fleet.folder.path().join("1/members.json")).unwrap();
+    fleet.start(1).await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(fleet.open_alerts(1), ["zone_unreachable:hub:s5"]);
+    fleet.net.lift(cut);
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(fleet.open_alerts(1), [""; 0]);
+}
