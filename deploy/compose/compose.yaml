@@ -45,8 +45,6 @@ services:
     environment:
       <<: *environment
       BELLWETHER_NAME: a
-      # Peers dial the advertised address, which cannot be 0.0.0.0; therefore each node has a fixed address.
-      BELLWETHER_ADVERTISE: 172.28.0.11:7400
     networks:
       mesh:
         ipv4_address: 172.28.0.11
@@ -57,7 +55,6 @@ services:
     environment:
       <<: *environment
       BELLWETHER_NAME: b
-      BELLWETHER_ADVERTISE: 172.28.0.12:7400
     networks:
       mesh:
         ipv4_address: 172.28.0.12
@@ -68,7 +65,6 @@ services:
     environment:
       <<: *environment
       BELLWETHER_NAME: c
-      BELLWETHER_ADVERTISE: 172.28.0.13:7400
     networks:
       mesh:
         ipv4_address: 172.28.0.13
