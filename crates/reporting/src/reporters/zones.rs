@@ -72,7 +72,10 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
                     subject: format!("{own}:{name}"),
                     severity,
                     message: format!("zone {name} {what}, seen from {own}: {}", zone.problem),
-                    context: json!({"zone": name, "from": own, "reason": zone.reason, "nodes": zone.nodes, REACHED: !zone.never_reached}),
+                    context: json!({
+                        "zone": name, "from": own, "reason": zone.reason, "nodes": zone.nodes,
+                        REACHED: !zone.never_reached,
+                    }),
                 };
                 // An alert stays with the node that has raised it, until its problem is over.
                 if is_first || !lasts {

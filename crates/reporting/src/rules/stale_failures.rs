@@ -20,7 +20,7 @@ pub enum Seen {
     Own,
     /// It is alive, and linked in both directions.
     Linked,
-    /// It is down or suspect, or a link is missing. Or it is no member, but may be among the nodes that only others reach.
+    /// It is down or suspect, or a link is missing. Or it is no member, but others may still reach it.
     Troubled,
     /// It has stopped cleanly since the alert's epoch began.
     Left,

@@ -140,7 +140,10 @@ fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
             .advice("start a node there, or name any running member with --seed or in `seeds`"),
         Finding::new("firewall", Verdict::Warning, filtered)
             .why("the host is there, but a firewall at either end or on the way drops the packets")
-            .advice("allow UDP to and from the port of the nodes (7400 by default) on both hosts and in between; does `listen` name the network that leads there?"),
+            .advice(
+                "allow UDP to and from the port of the nodes (7400 by default) on both hosts and in between; does \
+                 `listen` name the network that leads there?",
+            ),
         Finding::new("packet_size", Verdict::Warning, narrow)
             .why("QUIC needs UDP packets of 1200 bytes that are not fragmented, and no link comes up without them")
             .advice(
@@ -189,7 +192,8 @@ mod tests {
             .iter()
             .map(|finding| (finding.check, &*finding.found))
             .collect();
-        let silent = "a: its host says that no node listens there; c: no answer, and no sign of its host";
+        let silent = "a: its host says that no node listens there, or a firewall rejects UDP; \
+                      c: no answer, and no sign of its host";
         assert_eq!(
             found,
             [
