@@ -84,8 +84,8 @@ layer! {
     advertise: String = "192.0.2.10:7400" => advertise {
         at_restart: true,
         unset: "the listen address",
-        flag: flag("advertise", "ADDRESS", "Address, interface or subnet that other nodes dial \
-            [default: the listen address, or one of this host]"),
+        flag: flag("advertise", "ADDRESS", "Address, interface or subnet that other nodes dial; a node that \
+            listens on 0.0.0.0 chooses one [default: the listen address]"),
     };
 
     /// TCP address for HTTP clients, or "off". The default accepts this host only, because without a table [access]
@@ -158,7 +158,8 @@ layer! {
     /// Needs a secret.
     seeds: Vec<String> = [] => seeds {
         at_restart: true,
-        flag: flag("seed", "ADDRESS", "Address of another node to join, `host` or `host:port`; repeatable, or a list with commas"),
+        flag: flag("seed", "ADDRESS", "Address of another node to join, `host` or `host:port`; repeatable, or a list \
+            with commas"),
     };
 
     /// File with the cluster secret, at least 32 characters, the same on every node. To create one:
