@@ -51,18 +51,25 @@ pub(crate) async fn names(client: &Client) -> Vec<String> {
     members.into_iter().filter_map(second).collect()
 }
 
-/// Describes the seeds to which the node has no link. Empty for nodes of the first release, which do not report them.
-pub(crate) async fn seeds(client: &Client) -> Vec<String> {
-    #[derive(Deserialize)]
-    struct Seed {
-        seed: String,
-        problem: String,
-    }
+/// A seed of the node.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Seed {
+    seed: String,
+    problem: String,
+    #[serde(default)]
+    pub(crate) addresses: Vec<SocketAddr>,
+    pub(crate) reason: Option<String>,
+}
 
-    let mut seeds: Vec<Seed> = client.get("/v1/seeds").await.unwrap_or_default();
-    seeds.retain(|seed| !seed.problem.is_empty());
-    let described = seeds
-        .into_iter()
-        .map(|Seed { seed, problem }| format!("{seed}: {problem}"));
-    described.collect()
+/// Asks the node for its seeds. Empty for nodes of the first release, which do not report them.
+pub(crate) async fn seeds(client: &Client) -> Vec<Seed> {
+    client.get("/v1/seeds").await.unwrap_or_default()
+}
+
+/// Describes the seeds to which the node has no link.
+pub(crate) fn of_seeds(seeds: &[Seed]) -> Vec<String> {
+    let unlinked = seeds.iter().filter(|seed| !seed.problem.is_empty());
+    unlinked
+        .map(|seed| format!("{}: {}", seed.seed, seed.problem))
+        .collect()
 }

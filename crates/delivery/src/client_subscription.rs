@@ -99,8 +99,11 @@ impl ClientSubscription {
         if has_tokens {
             open.track_position(&node, &from);
         }
-        let mut zones = node.other_zones();
-        zones.retain(|zone| filter.scope != SubscriptionScope::Zone && !matches!(&*zone.state, "up" | "stopped"));
+        let mut zones = match filter.scope {
+            SubscriptionScope::Zone => Vec::new(),
+            _ => node.other_zones(),
+        };
+        zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
         let unreached_zones = zones.into_iter().map(|zone| zone.zone).collect();
         Ok((
             Self(State::Open(open)),

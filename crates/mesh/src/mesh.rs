@@ -216,8 +216,8 @@ impl Mesh {
 
     /// Whether this epoch of a node, or a later one, has left cleanly in the last minutes, and has not come back.
     pub fn has_left(&self, node: &NodeId, epoch: Epoch) -> bool {
-        let roster = self.shared.roster.lock();
-        roster.left().any(|left| left.node == *node && left.epoch >= epoch)
+        let node = node.clone();
+        self.shared.roster.lock().has_left(&Source { node, epoch })
     }
 
     /// Whether gossip names nodes that were never linked with this node. It does so after the first join, too, while a

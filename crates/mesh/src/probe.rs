@@ -69,9 +69,9 @@ pub async fn examine_path(from: Option<IpAddr>, to: SocketAddr) -> PathState {
         tcp.err()
             .is_none_or(|err| err.kind() == io::ErrorKind::ConnectionRefused)
     });
-    let neighbours = std::fs::read_to_string(NEIGHBOURS).unwrap_or_default();
+    let neighbours = || std::fs::read_to_string(NEIGHBOURS).unwrap_or_default();
     match state {
-        PathState::Silent if answers_tcp || is_neighbour(&neighbours, to.ip()) => PathState::Filtered,
+        PathState::Silent if answers_tcp || is_neighbour(&neighbours(), to.ip()) => PathState::Filtered,
         state => state,
     }
 }

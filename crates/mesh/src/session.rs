@@ -226,9 +226,10 @@ impl Session {
             let mut dialed = dial().await;
             // The peer runs, so silence may mean that its answers do not reach this port. Further dials take others.
             for _ in 1..SourcePort::KINDS {
-                if matches!(dialed, Err(LinkError::NoAnswer)) {
-                    dialed = dial().await;
+                if !matches!(dialed, Err(LinkError::NoAnswer)) {
+                    break;
                 }
+                dialed = dial().await;
             }
             let dialed = dialed?;
             match dialed.peer(Some(&self.peer.node)) {

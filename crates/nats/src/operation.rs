@@ -41,3 +41,11 @@ pub struct Publish<'a> {
     /// The payload.
     pub payload: &'a [u8],
 }
+
+impl Publish<'_> {
+    /// Whether the header block contains a text, in any case. It does not parse the block.
+    pub(crate) fn headers_contain(&self, text: &[u8]) -> bool {
+        let mut parts = self.headers.unwrap_or_default().windows(text.len());
+        parts.any(|part| part.eq_ignore_ascii_case(text))
+    }
+}

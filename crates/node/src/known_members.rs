@@ -31,7 +31,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
     cluster: String,
-    /// The beginning of the machine's id; `None` if there is none, as in many containers.
+    /// The beginning of the machine's id. Many containers have no id.
     machine: Option<String>,
     members: Vec<KnownMember>,
 }

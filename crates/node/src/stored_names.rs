@@ -35,7 +35,7 @@ struct StoredName {
     name: NodeId,
     /// Whether it was the name of the host.
     is_of_host: bool,
-    /// The beginning of the machine's id; `None` if there is none, as in many containers.
+    /// The beginning of the machine's id. Many containers have no id.
     machine: Option<String>,
 }
 

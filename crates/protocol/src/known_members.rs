@@ -67,7 +67,7 @@ struct Entry {
 }
 
 impl KnownMembers {
-    /// The members of the node `own` at its start, with those that it has stored.
+    /// Begins with the members that the node `own` has stored. Each is absent until it is seen.
     pub fn new(own: NodeId, stored: Vec<KnownMember>) -> Self {
         let others = stored.into_iter().filter(|member| member.node != own);
         let entries = others.map(|member| Entry::new(member, false)).collect();

@@ -355,6 +355,13 @@ impl Roster {
         })
     }
 
+    /// Whether this epoch of a node, or a later one, has left cleanly, and has not come back.
+    pub fn has_left(&self, source: &Source) -> bool {
+        self.left
+            .get(&source.node)
+            .is_some_and(|(epoch, _)| *epoch >= source.epoch)
+    }
+
     /// Whether a node has left cleanly since this time, and has not come back.
     pub fn has_left_since(&self, time: Duration) -> bool {
         self.left.values().any(|(_, at)| *at >= time)
@@ -432,12 +439,6 @@ impl Roster {
             }
             self.has_changed |= row.state != before;
         }
-    }
-
-    fn has_left(&self, source: &Source) -> bool {
-        self.left
-            .get(&source.node)
-            .is_some_and(|(epoch, _)| *epoch >= source.epoch)
     }
 
     /// Removes the member that has been down for longest, if any is down.

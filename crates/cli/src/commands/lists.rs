@@ -79,7 +79,7 @@ impl Members {
             for member in joining.missing().filter(|_| rows.len() == 1) {
                 print_stderr(format_args!("no link to the remembered member {}", printable(&member)));
             }
-            for problem in join_problems::seeds(&client).await {
+            for problem in join_problems::of_seeds(&join_problems::seeds(&client).await) {
                 print_stderr(format_args!("no link to the seed {}", printable(&problem)));
             }
             for duplicate in join_problems::names(&client).await {

@@ -1,4 +1,4 @@
-//! The endpoints from which a node dials, beside the one that listens.
+//! The sockets that a node opens only for dialing.
 
 use std::io;
 use std::net::SocketAddr;

@@ -46,7 +46,7 @@ impl Zones {
         self.new_zones.send_replace(());
     }
 
-    /// The known zones, including that of this node once it has been told to another node.
+    /// The known zones. This node's zone is among them once this node has sent its directory to a peer.
     pub(crate) fn names(&self) -> Vec<ZoneName> {
         self.directory.lock().zones().cloned().collect()
     }

@@ -133,9 +133,10 @@ impl View<'_> {
         let waited = now.saturating_sub(*self.alone_since.get_or_insert(now));
         let mut expected = zones.directory.lock().addresses(&zones.own, RECENTLY, now);
         expected.extend(shared.seeds.lock().iter().flat_map(|seed| seed.addresses.clone()));
-        let remembered = shared.known_members.lock().members().into_iter();
-        let in_zone = remembered.filter(|member| member.zone.is_none() && !member.has_left);
+        let remembered = shared.known_members.lock();
+        let in_zone = remembered.expected().filter(|member| member.zone.is_none());
         expected.extend(in_zone.map(|member| member.address));
+        drop(remembered);
         expected.retain(|address| !shared.is_own_address(*address) && !zones.is_elsewhere(*address, now));
         expected.is_empty() || waited >= ALONE_AFTER
     }
@@ -150,12 +151,9 @@ impl View<'_> {
     }
 
     fn other_zones(&self) -> Vec<ZoneName> {
-        let directory = self.zones.directory.lock();
-        directory
-            .zones()
-            .filter(|zone| **zone != self.zones.own)
-            .cloned()
-            .collect()
+        let mut names = self.zones.names();
+        names.retain(|zone| *zone != self.zones.own);
+        names
     }
 
     /// Begins to read new zones, and ends those that are forgotten. Returns whether there were any.

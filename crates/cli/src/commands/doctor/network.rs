@@ -5,17 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 
 use bellwether::host::{NoAddress, PathState, SocketFactory, UdpSockets, examine_path, host_network};
 use bellwether::{Config, remembered_members};
-use bellwether_client::{Client, Member};
-use serde::Deserialize;
+use bellwether_client::Member;
 
 use super::finding::{Finding, Verdict, shortened};
-use crate::join_problems::Joining;
+use crate::join_problems::{Joining, Seed};
 
 const ADDRESS: &str = "address";
 /// Maximum number of addresses that are probed.
 const MAX_PROBED: usize = 8;
 
-/// Checks the address that a node with this configuration takes on this host. Also returns the one that it advertises.
+/// Checks the address that a node with this configuration takes on this host. Also returns the advertised address.
 pub(super) async fn check_address(config: &Config) -> (Finding, Option<SocketAddr>) {
     let settings = config.address_settings();
     let network = host_network(&settings, &UdpSockets, &config.seeds, &remembered_members(config)).await;
@@ -69,22 +68,15 @@ pub(super) fn no_address(found: String) -> Finding {
         )
 }
 
-/// The addresses at which the queried node looks for others in vain, each with a description. `members` are those of its
-/// zone.
-pub(super) async fn unanswered(client: &Client, members: &[Member], joining: &Joining) -> Vec<(SocketAddr, String)> {
-    #[derive(Deserialize)]
-    struct Seed {
-        addresses: Vec<SocketAddr>,
-        reason: Option<String>,
-    }
-
+/// The addresses of seeds and members that do not answer the queried node, each with a description. `members` has only
+/// the members of the node's zone.
+pub(super) fn unanswered(seeds: &[Seed], members: &[Member], joining: &Joining) -> Vec<(SocketAddr, String)> {
     let mut sought = Vec::new();
     // A node that has found its mesh does not need its seeds, which may be retired.
     if !members.iter().any(|member| member.state == "alive" && member.outbound) {
-        let mut seeds: Vec<Seed> = client.get("/v1/seeds").await.unwrap_or_default();
-        seeds.retain(|seed| matches!(seed.reason.as_deref(), Some("no_answer" | "no_socket")));
-        let addresses = seeds.into_iter().flat_map(|seed| seed.addresses);
-        sought.extend(addresses.map(|address| (address, format!("the seed {address}"))));
+        let is_silent = |seed: &&Seed| matches!(seed.reason.as_deref(), Some("no_answer" | "no_socket"));
+        let addresses = seeds.iter().filter(is_silent).flat_map(|seed| &seed.addresses);
+        sought.extend(addresses.map(|&address| (address, format!("the seed {address}"))));
         let missing = joining.missing_members.iter().filter(|member| member.zone.is_none());
         sought.extend(missing.map(|member| (member.address, format!("{} at {}", member.node, member.address))));
     }

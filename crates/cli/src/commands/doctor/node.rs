@@ -15,7 +15,7 @@ use super::meshes::OtherMesh;
 use super::{groups, members, network, storage, zones};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
-use crate::join_problems::{self, Joining};
+use crate::join_problems::{self, Joining, Seed};
 use crate::snapshots;
 use crate::version::VERSION;
 
@@ -33,8 +33,8 @@ struct MeshState {
     clocks: Clocks,
     /// Round-trip time to the queried node.
     round_trip: Duration,
-    /// Why the queried node has no link to some of its seeds.
-    seed_problems: Vec<String>,
+    /// The seeds of the queried node.
+    seeds: Vec<Seed>,
     joining: Joining,
     /// Nodes that cannot join because their name is taken.
     duplicates: Vec<String>,
@@ -97,7 +97,7 @@ async fn collect(client: &Client, removes_foreign: bool) -> Result<MeshState, Ca
         snapshots: BTreeMap::new(),
         clocks: Clocks::default(),
         round_trip,
-        seed_problems: join_problems::seeds(client).await,
+        seeds: join_problems::seeds(client).await,
         joining: Joining::of(client).await,
         duplicates: join_problems::names(client).await,
         alerts: Vec::new(),
@@ -132,7 +132,7 @@ impl MeshState {
         let Some(queried) = self.queried() else {
             return Vec::new();
         };
-        let sought = network::unanswered(client, &queried.members, &self.joining).await;
+        let sought = network::unanswered(&self.seeds, &queried.members, &self.joining);
         let own: Option<SocketAddr> = queried.address.as_ref().and_then(|address| address.parse().ok());
         let mut findings: Vec<Finding> = own.map(network::address_in_use).into_iter().collect();
         match client.node().is_on_this_host() {
@@ -154,7 +154,7 @@ impl MeshState {
         };
         let to_queried_us = self.round_trip.as_micros() as u64;
         let mut findings = vec![
-            node_status(client, queried, &self.seed_problems, &self.joining),
+            node_status(client, queried, &join_problems::of_seeds(&self.seeds), &self.joining),
             members::members(&self.members, queried, &self.snapshots),
             members::links(&self.snapshots),
             members::names(&self.duplicates, &self.snapshots),

@@ -126,9 +126,7 @@ impl Client {
 
 /// Whether a message is only for a stream in a certain state.
 pub(in crate::client) fn has_condition(message: &Publish<'_>) -> bool {
-    const NAME: &[u8] = b"\nNats-Expected-";
-    let mut parts = message.headers.unwrap_or_default().windows(NAME.len());
-    parts.any(|part| part.eq_ignore_ascii_case(NAME))
+    message.headers_contain(b"\nNats-Expected-")
 }
 
 /// The number that the last message on the subject must have, if the publisher expects one.

@@ -143,11 +143,10 @@ impl Targets {
 impl Target {
     /// Whether a message is appended, because its publisher wants an answer or asks for more than to store it.
     pub(crate) fn appends(&self, message: &Publish<'_>) -> bool {
-        let block = message.headers.unwrap_or_default();
-        let has_wish = |name: &[u8]| block.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name));
+        let has_wish = |name: &[u8]| message.headers_contain(name);
         let is_answered = message.reply.is_some() && !self.is_silent;
         is_answered
-            || (!block.is_empty()
+            || (message.headers.is_some()
                 && (has_wish(b"Nats-Expected-") || has_wish(b"Nats-Rollup") || has_wish(b"Nats-Batch-")))
     }
 
