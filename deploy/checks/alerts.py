@@ -5,11 +5,13 @@
 
 FOLDER contains alerts.yml, alerts_test.yml and RUNBOOKS.md. promtool tests the rules themselves; this script only checks that
 nothing is missing. Every `bellwether …` in RUNBOOKS.md and in each DOCUMENT must be a command of PROGRAM.
+Each figure for 30 days in FOLDER/availability.yml must have an expected value in both of its test files.
 """
 
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
@@ -37,6 +39,17 @@ def problems(folder):
             yield f"{name} has no summary or no severity"
 
 
+def untested_figures(folder: Path) -> Iterator[str]:
+    groups = yaml.safe_load((folder / "availability.yml").read_text())["groups"]
+    figures = [rule["record"] for group in groups for rule in group["rules"] if rule["record"].endswith("30d")]
+    for file in ("availability_test.yml", "availability_month_test.yml"):
+        tests = yaml.safe_load((folder / file).read_text())["tests"]
+        tested = [case["expr"] for test in tests for case in test["promql_expr_test"] if case["exp_samples"]]
+        for name in figures:
+            if not any(name in query for query in tested):
+                yield f"{name}: no test in {file}"
+
+
 def unknown_commands(program, documents):
     commands = set()
     for document in documents:
@@ -59,6 +72,7 @@ def main():
     program, folder, *documents = sys.argv[1:]
     folder = Path(folder)
     found = list(problems(folder))
+    found += untested_figures(folder)
     found += unknown_commands(program, [folder / "RUNBOOKS.md", *map(Path, documents)])
     if found:
         sys.exit("\n".join(found))

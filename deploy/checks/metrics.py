@@ -5,11 +5,13 @@
     metrics.py names METRICS.txt FILE...          METRICS.txt: the response of a node in a mesh to /metrics
 
 Metric names are compared with the families in METRICS.txt. If a family has samples, the labels in a query must occur in them.
+A recorded series, which has a colon in its name, must be recorded by a rule in one of the FILEs.
 """
 
 import json
 import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
@@ -18,6 +20,8 @@ import yaml
 OF_TARGETS = {"job", "mesh", "node", "instance"}
 # Labels that exist in rules and histograms only.
 OF_QUERIES = {"le", "of"}
+# A recorded series with its labels, if any; the group is its name.
+RECORDED = re.compile(r"\b(\w+:bellwether_[\w:]+)(?:\{.*?\})?")
 
 
 def queries(file):
@@ -34,7 +38,7 @@ def queries(file):
     else:
         for group in yaml.safe_load(file.read_text())["groups"]:
             for rule in group["rules"]:
-                yield rule["alert"], rule["expr"]
+                yield rule.get("alert") or rule["record"], rule["expr"]
 
 
 def structure(file):
@@ -79,8 +83,18 @@ def families(text):
     return found
 
 
+def unrecorded(files: list[Path]) -> Iterator[str]:
+    """Finds queries of recorded series that no rule in the files records."""
+    recorded = {title for file in files if file.suffix != ".json" for title, _ in queries(file)}
+    for file in files:
+        for title, query in queries(file):
+            for name in set(RECORDED.findall(query)) - recorded:
+                yield f"{file.name}, {title}: no rule records {name}"
+
+
 def unknown(known, file):
     for title, query in queries(file):
+        query = RECORDED.sub("", query)
         for name, labels in re.findall(r"\b((?:bellwether|process)_\w+)(?:\{(.*?)\})?", query):
             if name not in known:
                 yield f"{file.name}, {title}: nodes do not export {name}"
@@ -108,7 +122,8 @@ def main():
         print(yaml.safe_dump({"groups": [{"name": "queries", "rules": rules}]}))
         return
     known = families(Path(sys.argv[2]).read_text())
-    wrong = sorted({text for file in sys.argv[3:] for text in unknown(known, Path(file))})
+    files = [Path(file) for file in sys.argv[3:]]
+    wrong = sorted({text for file in files for text in unknown(known, file)} | set(unrecorded(files)))
     if wrong:
         sys.exit("\n".join(wrong))
 

@@ -76,7 +76,8 @@ services:
     command:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
-      - --storage.tsdb.retention.time=7d
+      # availability.yml reads 30 days.
+      - --storage.tsdb.retention.time=35d
     restart: unless-stopped
     read_only: true
     cap_drop: [ALL]
@@ -87,6 +88,7 @@ services:
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - ../prometheus/availability.yml:/etc/prometheus/availability.yml:ro
       - prometheus:/prometheus
     healthcheck:
       test: ["CMD", "wget", "-q", "--spider", "http://127.0.0.1:9090/-/ready"]

@@ -216,6 +216,27 @@ groups:
           summary: "workers of {{ $labels.group }} could not finish {{ printf \"%.0f\" $value }} messages in 15 minutes"
           runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdeadletters
 
+      - alert: BellwetherSubscriptionFailed
+        # Every node reports all subscriptions of the mesh. `for` must stay well below the 5 minutes after which nodes
+        # forget a subscription without events.
+        expr: max by (mesh, store) (bellwether_store_subscriptions{state="failed"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "failed subscriptions of the store {{ $labels.store }}: {{ $value }}"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwethersubscriptionfailed
+
+      - alert: BellwetherBreakerOpen
+        # Not `state="open"`: each probe makes the breaker half open, which would restart `for`.
+        expr: max by (mesh, node, service) (bellwether_circuit_breaker_state{state="closed"}) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the circuit breaker of {{ $labels.service }} on {{ $labels.node }} has not closed for 5 minutes"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherbreakeropen
+
       - alert: BellwetherCopiesMissing
         expr: max by (mesh, node, instance) (bellwether_copies_wanted - bellwether_copies) > 0
         for: 15m

@@ -630,6 +630,67 @@ tests:
       - eval_time: 5m
         alertname: BellwetherDeadLetters
         exp_alerts: []
+  - name: BellwetherSubscriptionFailed fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_store_subscriptions{job="bellwether",node="a",store="main",state="failed"}'
+        values: "0 2x4"
+      - series: 'bellwether_store_subscriptions{job="bellwether",node="b",store="main",state="failed"}'
+        values: "0 2x4"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: BellwetherSubscriptionFailed
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              store: main
+            exp_annotations:
+              summary: 'failed subscriptions of the store main: 2'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwethersubscriptionfailed
+  - name: BellwetherSubscriptionFailed does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_store_subscriptions{job="bellwether",node="a",store="main",state="failed"}'
+        values: "1 0 1 0"
+      - series: 'bellwether_store_subscriptions{job="bellwether",node="a",store="main",state="degraded"}'
+        values: "3x3"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: BellwetherSubscriptionFailed
+        exp_alerts: []
+  - name: BellwetherBreakerOpen fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_circuit_breaker_state{job="bellwether",node="a",service="rates",state="closed"}'
+        values: "1 0x6"
+      - series: 'bellwether_circuit_breaker_state{job="bellwether",node="a",service="rates",state="open"}'
+        values: "0 1 1 0 1 0 1 1"
+      - series: 'bellwether_circuit_breaker_state{job="bellwether",node="a",service="rates",state="half_open"}'
+        values: "0 0 0 1 0 1 0 0"
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: BellwetherBreakerOpen
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              node: a
+              service: rates
+            exp_annotations:
+              summary: 'the circuit breaker of rates on a has not closed for 5 minutes'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherbreakeropen
+  - name: BellwetherBreakerOpen does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_circuit_breaker_state{job="bellwether",node="a",service="rates",state="closed"}'
+        values: "0 0 0 1 0x3"
+      - series: 'bellwether_circuit_breaker_state{job="bellwether",node="a",service="rates",state="open"}'
+        values: "1 1 1 0 1x3"
+      - series: 'bellwether_circuit_breaker_state{job="bellwether",node="a",service="rates",state="half_open"}'
+        values: "0x7"
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: BellwetherBreakerOpen
+        exp_alerts: []
   - name: BellwetherCopiesMissing fires
     interval: 1m
     input_series:

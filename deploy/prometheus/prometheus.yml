@@ -7,8 +7,10 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
+# availability.yml needs more than the default of 15 days: start Prometheus with --storage.tsdb.retention.time=35d.
 rule_files:
   - alerts.yml
+  - availability.yml
 
 scrape_configs:
   # Nodes that listen for clients on other hosts: with TLS, and a token that permits to observe (`bellwether token new --name

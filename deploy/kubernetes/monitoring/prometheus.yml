@@ -1,5 +1,12 @@
 # For a Prometheus in the cluster without the operator: add this job to its `scrape_configs`. Prometheus needs permission to list
 # pods in this namespace, and both files mounted.
+#
+# Mount the rule files of deploy/prometheus next to the configuration, and add them to its `rule_files`.
+# availability.yml needs more than the default of 15 days: start Prometheus with --storage.tsdb.retention.time=35d.
+rule_files:
+  - alerts.yml
+  - availability.yml
+
 scrape_configs:
   - job_name: bellwether-kubernetes
     honor_labels: true
