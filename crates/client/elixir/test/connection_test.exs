@@ -7,27 +7,6 @@ defmodule Bellwether.ConnectionTest do
   alias Bellwether.{Address, HTTP, Settings}
   alias Phoenix.PubSub
 
-  # The socket serves the test itself.
-  defp guarded do
-    {uid, 0} = System.cmd("id", ["-u"])
-
-    one("""
-    [access]
-    [[access.principals]]
-    name = "test"
-    uid = [#{String.trim(uid)}]
-    look = true
-    allow_publish = ["*"]
-    allow_subscribe = ["*"]
-    [[access.principals]]
-    name = "throttled"
-    limits.messages_per_second = 100
-    """)
-  end
-
-  defp token(node, name, topics),
-    do: command(node, ~w(token new --name #{name} --allow-publish #{topics} --allow-subscribe #{topics}))
-
   test "a wrong option is named, with what would be right" do
     for {options, words} <- [
           {[name: MyApp.PubSub],

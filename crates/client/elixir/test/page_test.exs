@@ -39,6 +39,12 @@ defmodule Bellwether.PageTest do
     assert log =~ "ex_esdb_alerts has missed 1 messages: unreadable"
   end
 
+  defp run(["elixir", "config " <> _ = source], env, _node) do
+    config = Config.Reader.eval!("config.exs", "import Config\n" <> source)
+    assert [_ | _] = Bellwether.HealthMonitoring.messages!(config[:ex_esdb][:health_monitoring])
+    env
+  end
+
   defp run(["elixir", source], env, _node) do
     {result, _binding, env} = Code.eval_quoted_with_env(Code.string_to_quoted!(source), [], env)
 

@@ -42,6 +42,14 @@ defmodule Bellwether.Address do
     end
   end
 
+  @doc "The address in the configuration, else in the environment, else the default."
+  @spec configured() :: {:ok, t()} | {:error, Error.t()}
+  def configured do
+    {:ok, new!([])}
+  rescue
+    error in ArgumentError -> {:error, Error.new(:bad_configuration, error.message)}
+  end
+
   @doc "The token, if there is one. A file is read each time, so that the token can be renewed."
   @spec token(t()) :: {:ok, String.t() | nil} | {:error, Error.t()}
   def token(%__MODULE__{token: nil}), do: {:ok, nil}

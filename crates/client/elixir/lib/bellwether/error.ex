@@ -1,13 +1,14 @@
 defmodule Bellwether.Error do
   @moduledoc """
-  Why a message was not published. Programs match on `reason`; `message` says what was wrong, and what to do.
+  Why a message was not published, or a wait has failed. Programs match on `reason`; `message` says what was wrong, and
+  what to do. `waiting_for` has the subsystems that `ExESDB.PubSubIntegration.await_ready/2` has not seen ready.
   """
 
   require Logger
 
-  defexception [:reason, :message]
+  defexception [:reason, :message, waiting_for: []]
 
-  @type t :: %__MODULE__{reason: atom(), message: String.t()}
+  @type t :: %__MODULE__{reason: atom(), message: String.t(), waiting_for: [String.t()]}
 
   # Listed, because no atom is made from the text of an answer. Any other code becomes `:refused`.
   @reasons Map.new(

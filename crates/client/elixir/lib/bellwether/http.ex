@@ -17,11 +17,11 @@ defmodule Bellwether.HTTP do
   @typedoc "The position in a chunked body: in a line with a size, in a chunk, or at the end."
   @type chunks :: {:size, binary()} | {:data, pos_integer()} | :done
 
-  @spec connect(Address.t()) :: {:ok, socket()} | {:error, Error.t()}
-  def connect(%Address{host: host, port: port} = address) do
+  @spec connect(Address.t(), timeout()) :: {:ok, socket()} | {:error, Error.t()}
+  def connect(%Address{host: host, port: port} = address, timeout_ms \\ @timeout_ms) do
     options = [:binary, active: false, buffer: 65_536, send_timeout: @timeout_ms, send_timeout_close: true]
     options = if match?({:local, _}, host), do: options, else: [{:nodelay, true} | options]
-    with {:error, why} <- :gen_tcp.connect(host, port, options, @timeout_ms), do: {:error, lost(address, why)}
+    with {:error, why} <- :gen_tcp.connect(host, port, options, timeout_ms), do: {:error, lost(address, why)}
   end
 
   @doc "Whether an idle connection is still open. A request on one that is not would have an unknown outcome."
@@ -44,9 +44,10 @@ defmodule Bellwether.HTTP do
     end
   end
 
-  @spec request(socket(), Address.t(), request()) :: {:ok, pos_integer(), binary()} | {:error, Error.t()}
-  def request(socket, address, request) do
-    with {:ok, status, length} <- ask(socket, address, request),
+  @doc "Makes a request, and waits up to `timeout_ms` for the start of the answer."
+  @spec request(socket(), Address.t(), request(), timeout()) :: {:ok, pos_integer(), binary()} | {:error, Error.t()}
+  def request(socket, address, request, timeout_ms \\ @timeout_ms) do
+    with {:ok, status, length} <- ask(socket, address, request, timeout_ms),
          {:ok, body} <- body(socket, address, length),
          do: {:ok, status, body}
   end
@@ -54,7 +55,7 @@ defmodule Bellwether.HTTP do
   @doc "Asks for an endless answer. The caller reads it from the socket, and passes it through `unchunk/2`."
   @spec stream(socket(), Address.t(), String.t()) :: {:ok, chunks()} | {:error, Error.t()}
   def stream(socket, address, path) do
-    case ask(socket, address, {"GET", path, [], ""}) do
+    case ask(socket, address, {"GET", path, [], ""}, @timeout_ms) do
       {:ok, 200, :chunked} ->
         {:ok, {:size, ""}}
 
@@ -110,7 +111,7 @@ defmodule Bellwether.HTTP do
     Error.new(:unreachable, "no connection to the node at #{inspect(address.text)}: #{words}")
   end
 
-  defp ask(socket, address, {method, path, headers, body}) do
+  defp ask(socket, address, {method, path, headers, body}, timeout_ms) do
     with {:ok, token} <- Address.token(address) do
       length = Integer.to_string(IO.iodata_length(body))
       headers = [{"host", address.authority}, {"user-agent", @agent}, {"content-length", length} | headers]
@@ -120,7 +121,7 @@ defmodule Bellwether.HTTP do
       _ = :gen_tcp.send(socket, [method, " ", path, " HTTP/1.1\r\n", lines, "\r\n", body])
 
       with :ok <- :inet.setopts(socket, packet: :http_bin, packet_size: @max_header_bytes),
-           {:ok, {:http_response, _version, status, _words}} <- :gen_tcp.recv(socket, 0, @timeout_ms),
+           {:ok, {:http_response, _version, status, _words}} <- :gen_tcp.recv(socket, 0, timeout_ms),
            {:ok, length} <- headers(socket, 0, @max_headers),
            :ok <- :inet.setopts(socket, packet: :raw, packet_size: 0) do
         {:ok, status, length}

@@ -7,15 +7,35 @@ defmodule Bellwether.PubSub do
   The README of the package has the options, the forms in which messages arrive, and the notices about lost ones.
   """
 
-  # The public functions but `subscribers/2` are the callbacks of `Phoenix.PubSub.Adapter`. That is not declared, so
-  # that the package compiles without it.
+  # The public functions but `subscribers/2` and `address/1` are the callbacks of `Phoenix.PubSub.Adapter`. That is not
+  # declared, so that the package compiles without it.
   use Supervisor
 
-  alias Bellwether.{Broadcast, Dispatch, Error, Outbox, Receiver, Routes, Settings}
+  alias Bellwether.{
+    Address,
+    Broadcast,
+    Catalogue,
+    Dispatch,
+    Error,
+    HealthMonitoring,
+    Outbox,
+    Receiver,
+    Routes,
+    Settings
+  }
 
   @doc "The processes of this VM that subscribe to `topic`, written exactly so."
   @spec subscribers(atom(), binary()) :: [pid()]
   def subscribers(pubsub, topic), do: for({pid, _metadata} <- Registry.lookup(pubsub, topic), do: pid)
+
+  # The node of a running adapter, preferably of an adapter of this instance, else of an adapter that helpers use.
+  @doc false
+  @spec address(Catalogue.instance()) :: Address.t() | nil
+  def address(instance) do
+    running = for {{__MODULE__, adapter}, settings} <- :persistent_term.get(), Process.whereis(adapter), do: settings
+    rank = &{&1.instance != instance, &1.pubsub != Catalogue.pubsub(&1.instance), &1.pubsub}
+    if running != [], do: Enum.min_by(running, rank).address
+  end
 
   @doc false
   @spec child_spec(keyword()) :: Supervisor.child_spec()
@@ -27,7 +47,12 @@ defmodule Bellwether.PubSub do
 
   @doc false
   @spec start_link(atom(), Settings.t()) :: Supervisor.on_start()
-  def start_link(adapter, settings), do: Supervisor.start_link(__MODULE__, {adapter, settings})
+  def start_link(adapter, settings) do
+    with {:ok, supervisor} <- Supervisor.start_link(__MODULE__, {adapter, settings}) do
+      HealthMonitoring.Publisher.adapter_started()
+      {:ok, supervisor}
+    end
+  end
 
   @impl true
   def init({adapter, settings}) do

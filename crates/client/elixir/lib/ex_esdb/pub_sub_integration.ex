@@ -9,7 +9,7 @@ defmodule ExESDB.PubSubIntegration do
   the usual one, and `:node`, the node that the message is about. Without that, it is the node of the mesh.
   """
 
-  alias Bellwether.{Catalogue, Error, HTTP, Outbox, Plain}
+  alias Bellwether.{Catalogue, Error, HTTP, Outbox, Plain, Readiness}
 
   require Logger
 
@@ -88,6 +88,16 @@ defmodule ExESDB.PubSubIntegration do
   @spec broadcast_diagnostic(name(), name(), details(), keyword()) :: result()
   def broadcast_diagnostic(type, component, data, options \\ []),
     do: call(:diagnostics, "diagnostic", [type: type, component: component, data: object(data)], options)
+
+  @doc """
+  Waits until each subsystem has reported `:ready` with `broadcast_system_lifecycle/4` at some living node. `"db@a"`
+  asks for `db` at the node `a`. A node that is away is asked again until the time is over; the error then has the
+  reason `:not_ready`, and the missing subsystems in `waiting_for`. A refusal of the node is returned at once.
+  """
+  @spec await_ready(name() | [name()], timeout()) :: :ok | {:error, Error.t()}
+  def await_ready(names, timeout_ms \\ 60_000)
+      when (is_integer(timeout_ms) and timeout_ms >= 0) or timeout_ms == :infinity,
+      do: Readiness.await(if(is_list(names), do: names, else: [names]), timeout_ms)
 
   @doc "Switches the helpers of this application on, and the integration of its node."
   @spec enable!() :: :ok

@@ -75,6 +75,30 @@ defmodule Bellwether.Test.Lab do
     {a, join(plan("b", config), a)}
   end
 
+  @doc "A node with access control. The test may use its socket; the principal `throttled` has a rate limit."
+  @spec guarded() :: t()
+  def guarded do
+    {uid, 0} = System.cmd("id", ["-u"])
+
+    one("""
+    [access]
+    [[access.principals]]
+    name = "test"
+    uid = [#{String.trim(uid)}]
+    look = true
+    allow_publish = ["*"]
+    allow_subscribe = ["*"]
+    [[access.principals]]
+    name = "throttled"
+    limits.messages_per_second = 100
+    """)
+  end
+
+  @doc "A token that may publish and receive on these topics."
+  @spec token(t(), String.t(), String.t()) :: String.t()
+  def token(node, name, topics),
+    do: command(node, ~w(token new --name #{name} --allow-publish #{topics} --allow-subscribe #{topics}))
+
   @doc "Starts a node, and waits until it is linked with the other in both directions."
   @spec join(t(), t()) :: t()
   def join(node, other) do
