@@ -1,7 +1,7 @@
 //! Exports traces of messages to a collector, configured by OpenTelemetry's standard environment variables.
 //!
-//! With the feature `otel`, spans are sent by OTLP (protobuf over HTTP) to `OTEL_EXPORTER_OTLP_ENDPOINT` or
-//! `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`. Without it nothing is exported, and a start with such variables logs that.
+//! Spans are sent by OTLP (protobuf over HTTP) to `OTEL_EXPORTER_OTLP_ENDPOINT` or `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`.
+//! A build without the default feature `otel` exports nothing, and a start with such variables logs that.
 
 #[cfg(feature = "otel")]
 mod collector;
@@ -62,6 +62,14 @@ impl Traces {
     fn start_with(setting: Result<ExportSetting, ExportSettingError>, _config: &Config) -> Self {
         log_that_nothing_is_exported(&setting);
         Self {}
+    }
+
+    /// Whether spans are exported. Otherwise the node need not record any.
+    pub(crate) fn is_on(&self) -> bool {
+        #[cfg(feature = "otel")]
+        return self.export.is_some();
+        #[cfg(not(feature = "otel"))]
+        false
     }
 
     /// Sends the remaining spans, for up to 5 s, and stops exporting. Blocks, so do not call it on a thread that runs a

@@ -12,6 +12,8 @@ use crate::span_counts::SpanCounts;
 pub(crate) struct Spans;
 
 impl Spans {
+    pub(crate) const NONE: Self = Self;
+
     pub(crate) fn global(_node: &NodeId) -> Self {
         Self
     }

@@ -42,7 +42,7 @@ const SCOPE: &str = "bellwether";
 
 /// Records the spans of one node. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Spans(Arc<Inner>);
+pub(crate) struct Spans(Option<Arc<Inner>>);
 
 #[derive(Debug)]
 struct Inner {
@@ -54,6 +54,9 @@ struct Inner {
 }
 
 impl Spans {
+    /// Records nothing, and looks at no message.
+    pub(crate) const NONE: Self = Self(None);
+
     /// Uses the global tracer provider as it is set now.
     pub(crate) fn global(node: &NodeId) -> Self {
         let scope = InstrumentationScope::builder(SCOPE).with_version(env!("CARGO_PKG_VERSION"));
@@ -61,13 +64,13 @@ impl Spans {
     }
 
     pub(crate) fn new(tracer: Arc<BoxedTracer>, node: &NodeId) -> Self {
-        Self(Arc::new(Inner {
+        Self(Some(Arc::new(Inner {
             tracer,
             node: node.clone(),
             started: Instant::now(),
             published: SpanLimit::default(),
             delivered: SpanLimit::default(),
-        }))
+        })))
     }
 
     /// Publishes a message in an instance and epoch, with a span if its headers carry a sampled trace context.
@@ -78,17 +81,17 @@ impl Spans {
         draft: &Draft,
         publish: impl FnOnce(&Draft) -> Result<u64, Box<NotPublished>>,
     ) -> Result<u64, Box<NotPublished>> {
-        if draft.headers.is_empty() {
+        let Some(inner) = self.0.as_ref().filter(|_| !draft.headers.is_empty()) else {
             return publish(draft);
-        }
-        let Some((mut span, draft)) = self.0.start_span(instance, draft) else {
+        };
+        let Some((mut span, draft)) = inner.start_span(instance, draft) else {
             return publish(draft);
         };
         let published = publish(&draft);
         let id = match &published {
             Ok(seq) => Ok(MessageId {
                 instance,
-                node: self.0.node.clone(),
+                node: inner.node.clone(),
                 epoch,
                 seq: *seq,
             }),
@@ -110,11 +113,11 @@ impl Spans {
 
     /// Records the deliveries of a subscription.
     pub(crate) fn observer(&self) -> Option<Arc<dyn DeliveryObserver>> {
-        Some(self.0.clone())
+        Some(self.0.clone()?)
     }
 
     pub(crate) fn counts(&self) -> Option<SpanCounts> {
-        let inner = &self.0;
+        let inner = self.0.as_ref()?;
         Some(SpanCounts {
             published: inner.published.recorded.load(Ordering::Relaxed),
             delivered: inner.delivered.recorded.load(Ordering::Relaxed),

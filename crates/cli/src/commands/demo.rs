@@ -183,7 +183,7 @@ impl Nodes {
             config.data_dir = Some(data.path().join(name));
             config.drain_timeout = DRAIN_TIMEOUT;
             config.version = VERSION;
-            Node::start(config)
+            Node::start_without_spans(config)
                 .await
                 .with_context(|| format!("cannot start node {name}"))
         };

@@ -84,7 +84,7 @@ impl Start {
         let traces = Traces::start(&config);
         let outcome = runtime::block_on(async {
             let signals = signals.map_or_else(StopSignals::new, Ok)?;
-            run_node(self.settings, config, bound, signals).await
+            run_node(self.settings, config, bound, signals, &traces).await
         });
         traces.stop();
         outcome
@@ -122,13 +122,17 @@ async fn run_node(
     mut config: Config,
     mut bound: Bound,
     mut signals: StopSignals,
+    traces: &Traces,
 ) -> Result<(), Failure> {
     // While this exists, SIGHUP does not kill the process.
     let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     let systemd = bound.stopping.systemd.clone();
     // On the node's runtime, since that is the one whose stalls the watchdog should detect.
     tokio::spawn(systemd.clone().keep_alive());
-    let mut started = Node::start(config.clone()).await;
+    let mut started = match traces.is_on() {
+        true => Node::start(config.clone()).await,
+        false => Node::start_without_spans(config.clone()).await,
+    };
     loop {
         let node = started.context("cannot start the node")?;
         let refused = run_epoch(&settings, config, node, bound, &mut signals, &mut hangups).await?;

@@ -1,20 +1,37 @@
 //! Export of traces: to a collector, and the log lines if nothing is exported.
 
+use std::io::Write;
+
 use crate::program::node::RunningNode;
 
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 #[test]
-fn a_start_without_opentelemetry_variables_logs_nothing_about_traces() {
+fn a_start_without_opentelemetry_variables_records_and_logs_nothing_about_traces() {
     let (node, logged) = RunningNode::start_in(&[]);
+    let mut connection = node.connect();
+    connection
+        .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+        .unwrap();
+    let metrics = std::io::read_to_string(connection).unwrap();
+    assert!(
+        metrics.contains("bellwether_ready") && !metrics.contains("bellwether_spans"),
+        "{metrics}"
+    );
     let rest = node.stop();
     let log = [logged.concat(), rest].concat();
     assert!(!log.contains("trace") && !log.contains("OpenTelemetry"), "{log}");
 }
 
+#[test]
+fn the_program_is_built_with_traces_unless_that_is_declined() {
+    let manifest: toml::Table = include_str!("../../Cargo.toml").parse().unwrap();
+    assert_eq!(manifest["features"]["default"], toml::Value::from(vec!["otel"]));
+}
+
 #[cfg(feature = "otel")]
 mod exported {
-    use std::io::{BufReader, Read, Write};
+    use std::io::{BufReader, Read};
     use std::net::TcpStream;
     use std::path::Path;
     use std::sync::Arc;

@@ -54,6 +54,15 @@ impl Node {
         Self::start_on(config, host, spans, None).await
     }
 
+    /// Starts a node like [`start`](Self::start), for a program that has no tracer: no message is inspected for a span.
+    ///
+    /// # Errors
+    /// [`StartError`]; no task or socket is left behind.
+    #[doc(hidden)]
+    pub async fn start_without_spans(config: Config) -> Result<Self, StartError> {
+        Self::start_on(config, (Host::default(), Arc::new(OsDisk)), Spans::NONE, None).await
+    }
+
     /// Starts a node like [`start`](Self::start), in an epoch above `newer`: the [newer epoch](Self::newer_epoch)
     /// because of which peers have refused it before. `refused` is that node, which has stopped. The new one keeps the
     /// messages of its backlog, with their numbers, so that they reach the mesh and clients can resume.
@@ -61,7 +70,7 @@ impl Node {
     /// # Errors
     /// [`StartError`]; no task or socket is left behind.
     pub async fn start_above(config: Config, newer: Epoch, refused: &Self) -> Result<Self, StartError> {
-        let spans = Spans::global(&config.name);
+        let spans = refused.spans().clone();
         let host = (Host::default(), Arc::new(OsDisk) as Arc<dyn Disk>);
         Self::start_on(config, host, spans, Some((newer, refused))).await
     }
