@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | an acknowledgement with a resolution | the alert that it names |
 //! | an alert with `clears_key` in its metadata | the alert with that key |
-//! | an alert `…_recovered`, such as `node_recovered` | failures of the same subject |
+//! | an alert `…_recovered`, such as `node_recovered` | failures of the same subject, at the node that has recovered |
 //! | a [health report](HealthReport) of a restarted node | its earlier alerts about itself, unless they persist |
 //! | a later epoch of a member | the failure of its earlier epoch |
 //!
@@ -136,6 +136,15 @@ impl Alert {
     pub fn is_end(&self) -> bool {
         self.severity == Severity::Info && !self.ends.is_empty()
     }
+}
+
+/// Whether several nodes can have the problem of an alert, each by itself: its subject, such as a store, names no node,
+/// and its publisher has not chosen the key.
+#[doc(hidden)]
+pub fn is_per_node(payload: &Value) -> bool {
+    let metadata = Metadata::of(payload);
+    let names_key = metadata.text(ALERT_KEY).is_some() || metadata.text(CLEARS_KEY).is_some();
+    !names_key && metadata.node().is_none() && metadata.subject("").is_some()
 }
 
 /// The key of the alerts of one type about one subject.

@@ -33,7 +33,9 @@ impl Node {
 fn problems(members: &[Member], of_disk: &BTreeSet<String>, open: &[AlertView]) -> BTreeMap<NodeId, Vec<String>> {
     let mut titles: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for alert in open.iter().filter(|alert| alert.severity > Severity::Info) {
-        titles.entry(&alert.affected_node).or_default().push(&alert.title);
+        for node in alert.unrecovered_nodes() {
+            titles.entry(node).or_default().push(&alert.title);
+        }
     }
     let own = members.iter().find(|member| member.state == MemberState::Own);
     let of_member = |member: &Member| {

@@ -69,6 +69,7 @@ fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec
     let id = format!("test_{name}_{}", now.as_millis());
     if endpoint.kind.is_on_call() {
         let incident = Incident {
+            of_alert: None,
             id,
             key: format!("endpoint_test:{name}"),
             severity: endpoint.severity,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, SharedRecord};
 #[doc(inline)]
-pub use crate::rules::alert_book::{AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
+pub use crate::rules::alert_book::{AffectedNode, AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
 use bellwether_catalogue::alert::{ALERT_KEY, NODE_FAILURE, OBSERVED, key, mark_as_end};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;

@@ -55,11 +55,12 @@ impl Alerts {
         }
         let path = if self.all { "/v1/alerts?state=all" } else { "/v1/alerts" };
         let alerts = self.node.ask(Method::Get, path, "")?;
-        if output::columns().is_none() {
-            return alerts.print_list(COLUMNS);
-        }
         alerts.print(|| {
             let mut rows: Vec<Value> = alerts.parse()?;
+            rows.iter_mut().for_each(show_all_nodes);
+            if output::columns().is_none() {
+                return print_table(COLUMNS, &rows);
+            }
             rows.iter_mut().for_each(|row| show_local_time(row, Timestamp::now()));
             print_table(FOR_PEOPLE, &rows)
         })
@@ -140,6 +141,16 @@ fn show_local_time(row: &mut Value, now: Timestamp) {
             false => "%Y-%m-%d %H:%M",
         };
         *raised_at = time.strftime(format).to_string().into();
+    }
+}
+
+/// Replaces the node of an alert by all nodes that still have the problem.
+fn show_all_nodes(row: &mut Value) {
+    let nodes = row["nodes"].as_array().into_iter().flatten();
+    let unrecovered = nodes.filter(|node| node["recovered"] == false);
+    let names: Vec<&str> = unrecovered.filter_map(|node| node["node"].as_str()).collect();
+    if names.len() > 1 {
+        row["node"] = names.join(",").into();
     }
 }
 

@@ -98,6 +98,8 @@ function createAlert(reload) {
       setText(title, alert.title);
       setText(state, alert.state === 'open' ? `open for ${duration(Date.now() - Date.parse(alert.raised_at))}` : alert.state);
       const context = Object.entries(alert.context ?? {}).map(([name, value]) => `; ${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`);
+      const nodes = (alert.nodes ?? []).map(({ node, recovered }) => (recovered ? `${node} (recovered)` : node));
+      if (nodes.length > 1) context.unshift(`; affects ${nodes.join(', ')}`);
       const often = alert.count > 1 ? `, ${count(alert.count)} times, last at ${clock(alert.last_seen)}` : '';
       setText(facts, `${alert.key}, raised at ${clock(alert.raised_at)} by ${alert.source} on ${alert.reporter ?? alert.node}${often}${alert.level === 'level1' ? '' : `, escalated to level ${alert.level.replace('level', '')}`}${context.join('')}`);
       const did = [alert.ack_note, alert.resolution].filter(Boolean).join('; ');

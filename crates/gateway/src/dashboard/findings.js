@@ -245,7 +245,8 @@ function* openAlerts(open) {
     const since = Math.min(...these.map((alert) => Date.parse(alert.raised_at)));
     const one = `An alert is open (${severity}): ${these[0].title}`;
     const words = these.length === 1 ? one : `${count(these.length)} alerts are open (${severity}), the latest: ${these[0].title}`;
-    yield { id: `alerts ${severity}`, level, words, since, section: 'alerts', nodes: these.map((alert) => alert.node) };
+    const nodes = these.flatMap((alert) => alert.nodes?.filter((of) => !of.recovered).map((of) => of.node) ?? alert.node);
+    yield { id: `alerts ${severity}`, level, words, since, section: 'alerts', nodes };
   }
 }
 

@@ -122,6 +122,7 @@ mod tests {
     fn incident(id: &str) -> Incident {
         Incident {
             id: id.to_owned(),
+            of_alert: None,
             key: id.to_owned(),
             severity: Severity::Error,
             title: id.to_owned(),

@@ -7,6 +7,7 @@
 //! | alert | incident | sent |
 //! | --- | --- | --- |
 //! | open, with the severity and escalation level of the endpoint | none | trigger |
+//! | about a further node | none for that node | trigger with a new id: services call nobody for a known id |
 //! | acknowledged | triggered | acknowledge |
 //! | over, or no longer known | any | resolve |
 //! | more severe than before, or raised again after an acknowledgement | any | trigger with a new id, and resolve |
@@ -14,8 +15,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
-use bellwether::alerts::{AlertState, AlertView, Level};
-use bellwether_message::{Severity, Timestamp};
+use bellwether::alerts::{AffectedNode, AlertState, AlertView, Level};
+use bellwether_message::{Digest, Severity, Timestamp};
 use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -28,8 +29,11 @@ const MAX_TEXT_BYTES: usize = 300;
 /// An alert as a service knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// Identifies it at the service: the id of the alert.
+    /// Identifies it at the service: the id of the alert, with a suffix for each further node.
     pub id: String,
+    /// The id of the alert, if `id` has a suffix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub of_alert: Option<String>,
     /// The key of the alert, which later ones about the same problem share.
     pub key: String,
     /// Severity that was sent.
@@ -48,6 +52,13 @@ pub struct Incident {
     /// The person who has acknowledged it, with their note, if the service was sent that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acknowledged_by: Option<String>,
+}
+
+impl Incident {
+    /// The id by which people acknowledge the alert.
+    pub fn alert_id(&self) -> &str {
+        self.of_alert.as_deref().unwrap_or(&self.id)
+    }
 }
 
 /// A notice to a service about an incident.
@@ -95,19 +106,23 @@ pub fn due(alerts: &[AlertView], known: &[Incident], rule: Rule) -> Vec<Notice> 
         if alert.state == AlertState::Cleared || alert.severity < rule.severity {
             continue;
         }
-        match incident_of(alert, incidents) {
-            Some(incident) => {
-                current.insert(incident.id.as_str());
-                if alert.state == AlertState::Acknowledged && incident.acknowledged_by.is_none() {
-                    notices.push(acknowledged(alert, incident));
+        for (index, node) in alert.nodes.iter().enumerate() {
+            match incident_of(alert, node, incidents) {
+                // The incident of a node that has recovered stays until the whole alert is over.
+                Some(incident) => {
+                    current.insert(incident.id.as_str());
+                    if alert.state == AlertState::Acknowledged && incident.acknowledged_by.is_none() {
+                        notices.push(acknowledged(alert, incident));
+                    }
                 }
+                None if node.has_recovered => {}
+                // An alert that is acknowledged already triggers no incident.
+                None if alert.state == AlertState::Open && alert.level >= rule.level && free > 0 => {
+                    free -= 1;
+                    notices.push(triggered(alert, node, index > 0));
+                }
+                None => {}
             }
-            // An alert that is acknowledged already triggers no incident.
-            None if alert.state == AlertState::Open && alert.level >= rule.level && free > 0 => {
-                free -= 1;
-                notices.push(triggered(alert));
-            }
-            None => {}
         }
     }
     let over = known.iter().filter(|incident| !current.contains(incident.id.as_str()));
@@ -121,31 +136,43 @@ pub fn due(alerts: &[AlertView], known: &[Incident], rule: Rule) -> Vec<Notice> 
     notices
 }
 
-/// The incident that stands for an alert. None if the service needs a new one: it does not know the alert, or only as
-/// less severe, or the alert was raised again after an acknowledgement.
-fn incident_of<'a>(alert: &AlertView, incidents: &[&'a Incident]) -> Option<&'a Incident> {
-    let has_other_id = |incident: &Incident| incident.id != alert.alert_id;
+/// The incident that stands for an alert at one node. None if the service needs a new one: it does not know the alert at
+/// this node, or only as less severe, or the alert was raised again after an acknowledgement.
+fn incident_of<'a>(alert: &AlertView, node: &AffectedNode, incidents: &[&'a Incident]) -> Option<&'a Incident> {
+    let has_other_id = |incident: &Incident| incident.alert_id() != alert.alert_id;
+    let is_first = alert.nodes.first() == Some(node);
+    let is_about_node = |incident: &Incident| {
+        incident.node == shortened(&node.node, MAX_TEXT_BYTES) || (is_first && incident.id == alert.alert_id)
+    };
     let covers = |incident: &&&Incident| {
         let is_acknowledged = incident.acknowledged_by.is_some();
         let is_raised_again = has_other_id(incident) && is_acknowledged && alert.state == AlertState::Open;
-        incident.severity >= alert.severity && !is_raised_again
+        is_about_node(incident) && incident.severity >= alert.severity && !is_raised_again
     };
     let covering = incidents.iter().filter(covers);
     covering.min_by_key(|incident| has_other_id(incident)).copied()
 }
 
-fn triggered(alert: &AlertView) -> Notice {
+fn triggered(alert: &AlertView, node: &AffectedNode, is_further: bool) -> Notice {
+    let mut id = alert.alert_id.clone();
+    if is_further {
+        // Not the name itself: PagerDuty takes ids of up to 255 characters.
+        let mut digest = Digest::default();
+        digest.text(&node.node);
+        id += &format!("-{:016x}", digest.value());
+    }
     let text = |text: &str| shortened(text, MAX_TEXT_BYTES).to_owned();
     Notice {
         event: Event::Trigger,
         incident: Incident {
-            id: alert.alert_id.clone(),
+            id,
+            of_alert: is_further.then(|| alert.alert_id.clone()),
             key: alert.key.clone(),
             severity: alert.severity,
             title: text(&alert.title),
             source: text(&alert.source),
-            node: text(&alert.affected_node),
-            context: alert.context.clone(),
+            node: text(&node.node),
+            context: node.context.clone(),
             raised_at: alert.raised_at,
             acknowledged_by: None,
         },
@@ -179,6 +206,12 @@ mod tests {
         is_complete: true,
     };
 
+    fn affected(name: &str, has_recovered: bool) -> AffectedNode {
+        let mut node = AffectedNode::default();
+        (node.node, node.has_recovered) = (name.to_owned(), has_recovered);
+        node
+    }
+
     fn alert(id: &str, severity: Severity, state: AlertState) -> AlertView {
         AlertView {
             alert_id: id.to_owned(),
@@ -188,6 +221,7 @@ mod tests {
             source: "s".to_owned(),
             affected_node: "db-1".to_owned(),
             context: Map::new(),
+            nodes: vec![affected("db-1", false)],
             node: NodeId::new("a").unwrap(),
             raised_at: Timestamp::from_millis(0),
             last_seen: Timestamp::from_millis(0),
@@ -247,6 +281,43 @@ mod tests {
         );
         // Forgotten by the mesh.
         assert_eq!(step(&[]), ["resolve 3"]);
+    }
+
+    #[test]
+    fn a_further_node_is_a_further_incident_and_all_end_with_the_alert() {
+        let at = |state, nodes: &[(&str, bool)]| AlertView {
+            nodes: nodes
+                .iter()
+                .map(|(name, has_recovered)| affected(name, *has_recovered))
+                .collect(),
+            ..alert("1", Severity::Error, state)
+        };
+        let (mut known, open) = (Vec::new(), AlertState::Open);
+        assert_eq!(send(&[at(open, &[("a", false)])], &mut known, RULE), ["trigger 1"]);
+        assert_eq!(
+            send(&[at(open, &[("a", false), ("b", false)])], &mut known, RULE).len(),
+            1
+        );
+        let further = known[1].clone();
+        assert_eq!((further.node.as_str(), further.alert_id()), ("b", "1"));
+        assert!(send(&[at(open, &[("a", true), ("b", false)])], &mut known, RULE).is_empty());
+        let over = send(
+            &[at(AlertState::Cleared, &[("a", true), ("b", true)])],
+            &mut known,
+            RULE,
+        );
+        assert_eq!(over, ["resolve 1".to_owned(), format!("resolve {}", further.id)]);
+    }
+
+    #[test]
+    fn a_node_that_fails_much_later_is_an_incident_too() {
+        let first = alert("1", Severity::Error, AlertState::Open);
+        let mut second = alert("2", Severity::Error, AlertState::Open);
+        let mut known = Vec::new();
+        send(std::slice::from_ref(&first), &mut known, RULE);
+        assert!(due(&[first.clone(), second.clone()], &known, RULE).is_empty());
+        second.nodes = vec![affected("db-2", false)];
+        assert_eq!(send(&[first, second], &mut known, RULE), ["trigger 2"]);
     }
 
     #[test]

@@ -68,7 +68,7 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
                     "component": incident.source,
                     "class": alert_type(&incident.key),
                     "custom_details": {
-                        "alert_id": incident.id, "key": incident.key, "cluster": cluster, "context": incident.context,
+                        "alert_id": incident.alert_id(), "key": incident.key, "cluster": cluster, "context": incident.context,
                     },
                 },
             });
@@ -89,8 +89,8 @@ fn slack(Notice { event, incident }: &Notice) -> String {
             };
             // People copy the command into a shell, and publishers may choose the id.
             let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-            let command = match incident.id.bytes().all(is_plain) {
-                true => format!(" To acknowledge: bellwether ack {}", incident.id),
+            let command = match incident.alert_id().bytes().all(is_plain) {
+                true => format!(" To acknowledge: bellwether ack {}", incident.alert_id()),
                 false => String::new(),
             };
             let severity = incident.severity.name().to_uppercase();
@@ -144,7 +144,7 @@ fn alertmanager(Notice { event, incident }: &Notice, cluster: &str, now: Timesta
     }
     let mut labels = BTreeMap::from([
         ("alertname", alert_type(&incident.key)),
-        ("alert_id", incident.id.as_str()),
+        ("alert_id", incident.alert_id()),
         ("alert_key", incident.key.as_str()),
         ("cluster", cluster),
         ("node", incident.node.as_str()),
@@ -187,6 +187,7 @@ mod tests {
     fn notice(event: Event) -> Notice {
         let incident = Incident {
             id: "9f86".to_owned(),
+            of_alert: None,
             key: "disk:a".to_owned(),
             severity: Severity::Critical,
             title: "disk <!channel> & @here full".to_owned(),

@@ -143,14 +143,18 @@ fn apply(state: &AlertsState, envelope: &Envelope, is_own: bool) {
         false => published_at,
     };
     if let Some(alert) = alert::Alert::read_on(envelope.topic(), event, &payload, envelope.reporting_node()) {
+        let is_per_node = alert::is_per_node(&payload);
         let mut book = state.book.lock();
         for key in &alert.ends {
             let at = moment(&book, key);
-            book.on_cleared(key, at, now);
+            match is_per_node {
+                true => book.on_recovered(key, &alert.affected_node, at, now),
+                false => book.on_cleared(key, at, now),
+            };
         }
         if !alert.is_end() {
             let at = moment(&book, &alert.key);
-            book.on_raised(raised(envelope, alert, at), now);
+            book.on_raised(raised(envelope, alert, is_per_node, at), now);
         }
         return;
     }
@@ -185,7 +189,7 @@ fn apply(state: &AlertsState, envelope: &Envelope, is_own: bool) {
     }
 }
 
-fn raised(envelope: &Envelope, alert: alert::Alert, at: Moment) -> Alert {
+fn raised(envelope: &Envelope, alert: alert::Alert, is_per_node: bool, at: Moment) -> Alert {
     Alert {
         alert_id: alert.alert_id.unwrap_or_else(|| envelope.id().to_string()),
         key: alert.key,
@@ -195,6 +199,7 @@ fn raised(envelope: &Envelope, alert: alert::Alert, at: Moment) -> Alert {
         title: alert.title,
         source: alert.source,
         affected_node: Some(alert.affected_node),
+        is_per_node,
         context: alert.context,
         node: envelope.source().node.clone(),
         epoch: envelope.source().epoch,

@@ -13,6 +13,8 @@
 //! - **Escalation levels** only rise, so the higher of two escalations wins.
 //! - **A clear** ends the alerts with its key that were published before it, and an acknowledgement with a resolution
 //!   the alert that it covers. Later ones are new alerts.
+//! - **A recovery** ends the failure of one node. An alert about several nodes is over when all have recovered, and is
+//!   open again if a further node fails after its acknowledgement.
 //! - **Without a message on `alerts`**, only a [health report](AlertBook::on_health_report) and the
 //!   [return of a member](AlertBook::on_members) end alerts.
 //!
@@ -25,6 +27,7 @@ mod alert;
 mod bounds;
 mod entry;
 mod record;
+mod recoveries;
 mod sharing;
 mod view;
 
@@ -36,6 +39,7 @@ use bellwether_catalogue::alert::{HealthReport, is_about_itself};
 #[doc(inline)]
 pub use bellwether_message::Severity;
 use bellwether_message::{Epoch, NodeId, Source};
+use bellwether_text::shortened;
 
 use self::alert::compared_key;
 pub use self::alert::{
@@ -45,7 +49,7 @@ pub use self::alert::{
 use self::entry::Entry;
 use self::record::{Raised, Record};
 pub use self::sharing::SharedRecord;
-pub use self::view::{AlertView, Ongoing};
+pub use self::view::{AffectedNode, AlertView, Ongoing};
 use crate::rules::resources;
 
 /// Maximum number of alerts kept. When full, acknowledged and cleared alerts are evicted first, then open ones that
@@ -193,9 +197,28 @@ impl AlertBook {
             return 0;
         }
         match self.end(key, at, now) {
-            0 => self.clear_where(|alert| alert.former_key == Some(key), now),
+            0 => self.clear_by_former_key(key, now),
             ended => ended,
         }
+    }
+
+    /// Ends the problem with this key at one node. Returns how many alerts are over by that.
+    pub fn on_recovered(&mut self, key: &str, node: &str, at: Moment, now: Duration) -> usize {
+        let node = shortened(node, MAX_KEY_BYTES);
+        self.end_by(compared_key(key), |record| record.recover(node, at, now))
+    }
+
+    /// A former key names one node, so other nodes keep the problem.
+    fn clear_by_former_key(&mut self, former_key: &str, now: Duration) -> usize {
+        let ongoing = self.entries().filter(|entry| !entry.is_over());
+        let alerts = ongoing.flat_map(|entry| entry.raised).map(|raised| &raised.alert);
+        let named = alerts.filter(|alert| alert.former_key.as_deref() == Some(former_key));
+        let named: Vec<Alert> = named.cloned().collect();
+        if !named.iter().any(|alert| alert.is_per_node) {
+            return self.clear_where(|alert| alert.former_key == Some(former_key), now);
+        }
+        let recover = |alert: &Alert| self.on_recovered(&alert.key, alert.affected(), alert.at, now);
+        named.iter().map(recover).sum()
     }
 
     /// Ends the alerts that earlier epochs of a node have reported about it, and that do not persist by its report.
@@ -353,10 +376,15 @@ impl AlertBook {
 
     /// Ends a key. Returns how many of its alerts were not over before.
     fn end(&mut self, key: &str, at: Moment, now: Duration) -> usize {
+        self.end_by(key, |record| record.end(at, now))
+    }
+
+    /// Adds an end to a record. Returns how many of its alerts are over by that.
+    fn end_by(&mut self, key: &str, end: impl FnOnce(&mut Record)) -> usize {
         let ended = self.change(key, |record, dedupe_for| {
             let ongoing = |record: &Record| record.entries(dedupe_for).filter(|entry| !entry.is_over()).count();
             let before = ongoing(record);
-            record.end(at, now);
+            end(record);
             before.saturating_sub(ongoing(record))
         });
         if !self.is_raised(key) {

@@ -55,6 +55,9 @@ pub struct Alert {
     /// The node that has the problem. `None`: the alert comes from an earlier version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affected_node: Option<String>,
+    /// Whether each node has the problem, and recovers from it, by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_per_node: bool,
     /// Further data about the problem, up to [`MAX_CONTEXT_BYTES`].
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub context: Map<String, Value>,
@@ -131,6 +134,11 @@ impl Moment {
 }
 
 impl Alert {
+    /// The node that has the problem.
+    pub(super) fn affected(&self) -> &str {
+        self.affected_node.as_deref().unwrap_or(self.node.as_str())
+    }
+
     /// Truncates the texts to the limits of a book.
     pub(super) fn trimmed(mut self) -> Self {
         trim(&mut self.key, MAX_KEY_BYTES);

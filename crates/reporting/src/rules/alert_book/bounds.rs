@@ -73,7 +73,12 @@ impl AlertBook {
         }
         let ends = self.records.iter().filter(|(_, record)| record.raised.is_empty());
         let mut ends: Vec<(Duration, String)> = ends
-            .map(|(key, record)| (record.end.map(|end| end.known_since).unwrap_or_default(), key.clone()))
+            .map(|(key, record)| {
+                (
+                    record.ends().map(|end| end.known_since).max().unwrap_or_default(),
+                    key.clone(),
+                )
+            })
             .collect();
         ends.sort_unstable();
         for (_, key) in ends.iter().take(EVICTION_BATCH) {

@@ -1,5 +1,6 @@
 //! One alert as people see it: the alerts raised about one problem, and how far it was handled.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_message::Severity;
@@ -8,12 +9,14 @@ use bellwether_catalogue::alert::Level;
 
 use super::alert::{Acknowledgement, AlertState, Moment};
 use super::record::{End, Raised};
-use super::view::{AlertView, Ongoing};
+use super::recoveries::{Failure, Recoveries};
+use super::view::{AffectedNode, AlertView, Ongoing};
 
 /// Alerts with the same key that count as one.
 ///
 /// The most severe names the entry; of equally severe ones the one published first. The entry is acknowledged only if
 /// an alert of its highest severity is: an acknowledgement of the warning does not cover the critical alert after it.
+/// Nor does an acknowledgement cover a node that fails after it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry<'a> {
     /// The alerts in the order of their publication; at least one.
@@ -22,11 +25,12 @@ pub(super) struct Entry<'a> {
     pub(super) latest: &'a Raised,
     /// The last end of the key.
     pub(super) end: Option<End>,
+    pub(super) recoveries: &'a Recoveries,
 }
 
 impl<'a> Entry<'a> {
     pub(super) fn state(&self) -> AlertState {
-        match (self.is_over(), self.acknowledged()) {
+        match (self.is_over(), self.acknowledged_for_all()) {
             (true, _) => AlertState::Cleared,
             (false, Some(_)) => AlertState::Acknowledged,
             (false, None) => AlertState::Open,
@@ -36,6 +40,30 @@ impl<'a> Entry<'a> {
     /// Whether the problem is over: its key was cleared, or the entry resolved.
     pub(super) fn is_over(&self) -> bool {
         self.cleared_by().is_some() || self.resolution().is_some()
+    }
+
+    /// The recovery after which no node has the problem.
+    pub(super) fn recovery(&self) -> Option<End> {
+        if self.recoveries.is_empty() {
+            return None;
+        }
+        let failures = self.failures();
+        let is_alone = failures.len() == 1;
+        let ends = failures.into_iter().map(|(node, failure)| {
+            let of_bystander = is_alone.then(|| self.recoveries.of_bystander(failure)).flatten();
+            let ends = self.recoveries.of(node, failure).into_iter().chain(of_bystander);
+            ends.min_by_key(|end| end.at)
+        });
+        ends.collect::<Option<Vec<End>>>()?.into_iter().max_by_key(|end| end.at)
+    }
+
+    /// Whether a further node has failed since the last acknowledgement.
+    pub(super) fn has_unacknowledged_node(&self) -> bool {
+        let Some(acked_until) = self.raised.iter().filter_map(Raised::acked_until).max() else {
+            return false;
+        };
+        let failures = self.failures();
+        failures.len() > 1 && failures.values().any(|failure| failure.first > acked_until)
     }
 
     /// The acknowledgement in effect, if it has a resolution.
@@ -79,7 +107,7 @@ impl<'a> Entry<'a> {
             return Some(end.known_since);
         }
         // An acknowledged alert that keeps being raised is not idle.
-        let acknowledged = self.acknowledged().map(|raised| match self.is_over() {
+        let acknowledged = self.acknowledged_for_all().map(|raised| match self.is_over() {
             true => raised.acked_at,
             false => raised.acked_at.max(self.last_seen()),
         });
@@ -110,8 +138,13 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn view(&self) -> AlertView {
-        let alert = self.named_by.alert.clone();
-        let ack = self.acknowledged().and_then(|raised| raised.ack.clone());
+        let mut alert = self.named_by.alert.clone();
+        let nodes = self.nodes();
+        let broken = nodes.iter().find(|node| !node.has_recovered);
+        if let Some(other) = broken.filter(|broken| broken.node != alert.affected()) {
+            (alert.affected_node, alert.context) = (Some(other.node.clone()), other.context.clone());
+        }
+        let ack = self.acknowledged_for_all().and_then(|raised| raised.ack.clone());
         let (acknowledged_by, ack_note, resolution) = match ack {
             Some(ack) => (Some(ack.by), ack.note, ack.resolution),
             None => (None, None, None),
@@ -135,12 +168,55 @@ impl<'a> Entry<'a> {
             source: alert.source,
             affected_node: alert.affected_node.unwrap_or_else(|| alert.node.to_string()),
             context: alert.context,
+            nodes,
             node: alert.node,
         }
     }
 
+    /// The affected nodes: the node of the alert that names the entry, then the others in the order of their failure.
+    fn nodes(&self) -> Vec<AffectedNode> {
+        let (named, is_over) = (&self.named_by.alert, self.is_over());
+        let mut failures = Vec::from_iter(self.failures());
+        failures.sort_by_key(|(node, failure)| (*node != named.affected(), failure.first));
+        let nodes = failures.into_iter().map(|(node, failure)| {
+            let latest_first = self.raised.iter().rev().map(|raised| &raised.alert);
+            let alert = [named]
+                .into_iter()
+                .chain(latest_first)
+                .find(|alert| alert.affected() == node);
+            AffectedNode {
+                node: node.to_owned(),
+                has_recovered: is_over || self.recoveries.of(node, failure).is_some(),
+                context: alert.map(|alert| alert.context.clone()).unwrap_or_default(),
+            }
+        });
+        nodes.collect()
+    }
+
+    /// When each node failed. A problem that nodes do not have separately has one node.
+    fn failures(&self) -> BTreeMap<&'a str, Failure> {
+        let is_per_node = self.raised.iter().any(|raised| raised.alert.is_per_node);
+        let mut failures = BTreeMap::new();
+        for (node, failure) in self.raised.iter().flat_map(Raised::failures) {
+            let node = if is_per_node {
+                node
+            } else {
+                self.named_by.alert.affected()
+            };
+            failures.entry(node).or_insert(failure).extend(failure);
+        }
+        failures
+    }
+
     fn cleared_by(&self) -> Option<End> {
-        self.end.filter(|end| self.latest.alert.at <= end.at)
+        let of_key = self.end.filter(|end| self.latest.alert.at <= end.at);
+        of_key.into_iter().chain(self.recovery()).min_by_key(|end| end.at)
+    }
+
+    /// The [acknowledged](Self::acknowledged) alert, unless a further node has failed since.
+    fn acknowledged_for_all(&self) -> Option<&'a Raised> {
+        let acknowledged = self.acknowledged()?;
+        (self.resolution().is_some() || !self.has_unacknowledged_node()).then_some(acknowledged)
     }
 
     /// The alert with the acknowledgement in effect: of the most severe alerts, the alert whose acknowledgement wins.

@@ -1,9 +1,10 @@
-//! The facts about one key: the alerts that were raised with it, and its last end.
+//! The facts about one key: the alerts that were raised with it, its last end, and the recoveries of single nodes.
 //!
 //! These facts only grow, so the records of several nodes can be joined in any order. The alerts shown to people are
 //! derived from them: see [`Entries`].
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_message::{Digest, Timestamp};
@@ -15,6 +16,7 @@ use super::KEEP_ENDS;
 
 use super::alert::{Acknowledgement, Alert, Moment};
 use super::entry::Entry;
+use super::recoveries::{Failure, MAX_NODES, Recoveries};
 
 /// Maximum number of alerts in one entry that are kept with their ids, so that an acknowledgement of any of them finds
 /// the entry: the alert that names the entry, and the latest alerts. The others are only counted.
@@ -29,6 +31,8 @@ pub(super) struct Record {
     pub(super) raised: Vec<Raised>,
     #[serde(default)]
     pub(super) end: Option<End>,
+    #[serde(default, skip_serializing_if = "Recoveries::is_empty")]
+    recoveries: Recoveries,
 }
 
 /// The end of a key: alerts published until then are over.
@@ -46,12 +50,18 @@ pub(super) struct Raised {
     pub(super) alert: Alert,
     #[serde(default)]
     pub(super) ack: Option<Acknowledgement>,
+    /// When the latest acknowledgement was published, which need not be the one that prevails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last_ack: Option<Moment>,
     pub(super) level: Level,
     /// Number of alerts that this record stands for: the alert itself, and repetitions that are only counted.
     pub(super) count: u64,
     /// When the first and the last of these were published.
     pub(super) first: Moment,
     pub(super) last: Moment,
+    /// The nodes that the counted repetitions were about.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    counted_nodes: BTreeMap<String, Failure>,
     /// The earliest of their timestamps.
     pub(super) since: Timestamp,
     /// When the alert arrived.
@@ -71,17 +81,23 @@ impl Record {
         Entries {
             rest: &self.raised,
             end: self.end,
+            recoveries: &self.recoveries,
             dedupe_for: i64::try_from(dedupe_for.as_millis()).unwrap_or(i64::MAX),
         }
     }
 
     /// The last moment of anything known.
     pub(super) fn latest(&self) -> Option<Moment> {
-        let raised = self.raised.iter().flat_map(|raised| {
-            let acked_at = raised.ack.as_ref().map(|ack| ack.at);
-            [Some(raised.last), acked_at]
-        });
-        raised.flatten().chain(self.ended_at()).max()
+        let raised = self
+            .raised
+            .iter()
+            .flat_map(|raised| [Some(raised.last), raised.acked_until()]);
+        raised.flatten().chain(self.ends().map(|end| end.at)).max()
+    }
+
+    /// The end of the key, and the recoveries of its nodes.
+    pub(super) fn ends(&self) -> impl Iterator<Item = End> {
+        self.end.into_iter().chain(self.recoveries.ends())
     }
 
     pub(super) fn ended_at(&self) -> Option<Moment> {
@@ -93,13 +109,13 @@ impl Record {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.raised.is_empty() && self.end.is_none()
+        self.raised.is_empty() && self.ends().next().is_none()
     }
 
     /// Whether nothing is left but an end that need not be remembered any longer.
     pub(super) fn is_forgotten(&self, now: Duration) -> bool {
         let is_old = |end: End| now.saturating_sub(end.known_since) >= KEEP_ENDS;
-        self.raised.is_empty() && self.end.is_none_or(is_old)
+        self.raised.is_empty() && self.ends().all(is_old)
     }
 
     /// Whether an alert is only counted. An alert that is worse than its entry is not.
@@ -108,14 +124,30 @@ impl Record {
             .entries(dedupe_for)
             .filter(|entry| alert.severity <= entry.severity());
         let mut raised = entries.flat_map(|entry| entry.raised);
-        raised.any(|raised| raised.counts(alert.at))
+        raised.any(|raised| raised.counts(alert))
     }
 
     /// Adds an alert. Returns the ids that are no longer kept.
     pub(super) fn insert(&mut self, raised: Raised, dedupe_for: Duration) -> Vec<String> {
         let index = self.raised.partition_point(|known| known.order() < raised.order());
         self.raised.insert(index, raised);
+        self.note_failures();
         std::iter::from_fn(|| self.fold(dedupe_for)).collect()
+    }
+
+    /// Ends the failure of one node.
+    pub(super) fn recover(&mut self, node: &str, at: Moment, known_since: Duration) {
+        self.recoveries.add(node, End { at, known_since });
+        self.note_failures();
+    }
+
+    fn note_failures(&mut self) {
+        if self.recoveries.is_empty() {
+            return;
+        }
+        for (node, failure) in self.raised.iter().flat_map(Raised::failures) {
+            self.recoveries.note_failure(node, failure.last);
+        }
     }
 
     /// Ends the alerts published until then.
@@ -133,6 +165,9 @@ impl Record {
 
     /// Adds the record of another node.
     pub(super) fn join(&mut self, other: Self, dedupe_for: Duration) {
+        // First: they separate alerts, which must not be folded into one.
+        self.recoveries.join(other.recoveries);
+        self.note_failures();
         for mut raised in other.raised {
             let same = |known: &Raised| known.alert.alert_id == raised.alert.alert_id;
             if let Some(index) = self.raised.iter().position(same) {
@@ -142,7 +177,7 @@ impl Record {
                 continue;
             }
             self.raised
-                .retain(|known| !raised.counts(known.alert.at) || known.alert.severity > raised.alert.severity);
+                .retain(|known| !raised.counts(&known.alert) || known.alert.severity > raised.alert.severity);
             self.insert(raised, dedupe_for);
         }
         if let Some(end) = other.end {
@@ -174,12 +209,16 @@ impl Record {
         if let Some(end) = self.end {
             end.at.add_to(digest);
         }
+        self.recoveries.add_to(digest, self.ended_at());
         for entry in self.entries(dedupe_for) {
             if entry.is_over() {
                 if let Some(resolved_at) = entry.resolved_at() {
                     resolved_at.add_to(digest);
                 }
                 continue;
+            }
+            if entry.has_unacknowledged_node() {
+                digest.number(1);
             }
             for raised in entry.raised {
                 digest.text(&raised.alert.alert_id);
@@ -205,6 +244,7 @@ impl Record {
         if let Some(end) = &mut self.end {
             turn(&mut end.known_since);
         }
+        self.recoveries.times_mut().for_each(turn);
         self
     }
 
@@ -224,7 +264,11 @@ impl Record {
         into.first = into.first.min(folded.first);
         into.last = into.last.max(folded.last);
         into.since = into.since.min(folded.since);
+        if folded.alert.is_per_node {
+            into.count_nodes(folded.failures());
+        }
         if folded.alert.severity >= into.alert.severity {
+            into.last_ack = into.last_ack.max(folded.last_ack);
             into.join_ack(folded.ack, folded.acked_at);
         }
         into.join_level(folded.level, folded.level_at);
@@ -236,6 +280,8 @@ impl Raised {
     pub(super) fn new(alert: Alert, now: Duration) -> Self {
         Self {
             ack: None,
+            last_ack: None,
+            counted_nodes: BTreeMap::new(),
             level: Level::Level1,
             count: 1,
             first: alert.at,
@@ -248,9 +294,24 @@ impl Raised {
         }
     }
 
+    /// The nodes that the alert and its counted repetitions are about. A node may occur twice.
+    pub(super) fn failures(&self) -> impl Iterator<Item = (&str, Failure)> {
+        let counted = self
+            .counted_nodes
+            .iter()
+            .map(|(node, failure)| (node.as_str(), *failure));
+        counted.chain([(self.alert.affected(), Failure::at(self.alert.at))])
+    }
+
+    /// When the alert was last acknowledged. Earlier versions only know the acknowledgement that prevails.
+    pub(super) fn acked_until(&self) -> Option<Moment> {
+        self.last_ack.max(self.ack.as_ref().map(|ack| ack.at))
+    }
+
     /// Records an acknowledgement. Of two acknowledgements, the prevailing one is kept.
     pub(super) fn join_ack(&mut self, ack: Option<Acknowledgement>, at: Duration) {
         let Some(ack) = ack else { return };
+        self.last_ack = self.acked_until().max(Some(ack.at));
         match &self.ack {
             Some(known) if *known == ack => self.acked_at = self.acked_at.min(at),
             Some(known) if !ack.prevails_over(known) => {}
@@ -269,6 +330,14 @@ impl Raised {
 
     /// Adds the state of the same alert at another node or in a copy.
     fn join(&mut self, other: Self) {
+        self.alert.is_per_node |= other.alert.is_per_node;
+        self.count_nodes(
+            other
+                .counted_nodes
+                .iter()
+                .map(|(node, failure)| (node.as_str(), *failure)),
+        );
+        self.last_ack = self.last_ack.max(other.last_ack);
         // A node may have corrected when the alert was published.
         self.alert.at = self.alert.at.max(other.alert.at);
         // Nodes of earlier versions pass an alert on without them.
@@ -291,16 +360,30 @@ impl Raised {
         (self.alert.at, &self.alert.alert_id)
     }
 
-    fn counts(&self, at: Moment) -> bool {
-        self.count > 1 && self.first <= at && at <= self.last && at != self.alert.at
+    /// Whether an alert is among the repetitions that are only counted.
+    fn counts(&self, alert: &Alert) -> bool {
+        let (at, node) = (alert.at, alert.affected());
+        let has_node = || !alert.is_per_node || node == self.alert.affected() || self.counted_nodes.contains_key(node);
+        self.count > 1 && self.first <= at && at <= self.last && at != self.alert.at && has_node()
+    }
+
+    fn count_nodes<'a>(&mut self, failures: impl Iterator<Item = (&'a str, Failure)>) {
+        for (node, failure) in failures {
+            if let Some(known) = self.counted_nodes.get_mut(node) {
+                known.extend(failure);
+            } else if self.counted_nodes.len() < MAX_NODES {
+                self.counted_nodes.insert(node.to_owned(), failure);
+            }
+        }
     }
 }
 
-/// Iterates over the alerts of a record as people see them. Alerts published soon after each other are one. An end, or
-/// an acknowledgement with a resolution, separates those before it from those after it.
+/// Iterates over the alerts of a record as people see them. Alerts published soon after each other are one. An end, the
+/// recovery of all nodes, or an acknowledgement with a resolution separates earlier alerts from later alerts.
 pub(super) struct Entries<'a> {
     rest: &'a [Raised],
     end: Option<End>,
+    recoveries: &'a Recoveries,
     /// In milliseconds.
     dedupe_for: i64,
 }
@@ -315,6 +398,7 @@ impl<'a> Iterator for Entries<'a> {
             named_by: first,
             latest: first,
             end: self.end,
+            recoveries: self.recoveries,
         };
         for (index, next) in more.iter().enumerate() {
             if self.is_apart(&entry, next) {
@@ -338,6 +422,7 @@ impl Entries<'_> {
         let resolved_at = before.resolution().map(|ack| ack.at);
         pause >= self.dedupe_for
             || self.end.is_some_and(|end| separates(end.at))
+            || before.recovery().is_some_and(|end| end.at < next.alert.at)
             || resolved_at.is_some_and(|at| at < next.alert.at)
     }
 }

@@ -1,6 +1,7 @@
 mod agreement;
 mod bounds;
 mod nodes;
+mod several_nodes;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -34,6 +35,7 @@ fn alert(alert_id: &str, key: &str, severity: Severity, ms: i64) -> Alert {
         title: format!("title of {alert_id}"),
         source: "test".to_owned(),
         affected_node: None,
+        is_per_node: false,
         context: serde_json::Map::new(),
         node: node("n"),
         epoch: Epoch(1),
@@ -160,6 +162,7 @@ fn an_alert_is_shown_with_all_its_fields() {
     assert_eq!(book.open(), std::slice::from_ref(&shown));
     let mut expected = serde_json::json!({
         "alert_id": "1", "key": "k", "severity": "critical", "title": "title of 1", "source": "test", "node": "n",
+        "nodes": [{"node": "n", "recovered": false, "context": {}}],
         "reporter": "n", "context": {},
         "raised_at": "1970-01-01T00:00:00.005Z", "last_seen": "1970-01-01T00:00:00.011Z", "count": 2, "state": "open",
         "level": "level1", "acknowledged_by": null, "ack_note": null, "resolution": null, "requires_ack": true,

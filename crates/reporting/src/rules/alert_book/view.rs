@@ -20,11 +20,13 @@ pub struct AlertView {
     pub title: String,
     /// The component that raised the alert.
     pub source: String,
-    /// The node that has the problem; `node` in JSON.
+    /// The node that has the problem, or the first of the [`nodes`](Self::nodes) that still have it; `node` in JSON.
     #[serde(rename = "node")]
     pub affected_node: String,
     /// Further data about the problem.
     pub context: Map<String, Value>,
+    /// All nodes that have or had the problem: at least one.
+    pub nodes: Vec<AffectedNode>,
     /// The node that reported the alert; `reporter` in JSON.
     #[serde(rename = "reporter")]
     pub node: NodeId,
@@ -46,6 +48,27 @@ pub struct AlertView {
     pub resolution: Option<String>,
     /// Whether the alert must be acknowledged.
     pub requires_ack: bool,
+}
+
+/// One of the nodes that an alert is about.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct AffectedNode {
+    /// Name of the node.
+    pub node: String,
+    /// Whether the problem is over at this node; `recovered` in JSON.
+    #[serde(rename = "recovered")]
+    pub has_recovered: bool,
+    /// Further data about the problem at this node. Empty if 15 later alerts of other nodes have replaced it.
+    pub context: Map<String, Value>,
+}
+
+impl AlertView {
+    /// The names of the nodes that still have the problem.
+    pub fn unrecovered_nodes(&self) -> impl Iterator<Item = &str> {
+        let unrecovered = self.nodes.iter().filter(|node| !node.has_recovered);
+        unrecovered.map(|node| node.node.as_str())
+    }
 }
 
 /// An alert that is not cleared, as far as rules decide whether it is over.

@@ -250,6 +250,7 @@ impl World {
                     severity: Severity::Critical,
                     title: "it is broken".to_owned(),
                     source: "test".to_owned(),
+                    is_per_node: false,
                     affected_node: None,
                     context: serde_json::Map::new(),
                     node: NodeId::new(&format!("n{node}")).unwrap(),
