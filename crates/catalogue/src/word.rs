@@ -24,11 +24,12 @@ pub trait Word: Clone + Debug + PartialEq + Sized {
     }
 }
 
-/// Defines enumerations: `Name { Variant "word" | "alias on input", … }`, or `@open Name { … }`.
+/// Defines enumerations: `Name { Variant "word" | "alias on input", … }`, or `@open Name { … }`. Words after
+/// it, as `+ ["word"]`, are known, but held in `Other`: a further variant would break programs that match all variants.
 macro_rules! words {
     ($( $(#[doc = $doc:literal])* $(@$open:ident)? $name:ident {
         $( $variant:ident $word:literal $(| $spelling:literal)* ),+ $(,)?
-    } )+) => { $(
+    } $(+ [$($further:literal),+])? )+) => { $(
         $(#[doc = $doc])*
         ///
         /// Other text is kept in `Other`.
@@ -43,7 +44,7 @@ macro_rules! words {
         }
 
         impl $crate::word::Word for $name {
-            const WORDS: &'static [&'static str] = &[$($word),+];
+            const WORDS: &'static [&'static str] = &[$($word),+ $($(, $further)+)?];
             const IS_OPEN: bool = !stringify!($($open)?).is_empty();
 
             fn as_str(&self) -> &str {
@@ -56,6 +57,7 @@ macro_rules! words {
             fn read(text: &str) -> Self {
                 let known = |text: &str| match text {
                     $($word $(| $spelling)* => Some(Self::$variant),)+
+                    $($($further => Some(Self::Other($further.into())),)+)?
                     _ => None,
                 };
                 known(text)

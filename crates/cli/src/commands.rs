@@ -31,6 +31,7 @@ mod store;
 mod streams;
 mod sub;
 mod subscribe;
+mod subsystems;
 mod tail;
 mod thresholds;
 mod token;
@@ -108,6 +109,7 @@ commands! {
         Ack(alerts::Acknowledge),
         Thresholds(thresholds::Thresholds),
         Health(health::Health),
+        Subsystems(subsystems::Subsystems),
         Breaker(breaker::Breaker),
     }
     "Operate a node" {

@@ -29,7 +29,7 @@ impl Theme {
     pub(crate) fn renderer(self) -> Renderer {
         match self {
             Self::Plain => Renderer::Plain(Paint::for_stdout()),
-            Self::Classic => Renderer::Classic(Classic::default()),
+            Self::Classic => Renderer::Classic(Box::default()),
         }
     }
 }
@@ -39,7 +39,7 @@ impl Theme {
 pub(crate) enum Renderer {
     Plain(Paint),
     Brief(Brief),
-    Classic(Classic),
+    Classic(Box<Classic>),
 }
 
 impl Renderer {

@@ -7,11 +7,13 @@ use super::Config;
 use super::definition::Definition;
 use super::instance::{INSTANCE, instance_key};
 use super::integration::INTEGRATION;
+use super::integration::store_monitoring::STORES;
 use super::layer::NODE;
 use super::limits::LIMITS;
 
-/// The settings that differ between two configurations, by dotted key as in the file. The tables `access`, `endpoints`
-/// and `thresholds` count as one setting each. Secrets and the contents of referenced files are not compared.
+/// The settings that differ between two configurations, by dotted key as in the file. The tables `access`, `endpoints`,
+/// `health_monitoring.stores` and `thresholds` count as one setting each. Secrets and the contents of referenced files
+/// are not compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Changes {
@@ -63,6 +65,9 @@ impl Config {
         }
         let (old, new) = (&self.integration, &newer.integration);
         changes.add_table(INTEGRATION, old, new, str::to_owned);
+        if !old.store_monitoring.is_empty() || !new.store_monitoring.is_empty() {
+            changes.add(STORES, old.store_monitoring != new.store_monitoring, false);
+        }
         changes.add("endpoints", self.endpoints != newer.endpoints, false);
         changes.add("thresholds", old.thresholds != new.thresholds, false);
         changes

@@ -12,6 +12,7 @@ use super::endpoints::endpoint_key;
 use super::error::ConfigError;
 use super::instance::{INSTANCE, instance_key};
 use super::integration::INTEGRATION;
+use super::integration::store_monitoring::store_key;
 use super::layer::NODE;
 use super::origin::Origin;
 use super::{Config, address};
@@ -121,6 +122,9 @@ impl Config {
 
     fn check_integration(&self) -> Result<(), ConfigError> {
         self.check_ranges(INTEGRATION, &self.integration, str::to_owned)?;
+        for (store, settings) in &self.integration.store_monitoring {
+            settings.check_as(|key| self.origins.setting(&store_key(store, key)))?;
+        }
         let (warning, critical) = (self.integration.resource_warning, self.integration.resource_critical);
         if warning < critical {
             return Ok(());

@@ -3,6 +3,7 @@
 use super::endpoints::ENDPOINT_EXAMPLE;
 use super::instance::INSTANCE_EXAMPLE;
 use super::integration::INTEGRATION_EXAMPLE;
+use super::integration::store_monitoring::STORE_EXAMPLE;
 use super::layer::NODE_EXAMPLE;
 use super::limits::LIMITS_EXAMPLE;
 use super::thresholds::THRESHOLD_EXAMPLE;
@@ -27,6 +28,13 @@ const INSTANCES: &str = "\
 
 ";
 
+const STORES: &str = "\
+# Settings of the health monitoring for one store, here `orders`. Keys that are left out are taken from the table
+# [health_monitoring]. They can only be set in this file, not by variables.
+#[health_monitoring.stores.orders]
+
+";
+
 const THRESHOLDS: &str = "\
 # A threshold rule: a metric is compared with limits, and an alert is raised when it crosses one. Each rule has its own
 # table, at most 256. They can only be set in this file, not by variables. Default: none.
@@ -41,12 +49,14 @@ const ENDPOINTS: &str = "\
 
 ";
 
-const PARTS: [&str; 11] = [
+const PARTS: [&str; 13] = [
     INTRODUCTION,
     NODE_EXAMPLE,
     INSTANCES,
     INSTANCE_EXAMPLE,
     INTEGRATION_EXAMPLE,
+    STORES,
+    STORE_EXAMPLE,
     THRESHOLDS,
     THRESHOLD_EXAMPLE,
     ENDPOINTS,

@@ -5,6 +5,7 @@ mod source;
 
 use std::path::Path;
 
+use bellwether_message::Topic;
 use toml::de::DeTable;
 
 use self::source::{Entry, Source, tables};
@@ -13,6 +14,7 @@ use super::definition::{Definition, Form, Given, Value};
 use super::endpoints::ENDPOINT;
 use super::error::ConfigError;
 use super::instance::INSTANCE;
+use super::integration::store_monitoring::{STORE, STORES};
 use super::integration::{INTEGRATION, is_table};
 use super::layer::{Layer, NODE};
 use super::limits::LIMITS;
@@ -97,6 +99,10 @@ impl Layer {
             .filter(|known| ["", table.key].contains(&known.table()));
         let of_table: Vec<_> = of_table.collect();
         for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
+            if entry.path == STORES {
+                self.take_stores(source, &entry)?;
+                continue;
+            }
             let Some(definition) = of_table.iter().find(|known| known.name() == entry.key) else {
                 let names = of_table.iter().map(|known| known.name());
                 return Err(source.unknown_key(&entry, hints::in_table(&table.path, entry.key, names)));
@@ -155,6 +161,18 @@ impl Layer {
             })?;
             let layer = self.take_table(source, &entry, INSTANCE)?;
             self.instances.insert(instance, layer);
+        }
+        Ok(())
+    }
+
+    fn take_stores(&mut self, source: &Source<'_>, table: &Entry<'_>) -> Result<(), ConfigError> {
+        for entry in source.entries(table.table()?, &format!("{STORES}.")) {
+            if Topic::check(entry.key).is_err() || entry.key.contains(':') {
+                let hint = "the name of a store is one level of a topic, such as `orders`".to_owned();
+                return Err(source.unknown_key(&entry, hint));
+            }
+            let layer = self.take_table(source, &entry, STORE)?;
+            self.stores.insert(entry.key.to_owned(), layer);
         }
         Ok(())
     }

@@ -1,12 +1,15 @@
 //! Settings of the integration.
 
 mod health_monitoring;
+pub(crate) mod store_monitoring;
 mod subscription_health;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 pub use self::health_monitoring::HealthMonitoring;
+pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
 use super::definition::{Bounds, Definition, tables, within};
 use crate::thresholds::ThresholdRule;
@@ -111,6 +114,10 @@ tables! {
         /// Milliseconds after which an alert that requires an acknowledgement is escalated, 1000 to 604800000 (a week).
         escalate_after_ms = 900000 => alerting.escalate_after { range: within(1_000, 7 * DAY_MS, "milliseconds"), };
 
+        /// Milliseconds for which a named subscriber, or all workers of a work group with waiting jobs, may be away
+        /// before an alert is raised, 0 to 86400000 (a day). 0: no such alerts.
+        absent_after_ms = 60000 => alerting.absent_after { range: within(0, DAY_MS, "milliseconds"), };
+
         /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1000000.
         failed_publications = 10 => alerting.failed_publications { range: within(1, RATE_MAX, "publications"), };
 
@@ -165,6 +172,8 @@ pub struct IntegrationSettings {
     pub resource_critical: f64,
     /// How the health of subscriptions is monitored.
     pub health_monitoring: HealthMonitoring,
+    /// The stores that are monitored differently, by name. Default none.
+    pub store_monitoring: BTreeMap<String, StoreMonitoring>,
     /// When alerts are raised, combined and escalated.
     pub alerting: Alerting,
     /// Threshold rules for metrics, at most 256. Default none.
@@ -186,6 +195,7 @@ impl Default for IntegrationSettings {
             resource_warning: 75.0,
             resource_critical: 90.0,
             health_monitoring: HealthMonitoring::default(),
+            store_monitoring: BTreeMap::new(),
             alerting: Alerting::default(),
             thresholds: Vec::new(),
         }
@@ -204,6 +214,9 @@ pub struct Alerting {
     /// How long an alert that requires an acknowledgement may wait for one before each escalation to the next level, 1
     /// s to 7 days. Default 15 min.
     pub escalate_after: Duration,
+    /// How long a named subscriber, or all workers of a work group with waiting jobs, may be away before an alert is
+    /// raised; at most 24 h. Zero: no such alerts. Default 1 min.
+    pub absent_after: Duration,
     /// Failed publications on one instance between two checks above which an alert is raised, 1 to 1,000,000. Default
     /// 10.
     pub failed_publications: NonZeroU32,
@@ -222,6 +235,7 @@ impl Default for Alerting {
                 enabled: true,
                 dedupe_for: Duration::from_secs(5 * 60),
                 escalate_after: Duration::from_secs(15 * 60),
+                absent_after: Duration::from_secs(60),
                 failed_publications: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_factor: NonZeroU32::new(10).expect("ten is not zero"),
                 volume_floor: 1_000,

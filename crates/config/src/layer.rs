@@ -11,6 +11,7 @@ use super::definition::{Flag, Form, Given, TableLayer, Value, flag, layer, withi
 use super::endpoints::EndpointLayer;
 use super::error::ConfigError;
 use super::instance::{InstanceLayer, instance_key};
+use super::integration::store_monitoring::{StoreMonitoring, store_key};
 use super::origin::{Origin, Origins};
 use super::secrets::SecretSource;
 use super::thresholds::ThresholdLayer;
@@ -35,6 +36,8 @@ layer! {
         pub instances: BTreeMap<Instance, InstanceLayer>,
         /// The tables `integration`, `reporters`, `health_monitoring` and `alerting`.
         pub integration: TableLayer,
+        /// The tables in `health_monitoring.stores`, by the name of the store. Only a file can contain them.
+        pub stores: BTreeMap<String, StoreMonitoring>,
         /// Threshold rules for metrics. Replaces the list of a weaker layer.
         pub thresholds: Option<Vec<ThresholdLayer>>,
         /// Systems outside the mesh. Only a file can contain them.
@@ -256,6 +259,9 @@ impl Layer {
         for (instance, mut weaker) in weaker.instances {
             self.instances.entry(instance).or_default().fill_from(&mut weaker);
         }
+        for (store, mut weaker) in weaker.stores {
+            self.stores.entry(store).or_default().fill_from(&mut weaker);
+        }
         self.origins.fill_from(weaker.origins, &ours);
         self.thresholds = self.thresholds.or(weaker.thresholds);
         self.endpoints = self.endpoints.or(weaker.endpoints);
@@ -293,6 +299,9 @@ impl Layer {
         let mut keys: Vec<String> = plain.into_iter().map(str::to_owned).collect();
         for (instance, layer) in &self.instances {
             keys.extend(layer.keys().into_iter().map(|key| instance_key(*instance, key)));
+        }
+        for (store, layer) in &self.stores {
+            keys.extend(layer.keys().into_iter().map(|key| store_key(store, key)));
         }
         if self.thresholds.is_some() {
             keys.push("thresholds".to_owned());

@@ -66,7 +66,9 @@ pub use self::host_defaults::{default_data_dir, host_name};
 pub use self::instance::InstanceLayer;
 use self::instance::instance_key;
 use self::integration::INTEGRATION;
-pub use self::integration::{Alerting, BreakerSettings, HealthMonitoring, HealthSettings, IntegrationSettings};
+pub use self::integration::{
+    Alerting, BreakerSettings, HealthMonitoring, HealthSettings, IntegrationSettings, StoreMonitoring,
+};
 pub use self::layer::Layer;
 use self::layer::NODE;
 use self::limits::LIMITS;
@@ -241,6 +243,7 @@ impl Config {
         layer
             .integration
             .apply(INTEGRATION, &mut config.integration, |key| origins.setting(key))?;
+        config.integration.store_monitoring = layer.stores;
         thresholds::resolve(&mut config.integration, layer.thresholds.unwrap_or_default(), &origins)?;
         config.endpoints = endpoints::resolve(layer.endpoints.unwrap_or_default(), &origins)?;
         config.access = layer.access.map(|access| access.resolve(&origins)).transpose()?;

@@ -7,9 +7,11 @@ use bellwether_message::Instance;
 use bellwether_protocol::own_address::Choice;
 
 use super::Config;
+use super::definition::Given;
 use super::definition::{Definition, Value};
 use super::endpoints::{ENDPOINT, endpoint_key};
 use super::instance::{INSTANCE, instance_key};
+use super::integration::store_monitoring::{STORE, STORES, store_key};
 use super::integration::{INTEGRATION, tables};
 use super::layer::NODE;
 use super::limits::LIMITS;
@@ -44,6 +46,7 @@ impl Config {
             let of_table = INTEGRATION.iter().filter(|definition| definition.table() == table);
             lines.settings(of_table, &self.integration, str::to_owned);
         }
+        lines.stores();
         lines.thresholds();
         lines.endpoints();
         lines.limits();
@@ -116,6 +119,20 @@ impl Lines<'_> {
 
     fn comment(&mut self, comment: &str) {
         self.push(&format!("# {comment}"));
+    }
+
+    /// Writes only the keys that a store has of its own: the others follow `[health_monitoring]`.
+    fn stores(&mut self) {
+        for (store, given) in &self.config.integration.store_monitoring {
+            self.push(&format!("\n[{STORES}.{}]", text(store.clone())));
+            for definition in STORE {
+                self.setting(
+                    definition,
+                    given.value(definition.key),
+                    &store_key(store, definition.key),
+                );
+            }
+        }
     }
 
     fn thresholds(&mut self) {

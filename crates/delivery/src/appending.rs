@@ -3,7 +3,6 @@
 use bellwether::Node;
 use bellwether::streams::{Append, Appended, Expect, StreamInfo};
 use bellwether_access::Session;
-use serde_json::{Map, Value, json};
 
 use crate::publication::check_message;
 use crate::refusal::Refusal;
@@ -37,15 +36,4 @@ pub async fn append(
         Some(exceeded) => appended.map_err(|_| exceeded.into()),
         None => Ok(appended?),
     }
-}
-
-/// The fields in which two JSON objects differ, each as `[before, after]`, for an answer and for `audit`. An absent one
-/// is `null`.
-pub fn changed_fields(before: &Value, after: &Value) -> Map<String, Value> {
-    let objects = [before, after].into_iter().filter_map(Value::as_object);
-    let names = objects.flat_map(Map::keys);
-    let changed = names.filter(|name| before.get(name) != after.get(name));
-    changed
-        .map(|name| (name.clone(), json!([before.get(name), after.get(name)])))
-        .collect()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bellwether::catalogue::families::audit::DataChange;
+use bellwether::audit::Change;
 use bellwether::work::{GroupName, GroupSettings, Job, Worker};
 use bellwether::{Instance, Node, Pattern};
 use bellwether_access::{Caller, Permit, Session};
@@ -181,7 +181,11 @@ fn create(
     check_has_own_settings(name)?;
     let settings = GroupSettings::new(*instance, patterns.iter().cloned());
     if node.set_group(name, settings.clone())? {
-        node.audit(&DataChange::new(caller.name(), "work_group", name.as_str(), "create"));
+        let created = serde_json::json!(settings);
+        node.audit(
+            caller.name(),
+            Change::between("work_group", name.as_str(), &serde_json::Value::Null, &created),
+        );
     }
     Ok(settings)
 }

@@ -41,7 +41,7 @@ mod refusal;
 
 pub use bellwether::subscriptions::{ResumeToken, ResumeTokenError};
 
-pub use self::appending::{append, changed_fields};
+pub use self::appending::append;
 pub use self::assurance::Assurance;
 pub use self::beginning::{Beginning, BeginningError};
 pub use self::client_socket::{Carrier, ClientSocket};

@@ -114,9 +114,10 @@ impl Publication {
         node: &Node,
         session: &Session,
     ) -> Result<PublishReceipt, Refusal> {
+        let change = node.change_by(self.instance, &self.draft);
         let receipt = self.publish_searched(searched, node, session).await?;
-        if self.instance == Instance::Logging && !receipt.duplicate {
-            node.audit_log_filter(&self.draft, session.caller().name());
+        if let Some(change) = change.filter(|_| !receipt.duplicate) {
+            node.audit(session.caller().name(), *change);
         }
         Ok(receipt)
     }

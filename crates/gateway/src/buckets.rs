@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use bellwether::audit;
 use bellwether::messages::MessageJson;
 use bellwether::streams::{
     Append, Appended, Bucket, BucketError, Expect, Keeps, MAX_MESSAGES_PER_TOPIC, Protected, Protections, ReadStream,
@@ -211,17 +212,14 @@ pub(crate) async fn put(
     (keeps.copies, keeps.max_messages_per_topic) = (is_left_out("copies"), is_left_out("history"));
     let (settings, streams) = (parse_settings(&bucket, fields)?, api.node.streams());
     let set = query.set(&api, bucket.stream(), settings, keeps).await?;
-    let (is_new, mut changed) = (set.is_new, changes_of(&set));
-    if let Some(history) = changed.remove("max_messages_per_topic") {
-        changed.insert("history".to_owned(), history);
-    }
+    let (is_new, (change, changed)) = (set.is_new, changes_of(&set, BUCKET, bucket.name(), written));
     tracing::info!(
         bucket = bucket.name(),
         by = client.name(),
         is_new,
         "a client has set a bucket"
     );
-    client.audit_set(BUCKET, bucket.name(), is_new, &changed);
+    client.audit(change);
     let info = streams.find(bucket.stream()).await?;
     let mut view = view(&bucket, &info, streams.figures(&info.name).await);
     if !changed.is_empty() {
@@ -232,6 +230,18 @@ pub(crate) async fn put(
         *response.status_mut() = StatusCode::CREATED;
     }
     Ok(response)
+}
+
+/// The settings of a bucket's stream, with the name that the bucket has for its history.
+fn written(settings: &StreamSettings) -> Value {
+    let mut fields = crate::streams::written(settings);
+    if let Some(history) = fields
+        .as_object_mut()
+        .and_then(|fields| fields.remove("max_messages_per_topic"))
+    {
+        fields["history"] = history;
+    }
+    fields
 }
 
 /// Parses the settings of a bucket. What `GET` returns beside them is ignored.
@@ -265,14 +275,19 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    let Found { bucket, .. } = find(&api, &path_parameters(path)?).await?;
+    let Found { bucket, info } = find(&api, &path_parameters(path)?).await?;
     let is_removed = api.node.streams().delete(bucket.stream()).await?;
     tracing::info!(
         bucket = bucket.name(),
         by = client.name(),
         "a client has deleted a bucket"
     );
-    client.audit(BUCKET, bucket.name(), "delete");
+    client.audit(audit::Change::between(
+        BUCKET,
+        bucket.name(),
+        &written(&info.settings),
+        &Value::Null,
+    ));
     Ok(json(&json!({"bucket": bucket.name(), "removed": is_removed})))
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
+use bellwether::audit::Change;
 use bellwether::catalogue::level;
 use bellwether::status::Lane;
 use bellwether::subscription_health::Permit;
@@ -108,7 +109,9 @@ pub(crate) async fn all(State(api): State<Api>, client: Client) -> Result<Respon
 
 pub(crate) async fn one(State(api): State<Api>, client: Client, service: InPath) -> Result<Response, Refusal> {
     client.may_look()?;
-    answer_anywhere(&api.node, &parse(service)?, Request::Show).await
+    Ok(response::json(
+        &answer_anywhere(&api.node, &parse(service)?, Request::Show).await?,
+    ))
 }
 
 /// Permits or refuses a call.
@@ -148,7 +151,12 @@ pub(crate) async fn failure(State(api): State<Api>, client: Client, service: InP
 
 pub(crate) async fn reset(State(api): State<Api>, client: Client, service: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
-    answer_anywhere(&api.node, &parse(service)?, Request::Reset).await
+    let service = parse(service)?;
+    let before = answer_anywhere(&api.node, &service, Request::Show).await?;
+    let after = answer_anywhere(&api.node, &service, Request::Reset).await?;
+    let [old, new] = [&before, &after].map(|breaker| json!({"state": breaker["state"]}));
+    client.audit(Change::new("circuit_breaker", &service, "reset").values(&old, &new));
+    Ok(response::json(&after))
 }
 
 fn describe(breaker: &BreakerInfo) -> Value {
@@ -165,11 +173,11 @@ async fn report(api: &Api, client: &Client, service: InPath, outcome: Request) -
     let service = parse(service)?;
     may_use(client, &service)?;
     client.spend(0)?;
-    answer_anywhere(&api.node, &service, outcome).await
+    Ok(response::json(&answer_anywhere(&api.node, &service, outcome).await?))
 }
 
 /// Answers by the breaker of this node or, if it has none, by the breakers of other nodes.
-async fn answer_anywhere(node: &Node, service: &str, request: Request) -> Result<Response, Refusal> {
+async fn answer_anywhere(node: &Node, service: &str, request: Request) -> Result<Value, Refusal> {
     let answer = match answer(node, service, request) {
         None => ask_others(node, service, request).await,
         answer => answer,
@@ -180,7 +188,7 @@ async fn answer_anywhere(node: &Node, service: &str, request: Request) -> Result
             "there is no circuit breaker for that service",
         )
     };
-    Ok(response::json(&answer.ok_or_else(unknown)?))
+    answer.ok_or_else(unknown)
 }
 
 /// Answers by the breaker of this node. After a change, the answer is its new state.
@@ -260,6 +268,9 @@ fn create(api: &Api, client: &Client, service: &str, given: Options) -> Result<B
         }
     }
     let mut options = api.node.breaker_options();
+    if let Some(store) = &given.store {
+        options.settings = api.node.health_monitoring_of(store).breaker();
+    }
     if let Some(threshold) = given.failure_threshold {
         options.settings.failure_threshold = threshold;
     }

@@ -10,10 +10,9 @@ use axum::http::{HeaderMap, HeaderValue, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bellwether::Node;
-use bellwether::catalogue::families::audit::DataChange;
+use bellwether::audit::Change;
 use bellwether_access::{Access, Caller, Credentials, LimitExceeded, Session};
 use bellwether_delivery::{Reason, Refusal, Transport};
-use serde_json::{Map, Value};
 
 use crate::credentials::take_token;
 
@@ -42,15 +41,8 @@ impl Client {
     }
 
     /// Records on `audit` what the client has done to a resource.
-    pub(crate) fn audit(&self, resource: &str, id: &str, action: &str) {
-        self.node.audit(&DataChange::new(self.name(), resource, id, action));
-    }
-
-    /// Records on `audit` that the client has created a resource, or has made these changes to it.
-    pub(crate) fn audit_set(&self, resource: &str, id: &str, is_new: bool, changes: &Map<String, Value>) {
-        let mut change = DataChange::new(self.name(), resource, id, if is_new { "create" } else { "update" });
-        change.changes.clone_from(changes);
-        self.node.audit(&change);
+    pub(crate) fn audit(&self, change: Change) {
+        self.node.audit(self.name(), change);
     }
 }
 
@@ -125,7 +117,8 @@ const COMMAND_LINE: &str = "bellwether/";
 pub(crate) fn is_from_operator(uri: &Uri, headers: &HeaderMap) -> bool {
     let path = uri.path();
     // Programs wait there for the result of their messages.
-    let is_result = path.ends_with("/outcome") || (path.starts_with("/v1/processes/") && waits(uri));
+    let is_result =
+        path.ends_with("/outcome") || ((path.starts_with("/v1/processes/") || path == "/v1/subsystems") && waits(uri));
     let is_message_path = is_result || MESSAGE_PATHS.iter().any(|beginning| path.starts_with(beginning));
     let agent = headers.get(USER_AGENT).map_or(&b""[..], HeaderValue::as_bytes);
     !is_message_path || agent.starts_with(COMMAND_LINE.as_bytes())

@@ -5,6 +5,7 @@
 
 use axum::response::Response;
 use bellwether::NodeId;
+use bellwether::audit::Change;
 use bellwether_delivery::{Reason, Refusal};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -123,13 +124,14 @@ impl Control {
         *self.stage.borrow() != Stage::Running
     }
 
-    fn send(&self, request: ControlRequest) -> Result<(), Refusal> {
-        self.requests.try_send(request).map_err(|err| match err {
-            mpsc::error::TrySendError::Full(_) => {
+    /// Takes a place for a request, so that it cannot be refused after its first step.
+    fn reserve(&self) -> Result<mpsc::Permit<'_, ControlRequest>, Refusal> {
+        self.requests.try_reserve().map_err(|err| match err {
+            mpsc::error::TrySendError::Full(()) => {
                 let words = format!("{MAX_WAITING_REQUESTS} requests are already waiting; try again later");
                 Refusal::new(Reason::LimitExceeded, words)
             }
-            mpsc::error::TrySendError::Closed(_) => stopping(),
+            mpsc::error::TrySendError::Closed(()) => stopping(),
         })
     }
 
@@ -150,7 +152,7 @@ pub(crate) async fn reload(Call { api, client, .. }: Call) -> Result<Response, R
     client.may_administer()?;
     let (reply, result) = oneshot::channel();
     let by = client.name().to_owned();
-    control(&api)?.send(ControlRequest::Reload { by, reply })?;
+    control(&api)?.reserve()?.send(ControlRequest::Reload { by, reply });
     match result.await {
         Ok(Ok(reloaded)) => Ok(json(&reloaded)),
         Ok(Err(words)) => Err(Refusal::new(Reason::BadConfiguration, words)),
@@ -161,7 +163,7 @@ pub(crate) async fn reload(Call { api, client, .. }: Call) -> Result<Response, R
 
 /// Drains and stops the node.
 pub(crate) async fn drain(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
-    stop(&api, &client, Stop::Drain).await
+    stop(&api, &client, Stop::Drain, false).await
 }
 
 #[derive(Debug, Deserialize)]
@@ -172,19 +174,13 @@ pub(crate) struct LeaveQuery {
 
 /// Stops the node without draining it.
 pub(crate) async fn leave(Call { api, client, query }: Call<LeaveQuery>) -> Result<Response, Refusal> {
-    if query_flag("forget", query.forget.as_deref())? {
-        client.may_administer()?;
-        // Otherwise its peers may not learn of it, and the data directory may belong to the next process.
-        if control(&api)?.is_stopping() {
-            return Err(stopping());
-        }
-        api.node.forget_members().await.map_err(|err| {
-            let words =
-                format!("the node goes on, since it cannot remove `members.json` from its data directory: {err}");
-            Refusal::new(Reason::NotStored, words)
-        })?;
-    }
-    stop(&api, &client, Stop::Leave).await
+    stop(
+        &api,
+        &client,
+        Stop::Leave,
+        query_flag("forget", query.forget.as_deref())?,
+    )
+    .await
 }
 
 pub(crate) async fn stage(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
@@ -194,17 +190,29 @@ pub(crate) async fn stage(Call { api, client, .. }: Call) -> Result<Response, Re
 }
 
 /// Waits for the stop to complete. If the node is stopping already, it continues as it was first asked to.
-async fn stop(api: &Api, client: &Client, how: Stop) -> Result<Response, Refusal> {
+async fn stop(api: &Api, client: &Client, how: Stop, forgets_members: bool) -> Result<Response, Refusal> {
     client.may_administer()?;
     let control = control(api)?;
+    // Its peers may not learn of it any more, and the data directory may belong to the next process.
+    if forgets_members && control.is_stopping() {
+        return Err(stopping());
+    }
     if !control.is_stopping() {
+        let place = control.reserve()?;
+        if forgets_members {
+            api.node.forget_members().await.map_err(|err| {
+                let words =
+                    format!("the node goes on, since it cannot remove `members.json` from its data directory: {err}");
+                Refusal::new(Reason::NotStored, words)
+            })?;
+        }
         tracing::info!(by = client.name(), how = ?how, "stop requested by a client");
         let action = match how {
             Stop::Drain => "drain",
             Stop::Leave => "leave",
         };
-        client.audit("node", api.node.id().as_str(), action);
-        control.send(ControlRequest::Stop(how))?;
+        client.audit(Change::new("node", api.node.id().as_str(), action).details(json!({"forget": forgets_members})));
+        place.send(ControlRequest::Stop(how));
     }
     let unconfirmed = control.clone().stopped().await?;
     Ok(json(&match api.node.lost_at_stop() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::response::Response;
+use bellwether::audit::Change;
 use bellwether::messages::MessageJson;
 use bellwether::work::DEAD_LETTERS;
 use bellwether::{Delivery, Envelope, MessageId, Pattern};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::body::read_json;
-use crate::groups::{self, GROUP_NAME, parse_name};
+use crate::groups::{self, GROUP, GROUP_NAME, parse_name};
 use crate::request::{Call, InPath};
 use crate::response::{INCOMPLETE, json, json_list};
 use crate::routes::list_routes;
@@ -135,5 +136,7 @@ pub(crate) async fn send_again(Call { api, client, .. }: Call, path: InPath, bod
     may_affect_endpoint(client.caller(), &name)?;
     let letter: DeadLetter = read_json(body, ID_BYTES).await?;
     api.node.send_dead_letter_again(&name, &letter.id).await?;
+    client
+        .audit(Change::new(GROUP, name.as_str(), "send_again").details(serde_json::json!({"dead_letter": letter.id})));
     Ok(json(&letter))
 }

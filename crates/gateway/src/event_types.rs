@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
+use bellwether::audit::Change;
 use bellwether::catalogue::asyncapi_document;
 use bellwether::event_types::{Dialect, EventType, INSTANCE};
 use bellwether::{Instance, NodeId, Pattern};
@@ -66,9 +67,10 @@ async fn put(Call { api, client, .. }: Call, path: InPath<(String, String)>, bod
         Pattern::new(text).map_err(refusal)
     });
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
+    let before = newest(&api, &name);
     let set = api.node.event_types().set(&name, schema, &topics).await?;
     if set.has_changed {
-        client.audit(EVENT_TYPE, &name, "update");
+        client.audit(Change::between(EVENT_TYPE, &name, &before, &newest(&api, &name)));
     }
     let mut answer = set.event_type.describe(&set.version);
     answer["new"] = set.is_new.into();
@@ -78,9 +80,16 @@ async fn put(Call { api, client, .. }: Call, path: InPath<(String, String)>, bod
 async fn delete(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = name_in(path)?;
+    let before = newest(&api, &name);
     let unconfirmed = api.node.event_types().remove(&name).await?;
-    client.audit(EVENT_TYPE, &name, "delete");
+    client.audit(Change::between(EVENT_TYPE, &name, &before, &Value::Null));
     Ok(with_warning(json!({"name": name, "removed": true}), &unconfirmed))
+}
+
+/// Describes a type in its newest version; `null` if there is no such type.
+fn newest(api: &Api, name: &str) -> Value {
+    let event_type = api.node.event_types().get(name);
+    json!(event_type.and_then(|known| Some(known.describe(known.versions().last()?))))
 }
 
 async fn asyncapi(State(api): State<Api>) -> Response {

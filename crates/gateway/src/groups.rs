@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bellwether::audit::Change;
 use bellwether::work::{GroupBegin, GroupError, GroupFigures, GroupName, GroupSettings};
 use bellwether::{Instance, Node, NodeId};
 use bellwether_delivery::{
@@ -28,7 +29,7 @@ const SETTINGS_BYTES: usize = 512 * 1024;
 /// Maximum size of the place to rewind to, as JSON.
 const REWIND_BYTES: usize = 4096;
 /// Type of the resource on `audit`.
-const GROUP: &str = "work_group";
+pub(crate) const GROUP: &str = "work_group";
 
 /// The settings, as they are written.
 const SETTINGS: [&str; 13] = [
@@ -184,11 +185,17 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     }
     let warning = pattern_warning(&settings.patterns);
     let in_memory = memory_warning(&api.node, &settings);
+    let before = json!(api.node.group(&name));
     let is_new = api.node.set_group(&name, settings)?;
     let warnings = in_memory.filter(|_| is_new).into_iter().chain(warning);
     let warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     tracing::info!(group = %name, by = client.name(), is_new, "a client has set a work group");
-    client.audit(GROUP, name.as_str(), if is_new { "create" } else { "update" });
+    client.audit(Change::between(
+        GROUP,
+        name.as_str(),
+        &before,
+        &json!(api.node.group(&name)),
+    ));
     let view = GroupView::find(&api.node, &name).await?;
     let mut response = json(&GroupView { warning, ..view });
     if is_new {
@@ -201,14 +208,15 @@ pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Resu
     client.may_administer()?;
     let name = parse_name(path)?;
     may_affect_endpoint(client.caller(), &name)?;
-    if api.node.group(&name).is_some_and(|settings| settings.is_step) {
+    let before = api.node.group(&name);
+    if before.as_ref().is_some_and(|settings| settings.is_step) {
         return Err(GroupError::OfProcess { name }.into());
     }
     if !api.node.delete_group(&name) {
         return Err(unknown(&name));
     }
     tracing::info!(group = %name, by = client.name(), "a client has deleted a work group");
-    client.audit(GROUP, name.as_str(), "delete");
+    client.audit(Change::between(GROUP, name.as_str(), &json!(before), &Value::Null));
     Ok(json(&json!({"group": name.as_str(), "removed": true})))
 }
 
@@ -255,9 +263,11 @@ pub(crate) async fn rewind(Call { api, client, .. }: Call, path: InPath, body: B
     let name = parse_name(path)?;
     may_affect_endpoint(client.caller(), &name)?;
     let Rewind { begin } = read_json(body, REWIND_BYTES).await?;
+    let before = json!(api.node.group(&name));
     api.node.rewind_group(&name, begin)?;
     tracing::info!(group = %name, by = client.name(), %begin, "a client has rewound a work group");
-    client.audit(GROUP, name.as_str(), "rewind");
+    let change = Change::new(GROUP, name.as_str(), "rewind").details(json!({"begin": begin}));
+    client.audit(change.values(&before, &json!(api.node.group(&name))));
     Ok(json(&GroupView::find(&api.node, &name).await?))
 }
 

@@ -6,6 +6,7 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
+use bellwether::audit::Change;
 use bellwether_delivery::Refusal;
 use serde::Deserialize;
 
@@ -67,11 +68,13 @@ pub(crate) async fn switch(State(api): State<Api>, client: Client, body: Body) -
     client.may_administer()?;
     let Switch { enabled } = read_json(body, SWITCH_BYTES).await?;
     let integration = api.node.integration();
+    let before = serde_json::json!({"enabled": integration.enabled()});
     match enabled {
         true => integration.enable(),
         false => integration.disable(),
     }
     let action = if enabled { "enable" } else { "disable" };
-    client.audit("integration", api.node.id().as_str(), action);
+    let change = Change::new("integration", api.node.id().as_str(), action);
+    client.audit(change.values(&before, &serde_json::json!({"enabled": enabled})));
     Ok(json(&integration.status()))
 }

@@ -6,9 +6,11 @@
 use axum::http::HeaderValue;
 use axum::response::Response;
 use bellwether::NodeId;
+use bellwether::audit::Change;
 use bellwether::later::{CancelError, LaterId};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_message::views::LaterMessage;
+use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::client::Client;
@@ -61,6 +63,8 @@ pub(crate) async fn cancel(Call { api, client, .. }: Call, path: InPath) -> Resu
         client.may_administer()?;
     }
     api.node.cancel_waiting(&message).await?;
+    let change = Change::new("later", &message.id.to_string(), "cancel");
+    client.audit(change.values(&json!(message), &Value::Null));
     Ok(json(&message))
 }
 

@@ -53,6 +53,7 @@ mod groups;
 mod integration;
 mod later;
 mod subscription_health;
+mod subsystems;
 mod thresholds;
 
 mod catalogue;

@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::processes::RunFigures;
 use bellwether::streams::StreamFigures;
-use bellwether::work::GroupFigures;
+use bellwether::work::{GroupFigures, JOB_BUCKETS_MS};
 use bellwether::{IntegrationStatus, ProcessFigures, SpanCounts, Timestamp};
 use bellwether_delivery::Refusal;
 
@@ -123,6 +123,7 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
     let groups = node.group_figures().into_iter();
     let groups = groups.map(|(group, metrics)| (format!("group=\"{group}\""), metrics));
     out.table(&GROUPS, &groups.collect::<Vec<_>>());
+    write_job_times(&api, &mut out);
     let streams = node.streams().kept_here().into_iter();
     let streams = streams.map(|(stream, figures)| (format!("stream=\"{stream}\""), figures));
     out.table(&STREAMS, &streams.collect::<Vec<_>>());
@@ -136,6 +137,21 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
         out.single("bellwether_log_lines_dropped_total", help, count());
     }
     Ok(([(header::CONTENT_TYPE, format.content_type())], out.finish()).into_response())
+}
+
+fn write_job_times(api: &Api, out: &mut Exposition) {
+    let name = "bellwether_group_job_seconds";
+    let help = "Time from handing out a job here until its answer, or the end of its time for an answer.";
+    out.describe(name, "histogram", help);
+    for (group, times) in api.node.job_times() {
+        out.histogram(
+            name,
+            &format!("group=\"{group}\""),
+            &JOB_BUCKETS_MS,
+            times.at_most(),
+            times.sum(),
+        );
+    }
 }
 
 /// Writes what depends on the clock: when certificate and tokens expire, and how far the clock is off.

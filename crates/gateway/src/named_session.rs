@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bellwether::subscription_health::{Emission, EmissionWatch, HealthEvent, SubscriptionHealthTracker};
+use bellwether::subscription_health::{CLIENT_SESSION, Emission, EmissionWatch, HealthEvent, SESSION_ENDED};
 use bellwether::{Delivery, GapCause, Node, Topic};
 use bellwether_delivery::{Reason, Refusal};
 use serde_json::json;
@@ -35,14 +35,9 @@ pub(crate) fn check_name(what: fmt::Arguments<'_>, name: &str, reason: Reason) -
 /// Resolves when the emission has changed; returns the watch for the next change.
 type EmissionChange = Pin<Box<dyn Future<Output = (EmissionWatch, Emission)> + Send>>;
 
-/// The event that a session reports when it ends: its health is unknown from then on. `proxy_stopped` would be wrong,
-/// since it counts as a failure and pauses the subscription, and a new session of that name may have started before the
-/// end of the old session is noticed.
-const RELEASED: &str = "proxy_released";
-
 /// The health of one session. Dropping it reports the end of the session.
 pub(crate) struct NamedSession {
-    health: SubscriptionHealthTracker,
+    node: Node,
     store: String,
     name: String,
     emission: Emission,
@@ -60,21 +55,17 @@ pub(crate) struct NamedSession {
 impl NamedSession {
     /// Starts the session and reports it as registered.
     pub(crate) fn start(node: &Node, store: String, name: String) -> Self {
-        let health = node.subscription_health();
-        let monitoring = node.health_monitoring();
-        let watch = health.watch(&store, &name);
-        let period = monitoring.check_interval;
-        let mut checks = interval_at(Instant::now() + period, period);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let monitoring = node.health_monitoring_of(&store);
+        let watch = node.subscription_health().watch(&store, &name);
         let this = Self {
             emission: watch.last(),
             emission_change: next_emission(watch),
-            health,
+            node: node.clone(),
             store,
             name,
             delivery_interval: Duration::from_secs(1) / monitoring.throttle_per_second.get(),
             wait: None,
-            checks,
+            checks: every(monitoring.check_interval),
             delivered: false,
             has_failed: false,
         };
@@ -118,6 +109,12 @@ impl NamedSession {
     /// Reports the session's health once per interval: a heartbeat, or a success if the session has recovered.
     fn poll_health_report(&mut self, context: &mut Context<'_>) {
         while self.checks.poll_tick(context).is_ready() {
+            // The settings of the store may have changed, and with them the time for which it may be silent.
+            let monitoring = self.node.health_monitoring_of(&self.store);
+            self.delivery_interval = Duration::from_secs(1) / monitoring.throttle_per_second.get();
+            if monitoring.check_interval != self.checks.period() {
+                self.checks = every(monitoring.check_interval);
+            }
             // A heartbeat would end a pause that was requested elsewhere.
             if self.emission == Emission::Paused {
                 continue;
@@ -133,16 +130,21 @@ impl NamedSession {
 
     /// Reports an event. A failure to publish it is ignored, since the health tracker has logged it.
     fn report(&self, event: HealthEvent) {
-        let _ = self
-            .health
-            .report(&self.store, &self.name, event, || json!({"target": "gateway"}));
+        let health = self.node.subscription_health();
+        let _ = health.report(&self.store, &self.name, event, || json!({"target": CLIENT_SESSION}));
     }
 }
 
 impl Drop for NamedSession {
     fn drop(&mut self) {
-        self.report(HealthEvent::from_name(RELEASED));
+        self.report(HealthEvent::from_name(SESSION_ENDED));
     }
+}
+
+fn every(period: Duration) -> Interval {
+    let mut checks = interval_at(Instant::now() + period, period);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    checks
 }
 
 fn next_emission(mut watch: EmissionWatch) -> EmissionChange {

@@ -5,13 +5,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bellwether::audit::{Change, changed_fields};
 use bellwether::processes::{
     Continuation, MAX_LISTED_RUNS, ProcessInfo, ProcessSettings, Processes, RunFigures, RunState, Step,
 };
 use bellwether::streams::{Keeps, StreamInfo, StreamName};
 use bellwether::work::GroupName;
 use bellwether::{NodeId, Topic};
-use bellwether_delivery::{Reason, Refusal, changed_fields, may_receive_all};
+use bellwether_delivery::{Reason, Refusal, may_receive_all};
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -197,10 +198,14 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     let warning = settings.warning();
     let is_new = processes.set_with(&name, settings, keeps).await?;
     let info = processes.find(&name).await?;
-    let changed = before.map(|before| changed_fields(&json!(before), &json!(info.settings)));
-    let changed = changed.unwrap_or_default();
+    let (before, after) = (json!(before), json!(info.settings));
+    let changed = if before.is_null() {
+        Map::new()
+    } else {
+        changed_fields(&before, &after)
+    };
     tracing::info!(process = %name, by = client.name(), is_new, "a client has set a process");
-    client.audit_set(PROCESS, name.as_str(), is_new, &changed);
+    client.audit(Change::between(PROCESS, name.as_str(), &before, &after));
     let view = ProcessView::of(processes, info).await;
     let mut response = json(&ProcessView {
         warning,
@@ -223,9 +228,10 @@ pub(crate) async fn delete(Call { api, client, query }: Call<DeleteQuery>, path:
     client.may_administer()?;
     let name = parse_name(&path_parameters(path)?)?;
     let is_forced = query_flag("force", query.force.as_deref())?;
+    let before = json!(api.node.processes().find(&name).await.ok().map(|known| known.settings));
     api.node.processes().delete(&name, is_forced).await?;
     tracing::info!(process = %name, by = client.name(), is_forced, "a client has deleted a process");
-    client.audit(PROCESS, name.as_str(), "delete");
+    client.audit(Change::between(PROCESS, name.as_str(), &before, &Value::Null).details(json!({"force": is_forced})));
     Ok(json(&json!({"process": name.as_str(), "removed": true})))
 }
 
@@ -311,14 +317,17 @@ pub(crate) async fn continue_run(
     let Continue { with } = read_json(body, CONTINUATION_BYTES).await?;
     may_read(&client, &processes.find(&name).await?.log)?;
     let run = find_run(&processes, &name, &run).await?;
+    let before = json!({"state": processes.run(&name, run, Duration::ZERO).await?.state});
     processes.continue_run(&name, run, with, client.name()).await?;
     tracing::info!(process = %name, run, by = client.name(), ?with, "a client has continued a run");
-    client.audit(
+    let after = processes.run(&name, run, Duration::ZERO).await;
+    let change = Change::new(
         "run",
         &format!("{name}/{run}"),
         json!(with).as_str().unwrap_or_default(),
     );
-    Ok(json(&processes.run(&name, run, Duration::ZERO).await?))
+    client.audit(change.values(&before, &json!({"state": after.as_ref().ok().map(|run| run.state)})));
+    Ok(json(&after?))
 }
 
 /// Parses a definition. What `GET` and `PUT` return beside it is ignored, so that a client can change the answer and send

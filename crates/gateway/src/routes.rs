@@ -26,7 +26,7 @@ use crate::request::accepts;
 use crate::{
     alerts, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types, groups,
     integration, job_answer, later, mesh_view, metrics, probes, processes, publish, socket, streams, subscribe,
-    subscription_health, thresholds, topics, typed_publish, views, work,
+    subscription_health, subsystems, thresholds, topics, typed_publish, views, work,
 };
 
 /// Version of the OpenAPI specification.
@@ -59,6 +59,7 @@ fn all() -> Vec<Route> {
         socket::routes(),
         integration::routes(),
         subscription_health::routes(),
+        subsystems::routes(),
         circuit_breaker::routes(),
         alerts::routes(),
         thresholds::routes(),

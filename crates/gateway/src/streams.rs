@@ -6,12 +6,13 @@ pub(crate) mod messages;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bellwether::audit::{Change, changed_fields};
 use bellwether::streams::{
     Additions, Keeps, Protections, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName,
     StreamSettings, Streams,
 };
 use bellwether::{NodeId, Timestamp};
-use bellwether_delivery::{Reason, Refusal, changed_fields, pattern_warning};
+use bellwether_delivery::{Reason, Refusal, pattern_warning};
 use bellwether_text::quantity::Unit;
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::{Deserialize, Serialize};
@@ -252,18 +253,31 @@ impl HomeQuery {
     }
 }
 
-/// The settings that a request has changed, each as `[before, after]`.
-pub(crate) fn changes_of(set: &SetOutcome) -> Map<String, Value> {
-    let written = |settings: &StreamSettings| {
-        let mut fields = json!(settings);
-        // Their defaults are left out there.
-        (fields["copies"], fields["when_done"]) = (json!(settings.copies), json!(settings.when_done));
-        fields
-    };
-    let before = set.before.as_ref().unwrap_or(&set.settings);
-    let mut changed = changed_fields(&written(before), &written(&set.settings));
-    changed.retain(|field, _| SETTINGS.contains(&field.as_str()));
-    changed
+/// The settings that clients can give, with their defaults.
+pub(crate) fn written(settings: &StreamSettings) -> Value {
+    let mut fields = json!(settings);
+    // Their defaults are left out there.
+    (fields["copies"], fields["when_done"]) = (json!(settings.copies), json!(settings.when_done));
+    if let Value::Object(fields) = &mut fields {
+        fields.retain(|field, _| SETTINGS.contains(&field.as_str()));
+    }
+    fields
+}
+
+/// What a request has done: the record for `audit`, and for the answer the settings that it has changed, each as
+/// `[before, after]`. `written` gives the settings as clients know them.
+pub(crate) fn changes_of(
+    set: &SetOutcome,
+    resource: &str,
+    id: &str,
+    written: fn(&StreamSettings) -> Value,
+) -> (Change, Map<String, Value>) {
+    let (before, after) = (
+        written(set.before.as_ref().unwrap_or(&set.settings)),
+        written(&set.settings),
+    );
+    let change = Change::between(resource, id, if set.is_new { &Value::Null } else { &before }, &after);
+    (change, changed_fields(&before, &after))
 }
 
 fn parse_node(name: &str, parameter: &str) -> Result<NodeId, Refusal> {
@@ -282,9 +296,9 @@ pub(crate) async fn put(
     let settings = parse_settings(&name, body)?;
     let (warning, streams) = (pattern_warning(&settings.patterns), api.node.streams());
     let set = query.set(&api, &name, settings, keeps).await?;
-    let (is_new, changed) = (set.is_new, changes_of(&set));
+    let (is_new, (change, changed)) = (set.is_new, changes_of(&set, STREAM, name.as_str(), written));
     tracing::info!(stream = %name, by = client.name(), is_new, "a client has set a stream");
-    client.audit_set(STREAM, name.as_str(), is_new, &changed);
+    client.audit(change);
     let view = StreamView::of(&streams, api.node.streams().find(&name).await?).await;
     let mut response = json(&StreamView {
         warning,
@@ -309,9 +323,10 @@ pub(crate) async fn move_to(Call { api, client, query }: Call<MoveQuery>, path: 
     let (name, to) = (parse_name(&path_parameters(path)?)?, parse_node(&query.to, "to")?);
     let (streams, is_lost) = (api.node.streams(), query_flag("lost", query.lost.as_deref())?);
     // First: the stream moves even if the client does not wait for that.
-    streams.find(&name).await?;
+    let before = json!({"home": streams.find(&name).await?.home});
     tracing::info!(stream = %name, by = client.name(), %to, is_lost, "a client moves a stream");
-    client.audit(STREAM, name.as_str(), "move");
+    let change = Change::new(STREAM, name.as_str(), "move").details(json!({"lost": is_lost}));
+    client.audit(change.values(&before, &json!({"home": to})));
     match is_lost {
         true => streams.move_lost_to(&name, &to).await?,
         false => streams.move_to(&name, &to).await?,
@@ -324,18 +339,20 @@ pub(crate) async fn adopt(Call { api, client, .. }: Call, path: InPath) -> Resul
     let (name, streams) = (parse_name(&path_parameters(path)?)?, api.node.streams());
     streams.adopt(&name).await?;
     tracing::info!(stream = %name, by = client.name(), "a client has adopted a stream");
-    client.audit(STREAM, name.as_str(), "adopt");
+    let after = json!({"home": streams.get(&name).map(|info| info.home)});
+    client.audit(Change::new(STREAM, name.as_str(), "adopt").values(&Value::Null, &after));
     Ok(json(&StreamView::of(&streams, streams.find(&name).await?).await))
 }
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = parse_name(&path_parameters(path)?)?;
+    let before = json!(api.node.streams().get(&name).map(|info| written(&info.settings)));
     if !api.node.streams().delete(&name).await? {
         return Err(StreamError::Unknown { name }.into());
     }
     tracing::info!(stream = %name, by = client.name(), "a client has deleted a stream");
-    client.audit(STREAM, name.as_str(), "delete");
+    client.audit(Change::between(STREAM, name.as_str(), &before, &Value::Null));
     Ok(json(&json!({"stream": name.as_str(), "removed": true})))
 }
 
@@ -354,9 +371,10 @@ pub(crate) async fn purge(Call { api, client, query }: Call<PurgeQuery>, path: I
         .map(|text| parse_pattern(&text, "`pattern`"))
         .transpose()?;
     api.node.streams().find(&name).await?;
-    let purged = api.node.streams().purge(&name, pattern, query.through).await?;
+    let purged = api.node.streams().purge(&name, pattern.clone(), query.through).await?;
     tracing::info!(stream = %name, by = client.name(), purged, "a client has purged a stream");
-    client.audit(STREAM, name.as_str(), "purge");
+    let details = json!({"pattern": pattern, "through": query.through, "purged": purged});
+    client.audit(Change::new(STREAM, name.as_str(), "purge").details(details));
     Ok(json(&json!({"stream": name.as_str(), "purged": purged})))
 }
 

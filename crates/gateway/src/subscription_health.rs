@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::Response;
+use bellwether::config::StoreMonitoring;
 use bellwether::subscription_health::{Emission, PastChange, SubscriptionRecord};
 use bellwether::{Instance, Node};
 use bellwether_delivery::{Reason, Refusal};
@@ -51,6 +52,12 @@ list_routes! {
     /// 200 {id: text}|{disabled: boolean} - published, or the integration is disabled
     POST "/v1/subscription_health/{store}/{name}/{event}" report_subscription_health = report,
         errors BadTopic UnknownType Stopping;
+
+    /// The settings by which this node monitors the subscriptions of a store
+    /// {store} text<96> - the store
+    /// 200 {enabled circuit_breaker_enabled: boolean,
+    ///   check_interval_ms unhealthy_threshold failure_threshold open_ms throttle_per_second: count} - the settings in force
+    GET "/v1/health_monitoring/{store}" health_monitoring = settings, errors BadField;
 }
 
 /// The health of a store's subscriptions.
@@ -90,6 +97,14 @@ pub(crate) async fn store(State(api): State<Api>, client: Client, store: InPath)
         subscriptions: subscriptions.collect(),
         changes: health.history(Some(&store)),
     }))
+}
+
+pub(crate) async fn settings(State(api): State<Api>, client: Client, store: InPath) -> Result<Response, Refusal> {
+    client.may_look()?;
+    let Path(store) = store.map_err(|err| bad_path(&err))?;
+    Ok(response::json(&StoreMonitoring::from(
+        api.node.health_monitoring_of(&store),
+    )))
 }
 
 pub(crate) async fn one(

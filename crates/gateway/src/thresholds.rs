@@ -5,8 +5,9 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use bellwether::audit::Change;
 use bellwether::catalogue::Reason as Violation;
-use bellwether::{AddRuleError, ThresholdRule};
+use bellwether::{AddRuleError, Node, ThresholdRule};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::{excerpt, without_middle};
 use serde_json::{Value, json};
@@ -50,17 +51,19 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     client.may_administer()?;
     let id = path_parameters(path)?;
     let rule = parse(id, read_json(body, RULE_BYTES).await?)?;
+    let before = rule_of(&api.node, &rule.id);
     api.node.add_threshold(rule.clone()).map_err(|err| match err {
         AddRuleError::Full => Refusal::new(Reason::TooManyThresholds, err.to_string()),
         AddRuleError::Rule(err) => Refusal::violation(Violation::InvalidFields, &[], without_middle(err)),
     })?;
-    client.audit(THRESHOLD, &rule.id, "update");
+    client.audit(Change::between(THRESHOLD, &rule.id, &before, &json!(rule)));
     Ok(json(&rule))
 }
 
 pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
     let id = path_parameters(path)?;
+    let before = rule_of(&api.node, &id);
     if !api.node.remove_threshold(&id) {
         let words = format!(
             "node {} has no threshold `{}`; GET /v1/thresholds lists those it has",
@@ -69,8 +72,13 @@ pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Resu
         );
         return Err(Refusal::new(Reason::UnknownThreshold, words));
     }
-    client.audit(THRESHOLD, &id, "delete");
+    client.audit(Change::between(THRESHOLD, &id, &before, &Value::Null));
     Ok(json(&json!({"id": id, "removed": true})))
+}
+
+/// `null` if there is none.
+fn rule_of(node: &Node, id: &str) -> Value {
+    json!(node.thresholds().into_iter().find(|rule| rule.id == id))
 }
 
 /// Parses a rule. Its `id` may be missing but must not differ from that in the path.

@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use bellwether::audit::Change;
 use bellwether::{Node, Timestamp};
 use bellwether_access::Access;
 use bellwether_delivery::LogThrottle;
 use bellwether_lock::Mutex;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::jetstream::definitions::Definitions;
@@ -17,6 +19,9 @@ use crate::jetstream::home::Described;
 use crate::jetstream::reader::Positions;
 use crate::jetstream::stream::Stream;
 use crate::listener::NatsSettings;
+
+/// Type of a consumer on `audit`.
+pub(crate) const WORK_GROUP: &str = "work_group";
 
 /// Addresses of NATS listeners that clients can reconnect to.
 pub(crate) type Urls = Arc<[String]>;
@@ -90,12 +95,38 @@ impl ServerContext {
         self.definitions_changed.subscribe()
     }
 
-    /// Deletes a consumer that is a work group.
-    pub(crate) fn delete_consumer(&self, stream: &Stream, name: &str) {
+    /// Deletes a consumer that is a work group. `by` is the name of the client, or of this node.
+    pub(crate) fn delete_consumer(&self, stream: &Stream, name: &str, by: &str) {
+        let before = self.consumer_settings(stream, name);
         if let Ok(group) = stream.group(name) {
             self.node.delete_group(&group);
         }
         self.change_definitions(|definitions| definitions.delete_consumer(stream.name(), name, Timestamp::now()));
+        if let Some(change) = self.change_of_consumer(stream, name, &before) {
+            self.node.audit(by, change);
+        }
+    }
+
+    /// The settings of a consumer's work group, and as `consumer` its configuration; `null` if there is no such consumer.
+    pub(crate) fn consumer_settings(&self, stream: &Stream, name: &str) -> Value {
+        let config = self
+            .definitions()
+            .consumer(stream.name(), name)
+            .map(|known| json!(known.config));
+        let settings = stream.group(name).ok().and_then(|group| self.node.group(&group));
+        let mut fields = json!(settings);
+        if let (Value::Object(fields), Some(config)) = (&mut fields, config) {
+            fields.insert("consumer".to_owned(), config);
+        }
+        fields
+    }
+
+    /// How a consumer has changed since it had the [settings](Self::consumer_settings) `before`, for `audit`. `None` if it
+    /// has not: programs create their consumers at each start.
+    pub(crate) fn change_of_consumer(&self, stream: &Stream, name: &str, before: &Value) -> Option<Change> {
+        let (group, after) = (stream.group(name).ok()?, self.consumer_settings(stream, name));
+        let change = (*before != after).then(|| Change::between(WORK_GROUP, group.as_str(), before, &after))?;
+        Some(change.details(json!({"stream": stream.name(), "consumer": name})))
     }
 
     /// Monotonic time.

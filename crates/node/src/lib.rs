@@ -108,8 +108,10 @@ pub use self::stored_names::with_stored_name;
 #[doc(inline)]
 pub use bellwether_message::views::LiveReport;
 
+#[doc(hidden)]
+pub use bellwether_reporting::audit;
 #[doc(inline)]
-pub use bellwether_reporting::{alerts, emitters, integration, log_bridge, metrics, subscription_health};
+pub use bellwether_reporting::{alerts, emitters, integration, log_bridge, metrics, subscription_health, subsystems};
 #[doc(inline)]
 pub use {bellwether_access as access, bellwether_catalogue as catalogue, bellwether_config as config};
 

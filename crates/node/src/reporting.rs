@@ -15,6 +15,7 @@ use bellwether_reporting::integration::{Details, Integration, PublishTypedError}
 use bellwether_reporting::metrics::{AddRuleError, Gauge, ThresholdRule};
 use bellwether_reporting::subscription_health::SubscriptionHealthTracker;
 use bellwether_reporting::subscription_health::circuit_breaker::{BreakerHandle, BreakerInfo, BreakerOptions};
+use bellwether_reporting::subsystems::Subsystems;
 use serde_json::{Value, json};
 
 use crate::node::Node;
@@ -108,6 +109,12 @@ impl Node {
         self.reporting().alerts()
     }
 
+    /// The subsystems of the mesh, and whether they are ready. Those of other nodes are known once the integration has been
+    /// enabled.
+    pub fn subsystems(&self) -> Subsystems {
+        self.reporting().subsystems()
+    }
+
     /// The last values of metrics published on this node while the integration was enabled, at most 4,096.
     pub fn gauges(&self) -> Vec<Gauge> {
         self.reporting().gauges()
@@ -148,6 +155,11 @@ impl Node {
     /// The settings in force for monitoring and protecting subscriptions.
     pub fn health_monitoring(&self) -> HealthMonitoring {
         self.reporting().health_monitoring()
+    }
+
+    /// The settings in force for the subscriptions of one store.
+    pub fn health_monitoring_of(&self, store: &str) -> HealthMonitoring {
+        self.reporting().health_monitoring_of(store)
     }
 
     /// Returns the circuit breaker of a service, and creates it if necessary. The options of the first call apply. A

@@ -19,6 +19,7 @@
 //! A group can also work on a [stream](crate::streams), whose home hands out the messages. Then `max_unacknowledged` and
 //! `order_by` hold for the whole mesh.
 
+mod absence;
 mod losses;
 mod streams;
 
@@ -39,12 +40,13 @@ pub use bellwether_work::rules::dispatcher::{MAX_KNOWN_DEAD, MessageOutcome};
 #[doc(inline)]
 pub use bellwether_work::rules::{
     Answer, AnswerError, DEAD_LETTERS, GroupBegin, GroupBeginError, GroupError, GroupFigures, GroupName,
-    GroupNameError, GroupSettings, JobId, JobIdError, MAX_ACK_WAIT, MAX_GROUP_NAME_BYTES, MAX_GROUP_PATTERNS,
-    MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED, OrderKey, OrderKeyError, OutcomeError, SettingsError,
+    GroupNameError, GroupSettings, JOB_BUCKETS_MS, JobId, JobIdError, JobTimes, MAX_ACK_WAIT, MAX_GROUP_NAME_BYTES,
+    MAX_GROUP_PATTERNS, MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED, OrderKey, OrderKeyError, OutcomeError, SettingsError,
 };
 #[doc(inline)]
 pub use bellwether_work::{Job, SendAgainError, Worker};
 
+pub(crate) use self::absence::report_absent_workers;
 pub(crate) use self::losses::report_losses;
 use self::streams::HomeStreams;
 use crate::node::Node;
@@ -110,6 +112,11 @@ impl Node {
     /// nodes, see [`mesh_group_figures`](Self::mesh_group_figures).
     pub fn group_figures(&self) -> BTreeMap<GroupName, GroupFigures> {
         self.groups_state().figures()
+    }
+
+    /// How long the jobs have taken that this node has handed out, by group.
+    pub fn job_times(&self) -> BTreeMap<GroupName, JobTimes> {
+        self.groups_state().job_times()
     }
 
     /// The sum of the counters of all nodes that answer within a second, and the names of those that do not. For a group

@@ -1,11 +1,16 @@
 //! Reports of a node about endpoints: alerts when they fail, and each change of them on `audit`.
 
 use bellwether::Node;
+use bellwether::audit::Change;
 use bellwether::catalogue::alert::mark_as_end;
-use bellwether::catalogue::families::audit::DataChange;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::rules::EndpointName;
+use crate::rules::health::Switch;
+use crate::rules::{Endpoint, EndpointName};
+use crate::view;
+
+/// Type of the resource on `audit`.
+pub(crate) const ENDPOINT: &str = "endpoint";
 
 /// The subject of an alert.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +42,7 @@ impl Problem {
         self.broadcast(node, "info", message, context);
     }
 
-    fn broadcast(self, node: &Node, severity: &str, message: &str, context: serde_json::Value) {
+    fn broadcast(self, node: &Node, severity: &str, message: &str, context: Value) {
         // A failed broadcast has already been logged.
         let _ = node
             .integration()
@@ -45,7 +50,39 @@ impl Problem {
     }
 }
 
-/// Records the change of an endpoint on `audit`.
-pub(crate) fn audit(node: &Node, name: &EndpointName, action: &str, by: &str) {
-    node.audit(&DataChange::new(by, "endpoint", name.as_str(), action));
+/// The change of a definition, for `audit`. Of the URL and the secrets it only tells that they have changed.
+pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Endpoint>, after: Option<&Endpoint>) -> Change {
+    let shown = |endpoint: &Endpoint| {
+        let mut fields = view::settings(endpoint);
+        fields["kind"] = endpoint.kind.name().into();
+        fields["address"] = json!(endpoint.target().map(|url| url.origin()));
+        fields
+    };
+    let mut change = Change::between(
+        ENDPOINT,
+        name.as_str(),
+        &json!(before.map(shown)),
+        &json!(after.map(shown)),
+    );
+    if let Some((before, after)) = before.zip(after) {
+        for (field, has_changed) in [
+            ("url", before.url != after.url),
+            ("secret", before.secrets != after.secrets),
+        ] {
+            if has_changed {
+                change = change.fields(json!({field: ["not shown", "not shown"]}));
+            }
+        }
+    }
+    change
+}
+
+/// The change of a switch, for `audit`.
+pub(crate) fn change_of_switch(name: &EndpointName, before: Option<Switch>, after: &Switch) -> Change {
+    let action = match after {
+        Switch::Active => "enable",
+        Switch::Paused { .. } => "pause",
+        Switch::Disabled { .. } => "disable",
+    };
+    Change::new(ENDPOINT, name.as_str(), action).values(&json!(before.unwrap_or(Switch::Active)), &json!(after))
 }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::{Client, Transport};
 use crate::keys;
-use crate::reports::{Problem, audit};
+use crate::reports::{Problem, change_of_switch};
 use crate::rules::address::Reach;
 use crate::rules::health::{ALERT_AFTER, Failure, Health, Switch};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
@@ -264,10 +264,11 @@ impl Sending {
         let switch = Switch::Disabled {
             reason: reason.to_owned(),
         };
+        let change = change_of_switch(&self.name, self.shared.get(&key), &switch);
         self.shared.set(&key, &switch);
         let message = format!("endpoint {} is disabled: {reason}", self.name);
         Problem::Disabled.raise(&self.node, &self.name, &message);
-        audit(&self.node, &self.name, "disable", self.node.id().as_str());
+        self.node.audit(self.node.id().as_str(), change);
     }
 }
 

@@ -90,7 +90,7 @@ impl EndpointView {
 }
 
 /// The settings that count for the kind of the endpoint.
-fn settings(endpoint: &Endpoint) -> Value {
+pub(crate) fn settings(endpoint: &Endpoint) -> Value {
     match endpoint.kind.is_on_call() {
         true => json!({
             "severity": endpoint.severity,

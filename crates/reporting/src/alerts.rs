@@ -6,9 +6,9 @@ mod file;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, SharedRecord};
 #[doc(inline)]
 pub use crate::rules::alert_book::{AffectedNode, AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
+use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, SharedRecord};
 use bellwether_catalogue::alert::{ALERT_KEY, NODE_FAILURE, OBSERVED, key, mark_as_end};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
@@ -29,7 +29,8 @@ const REMIND_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The alerts that a reporter of this node [follows](OwnAlert::follow), by key: how severe they are, and when they were
 /// raised.
-pub(crate) type Followed = BTreeMap<String, (Severity, Instant)>;
+#[doc(hidden)]
+pub type Followed = BTreeMap<String, (Severity, Instant)>;
 
 /// The alerts known to a node, collected from the instance `alerts` of the whole mesh. Collection begins when the
 /// integration is first enabled, and includes earlier alerts that other nodes know or still keep.
@@ -165,15 +166,16 @@ fn book_settings(alerting: &Alerting) -> AlertSettings {
 }
 
 /// An alert raised by the node itself.
+#[doc(hidden)]
 #[derive(Debug, Clone)]
-pub(crate) struct OwnAlert {
+pub struct OwnAlert {
     /// Type of the alert, and topic on which it is published.
-    pub(crate) alert_type: String,
+    pub alert_type: String,
     /// The subject of the alert. With the type it forms the key by which repetitions are recognized.
-    pub(crate) subject: String,
-    pub(crate) severity: Severity,
-    pub(crate) message: String,
-    pub(crate) context: Value,
+    pub subject: String,
+    pub severity: Severity,
+    pub message: String,
+    pub context: Value,
 }
 
 impl OwnAlert {
@@ -205,7 +207,7 @@ impl OwnAlert {
     /// Raises the alert if its problem `lasts`, when it becomes more severe, and [once a day](REMIND_AFTER); otherwise
     /// ends it with the message `over`, also if an earlier epoch has raised it. `raised` has the alerts of this epoch.
     /// An alert of another node stays: that node may see what this node does not.
-    pub(crate) fn follow(self, node: &ReportingNode, lasts: bool, raised: &mut Followed, over: &str) {
+    pub fn follow(self, node: &ReportingNode, lasts: bool, raised: &mut Followed, over: &str) {
         let are_collected = node.state.integration.settings.borrow().alerting.enabled;
         if !node.integration().enabled() || (are_collected && !node.state.alerts.is_up_to_date()) {
             return;
@@ -266,6 +268,26 @@ impl ReportingNode {
             .map(|(node, _)| node)
             .filter(|node| !members.has_node(node))
             .collect()
+    }
+
+    /// How long a subscriber or the workers of a group may be away without an alert; zero: for ever.
+    #[doc(hidden)]
+    pub fn absent_after(&self) -> Duration {
+        self.state.integration.settings.borrow().alerting.absent_after
+    }
+
+    /// The subjects of the alerts of a type that are not over, and that this node has raised or a node that is gone.
+    #[doc(hidden)]
+    pub fn subjects_to_end(&self, alert_type: &str) -> Vec<String> {
+        let keys: Vec<String> = {
+            let book = self.state.alerts.book.lock();
+            let of_type = book
+                .ongoing()
+                .filter(|alert| alert.key.split(':').next() == Some(alert_type));
+            of_type.map(|alert| alert.key.to_owned()).collect()
+        };
+        let own = keys.iter().filter(|key| self.state.alerts.may_end(key, self));
+        own.filter_map(|key| Some(key.split_once(':')?.1.to_owned())).collect()
     }
 
     /// The alerts known to this node.

@@ -7,6 +7,8 @@
 
 mod agreement;
 pub mod alerts;
+#[doc(hidden)]
+pub mod audit;
 pub mod emitters;
 mod expiries;
 mod instance_info;
@@ -18,6 +20,7 @@ mod node;
 mod reporters;
 pub mod rules;
 pub mod subscription_health;
+pub mod subsystems;
 mod ticks;
 
 pub use self::instance_info::InstanceInfo;

@@ -25,6 +25,7 @@ use crate::metrics::Metrics;
 use crate::reporters::{self, system};
 use crate::rules::mesh_identity::MeshIdentity;
 use crate::subscription_health::{self, SubscriptionHealthState};
+use crate::subsystems::SubsystemsState;
 
 /// Delay before subscribing again after a subscription was refused or ended.
 pub(crate) const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(1);
@@ -55,6 +56,7 @@ pub(crate) struct State {
     pub(crate) alerts: AlertsState,
     pub(crate) metrics: Metrics,
     pub(crate) health: SubscriptionHealthState,
+    pub(crate) subsystems: SubsystemsState,
     pub(crate) emitter_pools: EmitterPools,
     pub(crate) log_entries: LogEntries,
     pub(crate) published_filters: PublishedFilters,
@@ -80,7 +82,11 @@ impl ReportingNode {
                 integration: IntegrationState::new(settings.clone()),
                 alerts: AlertsState::new(&settings.alerting),
                 metrics: Metrics::new(&settings.thresholds),
-                health: SubscriptionHealthState::new(settings.health_monitoring.rules()),
+                health: SubscriptionHealthState::new(
+                    settings.health_monitoring.rules(),
+                    settings.store_monitoring.clone(),
+                ),
+                subsystems: SubsystemsState::default(),
                 emitter_pools: EmitterPools::default(),
                 log_entries: LogEntries::new(),
                 published_filters: PublishedFilters::default(),
@@ -109,7 +115,10 @@ impl ReportingNode {
             }
         }
         let rules = newer.health_monitoring.rules();
-        if older.health_monitoring.rules() != rules {
+        if older.health_monitoring.rules() != rules || older.store_monitoring != newer.store_monitoring {
+            newer
+                .store_monitoring
+                .clone_into(&mut node.state.health.configured_stores.lock());
             node.state.health.settings.send_replace(rules);
         }
         if older.alerting != newer.alerting {
@@ -214,12 +223,13 @@ impl ReportingNode {
         Ok(id)
     }
 
-    /// Applies a message that this node has published to the node itself, if it is a metric or a log filter. The draft
-    /// has its canonical topic; `seq` is the number of the message.
+    /// Applies a message that this node has published to the node itself, if it is a metric, a log filter or the
+    /// event of a subsystem. The draft has its canonical topic; `seq` is the number of the message.
     #[inline]
     pub fn on_published(node: &Self, instance: Instance, draft: &Draft, seq: u64) {
         match instance {
             Instance::Metrics => node.record_metric(draft),
+            Instance::System => node.record_subsystem(draft),
             Instance::Logging => node.apply_log_filter(draft, seq),
             _ => {}
         }

@@ -14,6 +14,9 @@
 //! - [`alert_book`]: the life cycle of alerts.
 //! - [`breaker`]: a circuit breaker.
 //! - [`subscription_health`]: the health of store subscriptions, from the events that their proxies report.
+//! - [`store_settings`]: the settings by which each store is monitored.
+//! - [`absences`]: named subscribers that have disconnected and stay away.
+//! - [`subsystems`]: which subsystems are ready.
 //! - [`emission`]: whether and how fast events are delivered to a subscription, given its health, and the queue of
 //!   those held back.
 //! - [`log_level`], [`log_record`]: the severity and the parts of a log entry.
@@ -33,12 +36,15 @@ pub mod threshold;
 
 pub mod alert_book;
 
+pub mod absences;
 pub mod breaker;
 pub mod emission;
 pub mod log_filter;
 pub mod log_level;
 pub mod log_record;
 pub mod log_summary;
+pub mod store_settings;
 pub mod subscription_health;
+pub mod subsystems;
 
 mod truncated;

@@ -5,8 +5,10 @@
 //! on `health_summary:{store}`. While the integration is disabled, the health of all subscriptions is unknown, and
 //! their events are emitted normally.
 
+mod absent_subscribers;
 pub mod circuit_breaker;
 mod emission_watch;
+pub(crate) mod published_settings;
 mod state;
 mod summary_duty;
 mod tracking;
@@ -32,6 +34,15 @@ pub(crate) use self::tracking::spawn;
 use crate::integration::{Details, Outcome};
 use crate::node::ReportingNode;
 
+/// The `target` in the metadata of the events about a named subscriber of a listener.
+#[doc(hidden)]
+pub const CLIENT_SESSION: &str = "gateway";
+/// The event that a named subscriber reports when it ends: its health is unknown from then on. `proxy_stopped` would be
+/// wrong, since it counts as a failure and pauses the subscription, and a new session of that name may have started
+/// before the end of the old session is noticed.
+#[doc(hidden)]
+pub const SESSION_ENDED: &str = "proxy_released";
+
 /// Access to the health of store subscriptions: queries, and reports to the mesh. Cheap to clone.
 ///
 /// ```
@@ -50,6 +61,12 @@ impl ReportingNode {
     /// The settings in force for monitoring and protecting subscriptions.
     pub fn health_monitoring(&self) -> HealthMonitoring {
         self.state.integration.settings.borrow().health_monitoring
+    }
+
+    /// The settings in force for the subscriptions of one store.
+    pub fn health_monitoring_of(&self, store: &str) -> HealthMonitoring {
+        let own = self.state.health.health.lock().store_settings.of(store);
+        own.over(self.health_monitoring())
     }
 
     /// The health of store subscriptions.
@@ -78,6 +95,11 @@ impl SubscriptionHealthTracker {
     /// The stores with known subscriptions, by name.
     pub fn stores(&self) -> Vec<Arc<str>> {
         self.state().health.lock().stores()
+    }
+
+    /// The state of every known subscription, with its store and name.
+    pub fn states(&self) -> Vec<(Arc<str>, Arc<str>, HealthState)> {
+        self.state().health.lock().states()
     }
 
     /// The last changes of state, oldest first, at most [`HISTORY`]; of one store, or of all with `None`.

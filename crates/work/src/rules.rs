@@ -25,6 +25,7 @@ mod dead_letter;
 mod done_before;
 mod error;
 mod job;
+mod job_times;
 mod now;
 mod progress;
 mod ring_map;
@@ -44,5 +45,7 @@ pub use self::settings::{
 pub use bellwether_message::dead_letter::DEAD_LETTERS;
 #[doc(inline)]
 pub use bellwether_message::views::GroupFigures;
+
+pub use self::job_times::{JOB_BUCKETS_MS, JobTimes};
 #[doc(inline)]
 pub use bellwether_message::{GroupName, GroupNameError, MAX_GROUP_NAME_BYTES, OrderKey, OrderKeyError};

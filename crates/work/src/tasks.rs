@@ -29,7 +29,7 @@ pub use self::streams::{GroupStates, StreamFeed, StreamPart, Streams};
 pub use self::worker::{Job, Worker};
 use crate::rules::dispatcher::JobRef;
 use crate::rules::frame::Refusal;
-use crate::rules::{Answer, AnswerError, GroupError, GroupFigures, GroupName, GroupSettings, JobId};
+use crate::rules::{Answer, AnswerError, GroupError, GroupFigures, GroupName, GroupSettings, JobId, JobTimes};
 
 /// Target of log records: the module in which programs find work groups. Log filters name it.
 const LOG_TARGET: &str = "bellwether::work";
@@ -48,6 +48,13 @@ impl Groups {
     pub fn figures(&self) -> BTreeMap<GroupName, GroupFigures> {
         let all = self.all().into_iter();
         all.map(|group| (group.name.clone(), group.metrics())).collect()
+    }
+
+    /// How long the jobs have taken that this node has handed out, by group.
+    pub fn job_times(&self) -> BTreeMap<GroupName, JobTimes> {
+        let all = self.all().into_iter();
+        all.map(|group| (group.name.clone(), group.lock().dispatcher.times().clone()))
+            .collect()
     }
 
     /// The sum of the counters of all nodes that answer in time, and the names of the other nodes.

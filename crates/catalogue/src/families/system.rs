@@ -5,8 +5,10 @@ use crate::field::Object;
 use crate::word::words;
 
 words! {
-    /// Change in the life cycle of a system.
+    /// Change in the life cycle of a system. The words `ready`, for a system that can be used, and `failed` have no
+    /// variant: write `SystemEvent::from("ready")`.
     SystemEvent { Starting "starting", Started "started", Stopping "stopping", Stopped "stopped" }
+    + ["ready", "failed"]
 }
 
 messages! {
@@ -28,7 +30,7 @@ messages! {
         }
     }
 
-    /// A system starts or stops.
+    /// A system starts, is ready, fails or stops.
     SystemLifecycle "system_lifecycle_event" in System on "lifecycle" by node {
         required {
             /// What happened.

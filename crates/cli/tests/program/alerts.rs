@@ -132,3 +132,42 @@ fn scripts_use_subscription_health_and_circuit_breakers() {
 
     node.stop();
 }
+
+#[test]
+fn subsystems_are_listed_and_waited_for() {
+    let node = RunningNode::start();
+    let report = |event: &str| {
+        let body = json!({"event": event, "system_name": "db", "version": "1"}).to_string();
+        node.run(&["broadcast", "system_lifecycle", &body]).output();
+    };
+    report("failed");
+    assert!(node.run(&["subsystems"]).output().contains("failed"));
+    node.run(&words("subsystems db cache --wait 100ms"))
+        .expect(1, &["not ready: db, cache"]);
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| node.run(&words("subsystems db --wait 1m --format json")));
+        report("ready");
+        assert_eq!(waiting.join().unwrap().json()["ready"], true);
+    });
+}
+
+#[test]
+fn a_reload_is_on_audit_with_the_old_and_new_values() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let write = |threshold: u32| {
+        let text = format!("[health_monitoring.stores.orders]\nunhealthy_threshold = {threshold}\n");
+        std::fs::write(file.path(), text).unwrap();
+    };
+    write(2);
+    let node = RunningNode::start_with(&["--config", file.path().to_str().unwrap()]);
+    write(7);
+    node.run(&["reload"]).output();
+    let record = node
+        .run(&words("sub audit data_changes --from earliest --count 1 --format json"))
+        .json();
+    let expected = json!({
+        "changed": ["health_monitoring.stores"], "needs_restart": [],
+        "health_monitoring.stores.orders.unhealthy_threshold": [2, 7],
+    });
+    assert_eq!(record["payload"]["changes"], expected);
+}

@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::definition::unit_of;
 use crate::error::ConfigError;
+use crate::integration::store_monitoring::STORES;
 use crate::origin::{Origin, Setting, without_index};
 
 /// Longest text of a setting, in bytes, equal to the longest path in Linux. Longer texts are refused, which keeps
@@ -124,6 +125,8 @@ impl<'a> Entry<'a> {
                 tables(&without_index(&self.path))
             } else if self.path.starts_with("instances") {
                 table("instances.NAME")
+            } else if self.path.starts_with(STORES) {
+                table(&format!("{STORES}.NAME"))
             } else {
                 table(self.key)
             };

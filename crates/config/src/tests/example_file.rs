@@ -49,6 +49,8 @@ fn the_example_states_the_defaults() {
 
     let mut integration = example.integration.clone();
     let threshold = integration.thresholds.pop().unwrap();
+    let store = integration.store_monitoring.remove("orders").unwrap();
+    assert_eq!(store, default.integration.health_monitoring.into());
     assert_eq!(integration, default.integration);
     let settings = |rule: ThresholdRule| (rule.sustained, rule.hysteresis);
     let default = ThresholdRule::new("a", "a", ThresholdKind::Max);

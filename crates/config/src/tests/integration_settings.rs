@@ -88,3 +88,36 @@ fn settings_made_in_code_are_validated_as_well() {
         settings.thresholds.push(unnamed);
     });
 }
+
+#[test]
+fn a_store_has_its_own_health_settings_and_otherwise_those_of_all_stores() {
+    let resolve = |text: &str| Config::resolve(file(text)?);
+    let text =
+        "[health_monitoring]\nopen_ms = 700\n[health_monitoring.stores.\"eu.orders\"]\ncheck_interval_ms = \"2s\"\n";
+    let config = resolve(text).unwrap();
+    let settings = &config.integration;
+    let own = settings.store_monitoring["eu.orders"].over(settings.health_monitoring);
+    assert_eq!((own.check_interval.as_millis(), own.open_for.as_millis()), (2_000, 700));
+    assert_eq!(resolve(&config.to_toml()).unwrap().integration, config.integration);
+    let without = resolve("[health_monitoring]\nopen_ms = 700").unwrap();
+    assert_eq!(without.changes(&config).live, ["health_monitoring.stores"]);
+
+    for (text, expected) in [
+        (
+            "[health_monitoring.stores.a]\nunhealthy_threshold = 0",
+            "health_monitoring.stores.a.unhealthy_threshold",
+        ),
+        (
+            "[health_monitoring.stores.a]\nenabeld = true",
+            "health_monitoring.stores.a.enabled",
+        ),
+        ("[health_monitoring.stores.\"a:b\"]", "one level of a topic"),
+        (
+            "[health_monitoring.stores]\nenabled = true",
+            "health_monitoring.stores.NAME",
+        ),
+    ] {
+        let err = resolve(text).unwrap_err().to_string();
+        assert!(err.contains(expected), "{err}");
+    }
+}

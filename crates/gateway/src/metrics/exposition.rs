@@ -2,6 +2,7 @@
 
 use std::borrow::Borrow;
 use std::fmt::{Display, Write};
+use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
 
@@ -92,6 +93,25 @@ impl Exposition {
     /// Writes metrics that have one sample each.
     pub(super) fn singles<T>(&mut self, metrics: &[Metric<T>], of: &T) {
         self.table(metrics, &[(String::new(), of)]);
+    }
+
+    /// Writes the samples of one histogram. `at_most` has the count for each of the ends, and then the count of all.
+    pub(super) fn histogram(
+        &mut self,
+        name: &str,
+        labels: &str,
+        ends_ms: &[u64],
+        at_most: impl IntoIterator<Item = u64>,
+        sum: Duration,
+    ) {
+        let ends = ends_ms.iter().map(|end| format!("{:?}", *end as f64 / 1000.0));
+        let mut count = 0;
+        for (end, at_most) in ends.chain(["+Inf".to_owned()]).zip(at_most) {
+            self.line(format_args!("{name}_bucket{{{labels},le=\"{end}\"}} {at_most}"));
+            count = at_most;
+        }
+        self.sample(&format!("{name}_sum"), labels, sum.as_secs_f64());
+        self.sample(&format!("{name}_count"), labels, count);
     }
 
     /// Writes the description of a family. Its samples must follow.

@@ -105,14 +105,8 @@ fn write_latencies(node: &Node, instances: &[InstanceInfo], out: &mut Exposition
     let help =
         "Time from publishing, by the publisher's clock, to delivery by a local subscription, by this node's clock.";
     out.describe(name, "histogram", help);
-    let [bucket, sum, count] = ["bucket", "sum", "count"].map(|part| format!("{name}_{part}"));
     for info in instances {
         let counts = node.counters(info.instance).latency.counts();
-        let ends = LATENCY_BUCKETS_MS.map(|end| format!("{:?}", end as f64 / 1000.0));
-        for (end, at_most) in ends.iter().map(String::as_str).chain(["+Inf"]).zip(counts.at_most) {
-            out.sample(&bucket, &format!("{},le=\"{end}\"", label(info)), at_most);
-        }
-        out.sample(&sum, &label(info), counts.sum.as_secs_f64());
-        out.sample(&count, &label(info), counts.at_most.last().copied().unwrap_or_default());
+        out.histogram(name, &label(info), &LATENCY_BUCKETS_MS, counts.at_most, counts.sum);
     }
 }

@@ -1,9 +1,16 @@
-//! Reports of programs and nodes about themselves: the number of alerts, and the last value of each metric.
+//! Reports of programs and nodes about themselves: alerts, the health of subscriptions, circuit breakers, and the
+//! last value of each metric.
+
+use std::collections::BTreeMap;
 
 use bellwether::catalogue::severity::Severity;
+use bellwether::subscription_health::{BreakerState, HealthState};
 use bellwether::{AlertState, Gauge, GaugeKind, Node};
 
 use super::exposition::Exposition;
+
+/// Maximum number of subscriptions with a series of their own. Healthy subscriptions are left out first.
+const MAX_SUBSCRIPTIONS: usize = 1_024;
 
 /// For each kind of metric: name and description of its family, and the labels for the name and the component.
 const GAUGES: [(GaugeKind, &str, &str, &[&str]); 4] = [
@@ -35,6 +42,8 @@ const GAUGES: [(GaugeKind, &str, &str, &[&str]); 4] = [
 
 pub(super) fn write_reports(node: &Node, out: &mut Exposition) {
     write_alerts(node, out);
+    write_subscriptions(node, out);
+    write_breakers(node, out);
     // At most 4,096 samples. A counter has the number of metrics that did not fit.
     write_gauges(&node.gauges(), out);
     let help = "Metrics not kept because the maximum number of series was reached.";
@@ -59,6 +68,67 @@ fn write_alerts(node: &Node, out: &mut Exposition) {
     });
     let help = "Alerts of the mesh that this node remembers, by state and severity.";
     out.family("bellwether_alerts", help, samples);
+}
+
+fn write_subscriptions(node: &Node, out: &mut Exposition) {
+    let mut states = node.subscription_health().states();
+    let mut stores: BTreeMap<&str, Vec<HealthState>> = BTreeMap::new();
+    for (store, _, state) in &states {
+        stores.entry(store).or_default().push(*state);
+    }
+    let samples = stores.iter().flat_map(|(store, states)| {
+        HealthState::ALL.map(|state| {
+            let count = states.iter().filter(|of| **of == state).count();
+            (format!("store=\"{}\",state=\"{state}\"", escaped(store)), count)
+        })
+    });
+    out.family(
+        "bellwether_store_subscriptions",
+        "Subscriptions of a store in the whole mesh, by health.",
+        samples,
+    );
+    states.sort_by_key(|(.., state)| *state == HealthState::Healthy);
+    let samples = states.iter().take(MAX_SUBSCRIPTIONS).map(|(store, name, state)| {
+        let labels = format!("store=\"{}\",subscription=\"{}\"", escaped(store), escaped(name));
+        (labels, u8::from(*state == HealthState::Healthy))
+    });
+    out.family(
+        "bellwether_subscription_healthy",
+        "Whether a subscription of the mesh is healthy.",
+        samples,
+    );
+}
+
+fn write_breakers(node: &Node, out: &mut Exposition) {
+    let breakers = node.circuit_breakers();
+    let label = |service: &str, name: &str, value: &str| format!("service=\"{}\",{name}=\"{value}\"", escaped(service));
+    let samples = breakers.iter().flat_map(|breaker| {
+        BreakerState::ALL.map(|state| {
+            (
+                label(&breaker.service, "state", state.name()),
+                u8::from(breaker.state == state),
+            )
+        })
+    });
+    out.family(
+        "bellwether_circuit_breaker_state",
+        "Whether a circuit breaker of this node is in this state.",
+        samples,
+    );
+    let samples = breakers.iter().flat_map(|breaker| {
+        let calls = &breaker.statistics;
+        [
+            ("successful", calls.successful),
+            ("failed", calls.failed),
+            ("refused", calls.refused),
+        ]
+        .map(|(outcome, count)| (label(&breaker.service, "outcome", outcome), count))
+    });
+    out.family(
+        "bellwether_circuit_breaker_calls_total",
+        "Calls through a circuit breaker of this node.",
+        samples,
+    );
 }
 
 fn write_gauges(gauges: &[Gauge], out: &mut Exposition) {

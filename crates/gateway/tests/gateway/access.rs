@@ -6,7 +6,6 @@ use bellwether::{Instance, Timestamp};
 use bellwether_access::{Access, Claims, Grant, Policy, TokenId, TokenKeys};
 use bellwether_message::KeyRing;
 use bellwether_tests::Lines;
-use bellwether_tests::embedded::{next_json, subscribe};
 use bellwether_tests::table::rows;
 use serde_json::json;
 
@@ -361,65 +360,6 @@ async fn every_way_to_read_or_change_state_checks_permissions() {
             }
         }
     }
-}
-
-#[tokio::test]
-async fn changes_are_on_audit_with_the_name_of_the_client() {
-    let server = server(Policy::closed()).await;
-    let mut audit = subscribe(&server.node, Instance::Audit, "*").await;
-    let may = Grant {
-        look: true,
-        administer: true,
-        ..grant(&["logging:*"], &[])
-    };
-    let mut client = server.client_with(&may).await;
-    let filter = r#"{"filter_id":"quiet","filter_type":"level","filter_value":"debug","action":"exclude"}"#;
-    let set_filter = format!("POST /v1/messages/logging/LogFilter {filter}");
-    for (request, expected) in [
-        (
-            r#"PUT /v1/groups/mail {"instance":"events","patterns":["a"]}"#,
-            ["work_group", "mail", "create"],
-        ),
-        (
-            r#"POST /v1/groups/mail/rewind {"begin":"now"}"#,
-            ["work_group", "mail", "rewind"],
-        ),
-        ("DELETE /v1/groups/mail", ["work_group", "mail", "delete"]),
-        (
-            r#"PUT /v1/streams/orders {"instance":"events","patterns":["a"]}"#,
-            ["stream", "orders", "create"],
-        ),
-        ("POST /v1/streams/orders/move?to=a", ["stream", "orders", "move"]),
-        ("DELETE /v1/streams/orders/messages", ["stream", "orders", "purge"]),
-        ("DELETE /v1/streams/orders", ["stream", "orders", "delete"]),
-        ("PUT /v1/kv/settings", ["bucket", "settings", "create"]),
-        ("DELETE /v1/kv/settings", ["bucket", "settings", "delete"]),
-        (
-            r#"PUT /v1/thresholds/x {"metric_name":"m","kind":"max","warning":1}"#,
-            ["threshold", "x", "update"],
-        ),
-        ("DELETE /v1/thresholds/x", ["threshold", "x", "delete"]),
-        (
-            r#"PUT /v1/catalogue/events/paid {"schema":{}}"#,
-            ["event_type", "paid", "update"],
-        ),
-        ("DELETE /v1/catalogue/events/paid", ["event_type", "paid", "delete"]),
-        (set_filter.as_str(), ["log_filter", "quiet", "create"]),
-        (
-            r#"PUT /v1/integration {"enabled":false}"#,
-            ["integration", "a", "disable"],
-        ),
-    ] {
-        let answer = client.call(request).await;
-        assert!(answer.status.is_success(), "{request}: {answer:?}");
-        let (_, change) = next_json(&mut audit).await;
-        let fields = ["resource_type", "resource_id", "action"].map(|field| change[field].as_str().unwrap());
-        assert_eq!(fields, expected, "{request}");
-        assert_eq!(change["user_id"], "web", "{request}");
-    }
-    let filters = client.get("/v1/log_filters").await.json();
-    assert_eq!(filters[0]["filter_id"], "quiet", "{filters}");
-    assert_eq!(filters[0]["action"], "exclude", "{filters}");
 }
 
 #[tokio::test]

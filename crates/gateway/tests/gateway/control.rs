@@ -89,3 +89,15 @@ async fn an_embedded_node_cannot_be_reloaded_or_stopped() {
     }
     assert_eq!(client.get("/v1/stopping").await.json()["stage"], "running");
 }
+
+#[tokio::test]
+async fn a_node_that_refuses_to_leave_has_not_forgotten_its_members() {
+    let (server, requests, _stage) = controlled().await;
+    let members = server.node.data_dir().join("members.json");
+    std::fs::write(&members, "{}").unwrap();
+    drop(requests);
+    let refused = server.client().await.post("/v1/leave?forget=true", "", "").await;
+    refused.expect_error("503 stopping", "stopping");
+    assert!(members.exists());
+    assert_eq!(server.published(bellwether::Instance::Audit), 0);
+}

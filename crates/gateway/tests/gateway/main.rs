@@ -8,6 +8,7 @@ mod websocket;
 
 mod access;
 mod alerts;
+mod audit;
 mod batch;
 mod bodies;
 mod broadcast;
@@ -37,6 +38,7 @@ mod socket;
 mod socket_access;
 mod streams;
 mod subscribe;
+mod subsystems;
 mod thresholds;
 mod trace_context;
 mod typed_publish;

@@ -228,3 +228,68 @@ async fn the_outcome_of_a_call_reaches_the_circuit_breaker_that_has_permitted_it
     let unknown = b.call("POST /v1/circuit_breakers/fax/reset").await;
     unknown.expect_error("404 unknown_subscription", "no circuit breaker");
 }
+
+#[tokio::test]
+async fn a_named_subscriber_that_stays_away_has_an_alert_until_it_is_back() {
+    let server = TestServer::configured(|config| {
+        config.integration.enabled = true;
+        config.integration.health_monitoring.check_interval = Duration::from_millis(100);
+        config.integration.alerting.absent_after = Duration::from_millis(300);
+    })
+    .await;
+    let (alerts, query) = (server.node.alerts(), "pattern=events/t&session=billing&store=main");
+    let _stays = server.subscribe("pattern=events/t&session=shipping&store=main").await;
+    drop(server.subscribe(query).await);
+    until("the alert is raised", || {
+        alerts.is_raised("subscriber_absent:main:billing")
+    })
+    .await;
+    assert_eq!(
+        alerts
+            .open()
+            .iter()
+            .filter(|alert| alert.key.starts_with("subscriber_"))
+            .count(),
+        1
+    );
+    let _back = server.subscribe(query).await;
+    until("the alert is over", || {
+        !alerts.is_raised("subscriber_absent:main:billing")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn health_breakers_and_the_time_of_jobs_are_in_the_metrics() {
+    let server = monitored_server().await;
+    let mut client = server.client().await;
+    let _named = server.subscribe("pattern=events/t&session=shipping&store=main").await;
+    report(&server, HealthEvent::ProxyCrashed, Emission::Paused).await;
+    let breaker = server.node.circuit_breaker("ra\"tes", server.node.breaker_options());
+    (0..5).for_each(|_| breaker.failure());
+    client
+        .call(r#"PUT /v1/groups/mail {"instance":"events","patterns":["m"]}"#)
+        .await;
+    server.publish(Instance::Events, "m", "one");
+    let job = client.call("POST /v1/work/mail/take?wait=20").await.json()[0]["job"].take();
+    client
+        .call(&format!(
+            "POST /v1/work/mail/answer {}",
+            json!({"op": "done", "job": job})
+        ))
+        .await;
+    let metrics = client.get("/metrics").await.body;
+    for line in [
+        r#"bellwether_store_subscriptions{store="main",state="failed"} 1"#,
+        r#"bellwether_store_subscriptions{store="main",state="degraded"} 0"#,
+        r#"bellwether_subscription_healthy{store="main",subscription="billing"} 0"#,
+        r#"bellwether_subscription_healthy{store="main",subscription="shipping"} 1"#,
+        r#"bellwether_circuit_breaker_state{service="ra\"tes",state="open"} 1"#,
+        r#"bellwether_circuit_breaker_state{service="ra\"tes",state="closed"} 0"#,
+        r#"bellwether_circuit_breaker_calls_total{service="ra\"tes",outcome="failed"} 5"#,
+        r#"bellwether_group_job_seconds_bucket{group="mail",le="1800.0"} 1"#,
+        r#"bellwether_group_job_seconds_count{group="mail"} 1"#,
+    ] {
+        assert!(metrics.lines().any(|known| known == line), "{line} in {metrics}");
+    }
+}

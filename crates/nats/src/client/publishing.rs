@@ -132,15 +132,16 @@ impl Client {
             draft = marked;
         }
         let node = &self.server.node;
+        let change = node.change_by(instance, draft);
         let published = match newest_seen {
             Some(seen) => node.publish_after(instance, draft, seen),
             None => node.publish_once(instance, draft, Attempt::default()),
         };
-        if instance == Instance::Logging
+        if let Some(change) = change
             && published.as_ref().is_ok_and(|published| !published.is_duplicate)
             && let Some(session) = &self.session
         {
-            node.audit_log_filter(draft, session.caller().name());
+            node.audit(session.caller().name(), *change);
         }
         let PublishedOnce { id, is_duplicate } = match published {
             Ok(published) => published,

@@ -6,7 +6,7 @@ mod stream_consumer;
 
 use std::sync::Arc;
 
-use bellwether::catalogue::families::audit::DataChange;
+use bellwether::audit::Change;
 use bellwether::streams::{StreamError, StreamName};
 use bellwether::{Envelope, Node, ReplayFrom, Timestamp};
 use bellwether_access::Session;
@@ -36,6 +36,9 @@ const PAGE: usize = 256;
 const NAMES_PAGE: usize = 1024;
 /// The time that clients read as "none".
 pub(super) const NEVER: &str = "0001-01-01T00:00:00Z";
+
+/// Type of the resource on `audit`.
+pub(super) const STREAM: &str = "stream";
 
 /// A request of one client.
 pub(crate) struct Call {
@@ -182,18 +185,17 @@ impl Call {
         }
     }
 
-    /// Records on `audit` what the client has done to a stream with a home, and tells subscribers of advisories.
-    pub(in crate::jetstream) fn audit(&self, stream: &StreamName, action: &str) {
-        self.audit_changes(stream, action, Map::new());
+    /// Records on `audit` what the client has done.
+    pub(in crate::jetstream) fn audit(&self, change: Change) {
+        self.server.node.audit(self.session.caller().name(), change);
     }
 
-    /// Like [`audit`](Self::audit), with the fields of the configuration that have changed.
-    pub(in crate::jetstream) fn audit_changes(&self, stream: &StreamName, action: &str, changes: Map<String, Value>) {
-        let by = self.session.caller().name();
-        let mut change = DataChange::new(by, "stream", stream.as_str(), action);
-        change.changes = changes;
-        self.server.node.audit(&change);
-        self.server.advise_stream(stream.as_str(), action);
+    /// Records that the client has created, changed or deleted a stream with a home, and tells subscribers of advisories.
+    /// `before` and `after` are its configurations, or `null`.
+    pub(in crate::jetstream) fn audit_stream(&self, stream: &StreamName, before: &Value, after: &Value) {
+        let change = Change::between(STREAM, stream.as_str(), before, after);
+        self.server.advise_stream(stream.as_str(), change.action());
+        self.audit(change);
     }
 
     fn stream(&self) -> Result<Stream, ApiError> {
@@ -269,6 +271,7 @@ impl Call {
         }
         let is_update = self.request.kind == Kind::StreamUpdate;
         self.server.definitions().check_stream(&config, instance, is_update)?;
+        let before = json!(self.stream().ok().map(|stream| stream.config));
         if config.storage != StreamStorage::Memory
             && let Err(err) = self.server.node.keep_on_disk(instance).await
             && config.storage == StreamStorage::File
@@ -281,6 +284,10 @@ impl Call {
             .server
             .change_definitions(|definitions| definitions.set_stream(config, instance, is_update, Timestamp::now()))?;
         let stream = self.stream()?;
+        if is_new || is_update {
+            let before = if is_new { &Value::Null } else { &before };
+            self.audit(Change::between(STREAM, stream.name(), before, &json!(stream.config)));
+        }
         if is_update {
             self.update_patterns(&stream);
         }
@@ -333,15 +340,17 @@ impl Call {
             of_stream.map(|consumer| consumer.name.clone()).collect()
         };
         if let Some(home) = &stream.home {
+            let before = json!(self.server.home_config(home).ok().map(|config| config.into_json()));
             let is_deleted = self.server.node.streams().delete(home).await;
             if !is_deleted.map_err(ApiError::of_stream)? {
                 return Err(ApiError::STREAM_NOT_FOUND);
             }
-            self.audit(home, "delete");
+            self.audit_stream(home, &before, &Value::Null);
         }
         if stream.created.is_some() || stream.home.is_some() {
             for name in consumers {
-                self.server.delete_consumer(&stream, &name);
+                self.server
+                    .delete_consumer(&stream, &name, self.session.caller().name());
             }
         }
         if stream.home.is_some() {
@@ -349,6 +358,12 @@ impl Call {
         }
         self.server
             .change_definitions(|definitions| definitions.delete_stream(stream.name(), Timestamp::now()))?;
+        self.audit(Change::between(
+            STREAM,
+            stream.name(),
+            &json!(stream.config),
+            &Value::Null,
+        ));
         Ok(json!({"success": true}))
     }
 }

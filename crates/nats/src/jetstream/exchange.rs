@@ -156,7 +156,7 @@ async fn delete_unused(server: &ServerContext) {
             }
             tracing::debug!(stream = %key.0, consumer = %key.1, "deleted an unused NATS consumer");
             match server.stream(&key.0) {
-                Ok(stream) => server.delete_consumer(&stream, &key.1),
+                Ok(stream) => server.delete_consumer(&stream, &key.1, server.node.id().as_str()),
                 // Its group has gone with it.
                 Err(_) => {
                     server.change_definitions(|known| known.delete_consumer(&key.0, &key.1, Timestamp::now()));

@@ -1,6 +1,7 @@
 //! Streams and consumers, as JetStream clients use them.
 
 mod adopting;
+mod audit;
 mod batches;
 mod consumers;
 mod limits;

@@ -189,6 +189,8 @@ impl Node {
             .spawn("report former names", stored_names::report(node.clone()));
         node.supervisor()
             .spawn("report lost work", work::report_losses(node.clone()));
+        node.supervisor()
+            .spawn_forever("report absent workers", work::report_absent_workers(node.clone()));
         storage::delete_when_captured(&node);
         let publishing = snapshot::publish_on_request(node.clone());
         node.supervisor().spawn_forever("publish snapshots", publishing);

@@ -16,6 +16,7 @@ mod later;
 mod log_bridge;
 mod lost_socket;
 mod membership;
+mod monitoring;
 mod processes;
 mod publishing;
 mod queue_groups;

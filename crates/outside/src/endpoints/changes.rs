@@ -1,11 +1,12 @@
 //! Changes to endpoints by clients, on all nodes.
 
 use bellwether::Timestamp;
+use bellwether::audit::Change;
 use bellwether::work::{GroupBegin, GroupError};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::{Endpoints, Inner};
-use crate::reports::{Problem, audit};
+use crate::reports::{ENDPOINT, Problem, change_of_definition, change_of_switch};
 use crate::rules::address::{self, AddressError, Reach};
 use crate::rules::endpoint::{EndpointError, MAX_ENDPOINTS};
 use crate::rules::health::{Health, Switch};
@@ -56,7 +57,9 @@ impl Endpoints {
         }
         inner.shared.set(&keys::definition(name), &endpoint);
         webhook::delete_groups(&inner.node, name, Some(&endpoint));
-        audit(&inner.node, name, if is_new { "create" } else { "update" }, by);
+        inner
+            .node
+            .audit(by, change_of_definition(name, existing, Some(&endpoint)));
         inner.store().await.map(|()| is_new)
     }
 
@@ -72,6 +75,7 @@ impl Endpoints {
         if is_configured && !inner.defined().contains_key(name) {
             return Err(ChangeError::OfConfiguration(name.clone()));
         }
+        let change = change_of_definition(name, inner.defined().get(name), None);
         inner.shared.remove(&keys::definition(name));
         // A configuration may have got an endpoint with the same name since.
         if !is_configured {
@@ -79,7 +83,7 @@ impl Endpoints {
             inner.forget(name);
             webhook::delete_groups(&inner.node, name, None);
         }
-        audit(&inner.node, name, "delete", by);
+        inner.node.audit(by, change);
         inner.store().await
     }
 
@@ -90,16 +94,12 @@ impl Endpoints {
     pub async fn switch(&self, name: &EndpointName, switch: Switch, by: &str) -> Result<(), ChangeError> {
         let inner = &self.inner;
         inner.check_known(name)?;
-        let action = match switch {
-            Switch::Active => "enable",
-            Switch::Paused { .. } => "pause",
-            Switch::Disabled { .. } => "disable",
-        };
+        let change = change_of_switch(name, inner.shared.get(&keys::switch(name)), &switch);
         if switch == Switch::Active {
             inner.end_alerts(name, "is enabled again");
         }
         inner.shared.set(&keys::switch(name), &switch);
-        audit(&inner.node, name, action, by);
+        inner.node.audit(by, change);
         inner.store().await
     }
 
@@ -117,7 +117,10 @@ impl Endpoints {
         for group in &groups {
             inner.node.rewind_group(group, GroupBegin::Time(from))?;
         }
-        audit(&inner.node, name, "send_again", by);
+        inner.node.audit(
+            by,
+            Change::new(ENDPOINT, name.as_str(), "send_again").details(json!({"from": from})),
+        );
         Ok(())
     }
 }

@@ -152,7 +152,8 @@ impl ReportingNode {
         name: impl Into<String>,
         selector: impl Into<String>,
     ) -> EmitterSettings {
-        let monitoring = self.health_monitoring();
+        let store = store.into();
+        let monitoring = self.health_monitoring_of(&store);
         let mut settings = EmitterSettings::new(store, subscription, name, selector);
         settings.breaker = monitoring.breaker();
         settings.emission.throttle_per_second = monitoring.throttle_per_second;

@@ -1,7 +1,6 @@
 //! Typed messages, which are checked and completed before they are published.
 
 use bellwether_broker::PublishError;
-use bellwether_catalogue::families::audit::DataChange;
 use bellwether_catalogue::families::logging::LogFilter;
 use bellwether_catalogue::{Addressed, BroadcastError, Message, MessageType, Stamp};
 use bellwether_message::{Draft, MessageId, NodeId, Topic};
@@ -60,17 +59,6 @@ impl ReportingNode {
     ) -> Result<MessageId, PublishTypedError> {
         let draft = self.draft_payload(message_type, payload, topic)?;
         Ok(self.publish(message_type.instance, &draft)?)
-    }
-
-    /// Records on `audit` who has changed something, even while the integration is disabled.
-    #[doc(hidden)]
-    pub fn audit(&self, change: &DataChange) {
-        if let Err(err) = self.publish_typed(change, None) {
-            tracing::warn!(
-                %err, by = %change.user_id, resource = %change.resource_type, id = %change.resource_id,
-                action = %change.action, "a change is missing on `audit`"
-            );
-        }
     }
 
     /// Validates a typed message given as JSON and fills in missing fields, but does not publish it.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bellwether_broker::Delivery;
 use bellwether_catalogue::Message;
-use bellwether_catalogue::families::audit::DataChange;
 use bellwether_catalogue::families::logging::{LogFilter, LogFilterAction};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_catalogue::word::Word;
@@ -18,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::agreement;
+use crate::audit::Change;
 use crate::integration::PublishTypedError;
 use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
 use crate::rules::alert_book::Moment;
@@ -101,25 +101,30 @@ impl ReportingNode {
         in_force.iter().map(fields_of).collect()
     }
 
-    /// Records on `audit` who has published a log filter, if a message in `logging` is one.
-    #[doc(hidden)]
-    pub fn audit_log_filter(&self, draft: &Draft, by: &str) {
+    /// The change that a message in `logging` is about to make, if it is a log filter.
+    pub(crate) fn change_of_log_filter(&self, draft: &Draft) -> Option<Change> {
         if draft.event != LogFilter::TYPE.tag
             || canonical_topic(Instance::Logging, &draft.topic).as_str() != LogFilter::TYPE.topic
         {
-            return;
+            return None;
         }
-        if let Ok(rule) = read(&draft.payload)
-            && rule.check().is_ok()
-        {
-            let action = if rule.enabled { "create" } else { "delete" };
-            let change = DataChange::new(by, "log_filter", rule.id.as_str(), action);
-            let at = Moment {
-                time_ms: self.now().as_millis(),
-                seq: 0,
-            };
-            self.audit(&change.changes(fields_of(&PublishedFilter { at, rule })));
-        }
+        let rule = read(&draft.payload).ok().filter(|rule| rule.check().is_ok())?;
+        let previous = self
+            .log_filters()
+            .into_iter()
+            .find(|known| known["filter_id"] == rule.id.as_str());
+        let action = match (rule.enabled, &previous) {
+            (false, _) => "delete",
+            (true, Some(_)) => "update",
+            (true, None) => "create",
+        };
+        let at = Moment {
+            time_ms: self.now().as_millis(),
+            seq: 0,
+        };
+        // Programs read the new values in `changes` as they are, so the old values are not paired with them.
+        let change = Change::new("log_filter", rule.id.as_str(), action).details(json!({"previous": previous}));
+        Some(change.fields(fields_of(&PublishedFilter { at, rule })))
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::node::ReportingNode;
 
 /// Name of the system in the messages.
-const SYSTEM: &str = "bellwether";
+pub(crate) const SYSTEM: &str = "bellwether";
 
 /// Reports `starting`, and once the node has joined, `started` with its configuration. Reports `started` again each
 /// time the integration is enabled later, for consumers that missed it.

@@ -35,6 +35,7 @@ use bellwether_message::{Digest, Timestamp, named};
 use self::entry::Entry;
 use self::observation::check_names;
 use crate::rules::emission::Emission;
+use crate::rules::store_settings::StoreSettings;
 
 pub use bellwether_config::HealthSettings;
 
@@ -53,6 +54,8 @@ const EVICTION_BATCH: usize = 256;
 #[derive(Debug)]
 pub struct SubscriptionHealth {
     settings: HealthSettings,
+    /// The stores that differ from `settings`.
+    pub(crate) store_settings: StoreSettings,
     stores: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Entry>>,
     checked_at: Option<Duration>,
     summary_due: Duration,
@@ -72,10 +75,25 @@ impl SubscriptionHealth {
     pub fn new(settings: HealthSettings, now: Duration) -> Self {
         Self {
             settings,
+            store_settings: StoreSettings::default(),
             stores: BTreeMap::new(),
             checked_at: None,
             summary_due: now.saturating_add(settings.summary_interval),
         }
+    }
+
+    /// The settings by which a store is monitored.
+    pub fn settings_of(&self, store: &str) -> HealthSettings {
+        self.store_settings.of(store).over_rules(self.settings)
+    }
+
+    /// The shortest check interval of any store.
+    pub fn check_interval(&self) -> Duration {
+        let of_stores = self
+            .store_settings
+            .all()
+            .map(|store| store.over_rules(self.settings).check_interval);
+        of_stores.fold(self.settings.check_interval, Duration::min)
     }
 
     /// Records an event. Returns the change of state, if there is one. Does nothing if [`HealthSettings::enabled`] is
@@ -86,10 +104,11 @@ impl SubscriptionHealth {
     /// A name is empty or too long. Nothing has changed then.
     pub fn observe(&mut self, observation: Observation<'_>, now: Duration) -> Result<Option<PastChange>, ObserveError> {
         check_names(observation.store, observation.subscription)?;
-        if !self.settings.enabled {
+        let settings = self.settings_of(observation.store);
+        if !settings.enabled {
             return Ok(None);
         }
-        let threshold = self.settings.unhealthy_threshold;
+        let threshold = settings.unhealthy_threshold;
         let entry = self.entry_mut(observation.store, observation.subscription);
         let from = entry.health.status;
         entry.apply(&observation, threshold, now);
@@ -118,7 +137,7 @@ impl SubscriptionHealth {
     pub fn learn(&mut self, shared: SharedHealth, now: Duration) -> bool {
         let is_expired = Duration::from_millis(shared.ms_ago) >= self.settings.expire_after;
         let known = self.entry(&shared.store, &shared.subscription);
-        if !self.settings.enabled
+        if !self.settings_of(&shared.store).enabled
             || is_expired
             || check_names(&shared.store, &shared.subscription).is_err()
             || known.is_some_and(|entry| !entry.is_older_than(&shared))
@@ -149,15 +168,17 @@ impl SubscriptionHealth {
     /// `at` is the wall-clock time.
     pub fn tick(&mut self, at: Timestamp, now: Duration) -> CheckOutcome {
         let mut outcome = CheckOutcome::default();
-        let is_early = |checked| now.saturating_sub(checked) < self.settings.check_interval;
+        let is_early = |checked| now.saturating_sub(checked) < self.check_interval();
         if self.checked_at.is_some_and(is_early) {
             return outcome;
         }
         self.checked_at = Some(now);
-        let (expire_after, limit) = (self.settings.expire_after, self.settings.silence_limit());
+        self.store_settings.expire(now);
         self.stores.retain(|store, entries| {
-            let before = entries.len();
-            entries.retain(|_, entry| entry.silent_for(now) < expire_after);
+            let settings = self.store_settings.of(store).over_rules(self.settings);
+            let (before, limit) = (entries.len(), settings.silence_limit());
+            // A subscription must not stay paused by a state that is no longer updated.
+            entries.retain(|_, entry| settings.enabled && entry.silent_for(now) < settings.expire_after);
             outcome.expired += before - entries.len();
             for (subscription, entry) in entries.iter_mut() {
                 let from = limit.and_then(|limit| entry.mark_silent(limit, now));
@@ -213,6 +234,14 @@ impl SubscriptionHealth {
         entries
             .map(|entries| entries.keys().cloned().collect())
             .unwrap_or_default()
+    }
+
+    /// The state of every subscription, with its store and name.
+    pub fn states(&self) -> Vec<(Arc<str>, Arc<str>, HealthState)> {
+        let entries = self.entries();
+        entries
+            .map(|(store, name, entry)| (store.clone(), name.clone(), entry.health.status))
+            .collect()
     }
 
     /// The known stores, sorted by name.

@@ -1,14 +1,16 @@
 //! State of the subscription health, kept while the node runs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use bellwether_config::StoreMonitoring;
 use bellwether_lock::Mutex;
 use bellwether_message::Timestamp;
 use tokio::sync::watch;
 
 use super::circuit_breaker::Breakers;
 use crate::rules::emission::Emission;
+use crate::rules::store_settings::StoreSettings;
 use crate::rules::subscription_health::{
     HealthSettings, Observation, ObserveError, PastChange, SharedHealth, StoreSummary, SubscriptionHealth,
 };
@@ -24,6 +26,8 @@ pub(crate) struct SubscriptionHealthState {
     /// The last [`HISTORY`] changes, oldest first.
     history: Mutex<VecDeque<PastChange>>,
     pub(crate) settings: watch::Sender<HealthSettings>,
+    /// Takes effect at the next reset.
+    pub(crate) configured_stores: Mutex<BTreeMap<String, StoreMonitoring>>,
     /// Incremented when the emission to any subscription changes. One counter serves all watches: each reads its own
     /// subscription again, and no state per watch is needed.
     pub(super) emissions: watch::Sender<u64>,
@@ -31,14 +35,17 @@ pub(crate) struct SubscriptionHealthState {
 }
 
 impl SubscriptionHealthState {
-    pub(crate) fn new(settings: HealthSettings) -> Self {
-        Self {
+    pub(crate) fn new(settings: HealthSettings, stores: BTreeMap<String, StoreMonitoring>) -> Self {
+        let state = Self {
+            configured_stores: Mutex::new(stores),
             health: Mutex::new(SubscriptionHealth::new(settings, Duration::ZERO)),
             history: Mutex::default(),
             settings: watch::Sender::new(settings),
             emissions: watch::Sender::new(0),
             breakers: Breakers::default(),
-        }
+        };
+        state.reset(Duration::ZERO);
+        state
     }
 
     /// Applies an event. Returns the change of state, and the emission if that has changed.
@@ -100,7 +107,9 @@ impl SubscriptionHealthState {
 
     /// Discards all state. It is rebuilt from the messages that the nodes still keep.
     pub(crate) fn reset(&self, now: Duration) {
-        *self.health.lock() = SubscriptionHealth::new(*self.settings.borrow(), now);
+        let mut health = SubscriptionHealth::new(*self.settings.borrow(), now);
+        health.store_settings = StoreSettings::new(self.configured_stores.lock().clone());
+        *self.health.lock() = health;
         self.history.lock().clear();
         self.notify_watches();
     }
@@ -131,7 +140,7 @@ mod tests {
 
     #[test]
     fn the_oldest_change_is_dropped_and_stores_are_separate() {
-        let state = SubscriptionHealthState::new(HealthSettings::default());
+        let state = SubscriptionHealthState::new(HealthSettings::default(), BTreeMap::new());
         for number in 0..=HISTORY {
             let name = number.to_string();
             let observation = Observation {

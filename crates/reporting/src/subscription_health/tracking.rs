@@ -14,17 +14,25 @@ use bellwether_message::{Envelope, Instance, Severity};
 use serde_json::json;
 
 use super::summary_duty::SummaryDuty;
+use super::{absent_subscribers, published_settings};
 use crate::alerts::OwnAlert;
 use crate::living_members::LivingMembers;
 use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
+use crate::rules::absences::Absences;
 use crate::rules::log_level::LogLevel;
 use crate::rules::subscription_health::{
     HealthEvent, HealthSettings, HealthState, Observation, PastChange, StoreSummary,
 };
 use crate::ticks::every;
 
-/// Health events on the topics of subscriptions and of stores, and the summaries of other nodes.
-const TOPICS: [&str; 3] = ["subscription_health:*", "+:health", "health_summary:+"];
+/// Health events on the topics of subscriptions and of stores, the summaries of other nodes, and published settings.
+const TOPICS: [&str; 5] = [
+    "subscription_health:*",
+    "+:health",
+    "health_summary:+",
+    published_settings::TOPIC,
+    "health_monitoring:+",
+];
 /// Metadata fields that may contain the reason of an event, in order of preference.
 const REASON_KEYS: [&str; 3] = ["error", "crash_reason", "reason"];
 /// Minimum interval between two checks, whatever the settings are.
@@ -55,7 +63,14 @@ async fn run(node: ReportingNode) {
 }
 
 async fn listen(node: &ReportingNode, settings: HealthSettings) {
-    if !settings.enabled {
+    let has_enabled_store = node
+        .state
+        .health
+        .configured_stores
+        .lock()
+        .values()
+        .any(|store| store.enabled == Some(true));
+    if !settings.enabled && !has_enabled_store {
         return std::future::pending().await;
     }
     // Events from before the start count if they would not have expired yet.
@@ -66,6 +81,7 @@ async fn listen(node: &ReportingNode, settings: HealthSettings) {
             settings,
             summary_duty: SummaryDuty::default(),
             duplicates: DuplicateFilter::default(),
+            absences: Absences::default(),
             is_live: false,
             changes: BTreeMap::new(),
         };
@@ -79,6 +95,7 @@ struct Listener<'a> {
     settings: HealthSettings,
     summary_duty: SummaryDuty,
     duplicates: DuplicateFilter,
+    absences: Absences,
     /// Whether the replay has ended. Replayed changes are logged only at debug level.
     is_live: bool,
     /// The last change of each subscription by an event that was published on this node, until the alerts follow it.
@@ -87,11 +104,16 @@ struct Listener<'a> {
 
 impl Listener<'_> {
     async fn run(mut self, mut subscription: Subscription) {
-        let period = self.settings.check_interval.min(self.settings.summary_interval);
-        let mut ticks = every(period.max(MIN_PERIOD));
+        let mut ticks = every(self.period());
         loop {
             tokio::select! {
                 delivery = subscription.next() => match delivery {
+                    Some(Delivery::Message(envelope)) if envelope.head().event == published_settings::EVENT => {
+                        published_settings::apply(self.node, &envelope);
+                        if self.period() != ticks.period() {
+                            ticks = every(self.period());
+                        }
+                    }
                     Some(Delivery::Message(envelope)) => self.on_message(&envelope),
                     Some(Delivery::Live(_)) => {
                         self.is_live = true;
@@ -104,6 +126,11 @@ impl Listener<'_> {
                 _ = ticks.tick() => self.tick(),
             }
         }
+    }
+
+    fn period(&self) -> Duration {
+        let check_interval = self.node.state.health.health.lock().check_interval();
+        check_interval.min(self.settings.summary_interval).max(MIN_PERIOD)
     }
 
     fn on_message(&mut self, envelope: &Envelope) {
@@ -134,6 +161,8 @@ impl Listener<'_> {
         {
             return;
         }
+        let is_own = self.is_live && envelope.source() == self.node.broker().source();
+        absent_subscribers::on_event(self.node, &mut self.absences, &report, envelope.source(), is_own);
         let event = HealthEvent::from_name(report.event_type.as_str());
         let observation = Observation {
             store: &report.store_id,
@@ -201,6 +230,9 @@ impl Listener<'_> {
         let (changes, summaries) = self.node.state.health.tick(self.node.now(), now);
         for change in changes {
             self.log(&change);
+        }
+        if self.is_live {
+            absent_subscribers::tick(self.node, &mut self.absences);
         }
         if summaries.is_empty() {
             return;

@@ -31,6 +31,7 @@ pub use self::outcomes::Outcome;
 pub use self::removing::{Removal, Removals};
 use crate::rules::ahead::Ahead;
 use crate::rules::done_before::DoneBefore;
+use crate::rules::job_times::JobTimes;
 use crate::rules::progress::Progress;
 use crate::rules::record::{Changes, Delivered};
 use crate::rules::ring_map::RingMap;
@@ -93,6 +94,7 @@ pub struct Dispatcher {
     /// Matching messages that are not read yet.
     ahead: Ahead,
     counts: GroupFigures,
+    times: JobTimes,
     /// Numbers of the messages of a stream that are done since the last call. `None` if nobody asks for them.
     finished: Option<Ranges>,
     /// Highest number that was handed out of a stream, and the number of deliveries.
@@ -134,7 +136,11 @@ enum Stage {
     /// An earlier job with the same key is not done.
     Behind,
     /// A node has it for its workers.
-    HandedOut { to: Arc<Source>, until: Duration },
+    HandedOut {
+        to: Arc<Source>,
+        since: Duration,
+        until: Duration,
+    },
     /// The job is handed out again at this time.
     Delayed { until: Duration },
     /// The message is to be published as a dead letter.
@@ -173,6 +179,7 @@ impl Dispatcher {
             own: Segment::default(),
             ahead: Ahead::default(),
             counts: GroupFigures::default(),
+            times: JobTimes::default(),
             finished: None,
             handed_out_last: 0,
             deliveries: 0,
@@ -275,6 +282,11 @@ impl Dispatcher {
             metrics.progress = Some(progress);
         }
         metrics
+    }
+
+    /// How long the jobs have taken.
+    pub fn times(&self) -> &JobTimes {
+        &self.times
     }
 
     /// The oldest message that is not done, among those that were read.

@@ -5,7 +5,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 const TABLE: &str = include_str!("../../../PROMISES.md");
-const PROMISES: usize = 126;
+const PROMISES: usize = 138;
 
 /// The cells of the table rows for features.
 fn rows() -> Vec<Vec<&'static str>> {

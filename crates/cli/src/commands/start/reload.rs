@@ -2,12 +2,12 @@
 //! restart.
 
 use anyhow::Context;
-use bellwether::catalogue::families::audit::DataChange;
+use bellwether::audit::Change;
 use bellwether::{Config, Node};
 use bellwether_gateway::Reloaded;
 use bellwether_message::Timestamp;
 use bellwether_outside::Endpoints;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use super::certificate_watch::CertificateWatch;
 use super::files::{Files, ListenerTls};
@@ -51,6 +51,7 @@ impl Reloader {
     pub(super) async fn reload(&mut self, by: &str) -> Result<Reloaded, String> {
         self.systemd.reloading();
         let read = self.read().await;
+        let before = shown_settings(&self.current);
         let reloaded = read
             .and_then(|new_config| self.apply(new_config))
             .map_err(|err| format!("{err:#}"));
@@ -60,9 +61,10 @@ impl Reloader {
                 let Reloaded {
                     changed, needs_restart, ..
                 } = reloaded;
-                let change = DataChange::new(by, "configuration", self.node.id().as_str(), "reload");
-                let changes = json!({"changed": changed, "needs_restart": needs_restart});
-                self.node.audit(&change.changes(changes));
+                let change = Change::new("configuration", self.node.id().as_str(), "reload");
+                let change = change.fields(json!({"changed": changed, "needs_restart": needs_restart}));
+                self.node
+                    .audit(by, change.values(&before, &shown_settings(&self.current)));
                 let (changed, needs_restart) = (changed.join(" "), needs_restart.join(" "));
                 let unchanged = reloaded.unchanged;
                 tracing::info!(by, changed, needs_restart, unchanged, "configuration reloaded");
@@ -171,6 +173,24 @@ impl Reloader {
         }
         Ok(())
     }
+}
+
+/// The settings as `config show` prints them, which is without secrets, by dotted key. A list of tables is one setting.
+fn shown_settings(config: &Config) -> Value {
+    let mut settings = Map::new();
+    let mut tables = vec![(
+        String::new(),
+        config.to_toml().parse::<toml::Table>().unwrap_or_default(),
+    )];
+    while let Some((prefix, table)) = tables.pop() {
+        for (key, value) in table {
+            match value {
+                toml::Value::Table(inner) => tables.push((format!("{prefix}{key}."), inner)),
+                value => drop(settings.insert(format!("{prefix}{key}"), json!(value))),
+            }
+        }
+    }
+    settings.into()
 }
 
 impl NewConfig {

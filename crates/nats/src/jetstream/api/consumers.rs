@@ -1,6 +1,7 @@
 //! Requests about consumers.
 
 use bellwether::Timestamp;
+use bellwether::audit::Change;
 use bellwether::streams::{StreamName, WhenDone};
 use bellwether::work::{GroupBegin, GroupFigures, GroupName, GroupSettings};
 use bellwether_delivery::may_receive_all;
@@ -15,6 +16,7 @@ use crate::jetstream::error::ApiError;
 use crate::jetstream::sequence::sequence;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::survey::{Selection, newest};
+use crate::server_context::WORK_GROUP;
 use crate::subject_pattern::overlap;
 
 impl Call {
@@ -142,7 +144,7 @@ impl Call {
             }
             _ => {}
         }
-        let is_known = known.is_some();
+        let (is_known, before) = (known.is_some(), self.server.consumer_settings(&stream, &name));
         node.set_group(&group, settings.clone())
             .map_err(|err| ApiError::consumer_config(err.to_string()))?;
         config.complete(&name, Some(&settings));
@@ -161,8 +163,15 @@ impl Call {
             node.delete_group(&group);
         }
         set?;
+        self.audit_consumer(&stream, &name, &before);
         self.consumer_info(&GroupConsumer::find(&self.server, stream.name(), &name)?)
             .await
+    }
+
+    fn audit_consumer(&self, stream: &Stream, name: &str, before: &Value) {
+        if let Some(change) = self.server.change_of_consumer(stream, name, before) {
+            self.audit(change);
+        }
     }
 
     /// Fails if a stream is a queue, and the consumer would take messages of another one.
@@ -201,10 +210,12 @@ impl Call {
             let Some(mut settings) = self.server.node.group(&found.group) else {
                 continue;
             };
+            let before = self.server.consumer_settings(stream, &found.consumer.name);
             settings.patterns = stream.patterns();
             if let Err(err) = self.server.node.set_group(&found.group, settings) {
                 tracing::warn!(%err, group = %found.group, "a consumer of a NATS client does not get the new subjects of its stream");
             }
+            self.audit_consumer(stream, &found.consumer.name, &before);
         }
     }
 
@@ -243,8 +254,11 @@ impl Call {
         let mut settings = node.group(&found.group).ok_or(ApiError::CONSUMER_NOT_FOUND)?;
         settings.paused_until = until.filter(|until| *until > Timestamp::now());
         let pause = pause(settings.paused_until);
+        let StreamConsumer { stream, name, .. } = &found.consumer;
+        let before = self.server.consumer_settings(stream, name);
         node.set_group(&found.group, settings)
             .map_err(|err| ApiError::consumer_config(err.to_string()))?;
+        self.audit_consumer(stream, name, &before);
         Ok(Value::Object(pause))
     }
 
@@ -278,11 +292,14 @@ impl Call {
             _ => return Err(refused("with this deliver_policy, leave out seq")),
         };
         let mut settings = node.group(&found.group).ok_or(ApiError::CONSUMER_NOT_FOUND)?;
+        let change = Change::new(WORK_GROUP, found.group.as_str(), "rewind").details(json!({"begin": after + 1}));
+        let change = change.values(&json!({"after": settings.after}), &json!({"after": after}));
         settings.after = Some(after);
         let reset = node
             .set_group(&found.group, settings)
             .and_then(|_| node.rewind_group(&found.group, GroupBegin::Earliest));
         reset.map_err(|err| refused(&err.to_string()))?;
+        self.audit(change);
         let mut info = self.consumer_info(&found).await?;
         if let Value::Object(info) = &mut info {
             info.insert("reset_seq".to_owned(), (after + 1).into());
@@ -297,7 +314,7 @@ impl Call {
             return Err(ApiError::denied(why + ": delete it with `bellwether groups`"));
         }
         let StreamConsumer { stream, name, .. } = &found.consumer;
-        self.server.delete_consumer(stream, name);
+        self.server.delete_consumer(stream, name, self.session.caller().name());
         Ok(json!({"success": true}))
     }
 }

@@ -1,15 +1,16 @@
 //! Requests about streams with a home and their messages.
 
 use bellwether::Pattern;
+use bellwether::audit::Change;
 use bellwether::streams::{
     ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings,
 };
-use bellwether_delivery::{changed_fields, may_receive_all, may_receive_stored};
+use bellwether_delivery::{may_receive_all, may_receive_stored};
 use serde_json::{Map, Value, json};
 
 use super::config::HomeConfig;
 use super::reading::PAGE;
-use crate::jetstream::api::{Call, read, text};
+use crate::jetstream::api::{Call, STREAM, read, text};
 use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::stream::Stream;
@@ -77,10 +78,8 @@ impl Call {
                         err => ApiError::not_set(&err),
                     })?;
                 let config_of = |info: &StreamInfo| HomeConfig::of(info).into_json();
-                let both = known.as_ref().zip(streams.get(&name));
-                let changes = both.map(|(before, after)| changed_fields(&config_of(before), &config_of(&after)));
-                let action = if set.is_new { "create" } else { "update" };
-                self.audit_changes(&name, action, changes.unwrap_or_default());
+                let [before, after] = [&known, &streams.get(&name)].map(|info| json!(info.as_ref().map(config_of)));
+                self.audit_stream(&name, &before, &after);
                 set.is_new
             }
         };
@@ -170,7 +169,8 @@ impl Call {
                 .await
                 .map_err(ApiError::not_purged)?;
         }
-        self.audit(name, "purge");
+        let details = json!({"filter": text(&request, "filter"), "before": before, "keep": keep, "purged": purged});
+        self.audit(Change::new(STREAM, name.as_str(), "purge").details(details));
         Ok(json!({"success": true, "purged": purged}))
     }
 
@@ -208,7 +208,7 @@ impl Call {
         let removed = self.server.node.streams().remove_message(name, number).await;
         match removed.map_err(ApiError::not_purged)? {
             true => {
-                self.audit(name, "purge");
+                self.audit(Change::new(STREAM, name.as_str(), "purge").details(json!({"number": number, "purged": 1})));
                 Ok(json!({"success": true}))
             }
             false => Err(ApiError::MESSAGE_NOT_FOUND),

@@ -15,7 +15,7 @@ use super::{ONE, asking};
 use crate::test_server::TestServer;
 
 /// A node with the stream `ORDERS`, as release 0.1 has stored it. The message `early` is older than the stream.
-async fn with_view() -> TestServer {
+pub(super) async fn with_view() -> TestServer {
     let lab = Lab::default();
     let node = lab.start("a", &[]).await;
     let early = node.publish(

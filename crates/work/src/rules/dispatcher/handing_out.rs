@@ -114,7 +114,11 @@ impl Dispatcher {
         let deliveries = self.jobs.get(&place).map_or(0, |job| job.deliveries);
         let until = self.begin_ack_wait(deliveries, now);
         if let Some(job) = self.jobs.get_mut(&place) {
-            job.stage = Stage::HandedOut { to: to.clone(), until };
+            job.stage = Stage::HandedOut {
+                to: to.clone(),
+                since: now.elapsed,
+                until,
+            };
             self.handed_out += 1;
             if let Some(changes) = &mut self.changes {
                 match is_planted(Planted::JobDoneWhenHandedOut) {

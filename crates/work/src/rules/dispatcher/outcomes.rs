@@ -39,12 +39,12 @@ impl Dispatcher {
     pub fn on_outcome(&mut self, job: JobRef, outcome: Outcome, now: Now) -> bool {
         let place = job.place;
         if outcome == Outcome::DoneThrough {
-            return self.on_done_through(place);
+            return self.on_done_through(place, now);
         }
         if self.restored.contains_key(&place) {
             return self.on_early_outcome(job, &outcome);
         }
-        let Some((until, is_done)) = self.answered_in_time(job) else {
+        let Some((since, until, is_done)) = self.answered_in_time(job) else {
             return outcome == Outcome::Answered(Answer::Done) && self.on_late_done(job);
         };
         self.due.remove(&(until, place));
@@ -53,6 +53,9 @@ impl Dispatcher {
             return true;
         }
         self.handed_out -= 1;
+        if let Outcome::Answered(_) = outcome {
+            self.times.record(now.elapsed.saturating_sub(since));
+        }
         if outcome == Outcome::Answered(Answer::Done) {
             self.take_removal(place);
         }
@@ -92,13 +95,16 @@ impl Dispatcher {
 
     /// All jobs up to a place that were handed out are done, also if the time for an answer is over. Returns whether there
     /// were any.
-    fn on_done_through(&mut self, last: Place) -> bool {
+    fn on_done_through(&mut self, last: Place, now: Now) -> bool {
         let jobs = self.jobs.iter().take_while(|(place, _)| *place <= last);
         let done = jobs.filter(|(_, job)| job.deliveries > 0 && !matches!(job.stage, Stage::Dead { .. }));
         let done: Vec<Place> = done.map(|(place, _)| place).collect();
         for place in &done {
             match self.jobs.get(place).map(|job| &job.stage) {
-                Some(Stage::HandedOut { .. }) => self.handed_out -= 1,
+                Some(Stage::HandedOut { since, .. }) => {
+                    self.times.record(now.elapsed.saturating_sub(*since));
+                    self.handed_out -= 1;
+                }
                 _ => self.withdraw(*place),
             }
             self.finish(*place);
@@ -179,13 +185,13 @@ impl Dispatcher {
         }
     }
 
-    /// If the job is handed out and this is the present delivery: the time for an answer, and whether the job is done
-    /// already.
-    fn answered_in_time(&self, job: JobRef) -> Option<(Duration, bool)> {
+    /// If the job is handed out and this is the present delivery: since when, the end of its time for an answer, and
+    /// whether the job is done already.
+    fn answered_in_time(&self, job: JobRef) -> Option<(Duration, Duration, bool)> {
         let known = self.jobs.get(&job.place);
         let known = known.filter(|known| known.deliveries == job.delivery)?;
         match known.stage {
-            Stage::HandedOut { until, .. } => Some((until, known.is_done)),
+            Stage::HandedOut { since, until, .. } => Some((since, until, known.is_done)),
             _ => None,
         }
     }
@@ -207,7 +213,8 @@ impl Dispatcher {
             self.due.pop_first();
             let Some(job) = self.jobs.get_mut(&place) else { continue };
             match job.stage {
-                Stage::HandedOut { .. } => {
+                Stage::HandedOut { since, .. } => {
+                    self.times.record(now.elapsed.saturating_sub(since));
                     job.late = job.deliveries;
                     let is_done = job.is_done;
                     self.handed_out -= 1;

@@ -384,3 +384,27 @@ fn an_answer_for_all_before_it_counts_after_its_time() {
     let left: Vec<u64> = hand_out(&mut dispatcher, "b").iter().map(|job| job.place.seq).collect();
     assert_eq!(left, [3, 4]);
 }
+
+#[test]
+fn a_job_takes_the_time_until_its_answer_or_the_end_of_its_time() {
+    let (mut feed, mut dispatcher) = (Feed::new(), dispatcher(None));
+    let at = |ms| Now {
+        elapsed: Duration::from_millis(ms),
+        ..NOW
+    };
+    for topic in ["jobs:1", "jobs:2", "jobs:3", "jobs:4"] {
+        dispatcher.on_read(&[feed.message(topic)], NOW);
+    }
+    let jobs = hand_out(&mut dispatcher, "b");
+    dispatcher.on_outcome(jobs[0], Outcome::Answered(Answer::Done), at(5));
+    dispatcher.on_outcome(jobs[1], Outcome::Answered(Answer::Working), at(6));
+    dispatcher.on_outcome(jobs[1], retry(Duration::from_secs(999), ""), at(700));
+    dispatcher.on_outcome(jobs[2], Outcome::Unseen, at(800));
+    dispatcher.tick(at(60_000));
+    let times = dispatcher.times();
+    assert_eq!(
+        Vec::from_iter(times.at_most()),
+        [0, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3]
+    );
+    assert_eq!(times.sum(), Duration::from_millis(60_705));
+}
