@@ -62,6 +62,11 @@ impl NodeOptions {
         self.node.connect().await
     }
 
+    /// A client that connects at its first request.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        self.node.client()
+    }
+
     /// Connects to the node for a call whose answer may take up to `timeout`.
     pub(crate) async fn connect_with_timeout(&self, timeout: Duration) -> Result<Client, Failure> {
         self.node.connect_with_timeout(timeout).await

@@ -98,6 +98,12 @@ impl ConnectOptions {
         Ok(self.target()?.connect().await?)
     }
 
+    /// A client that connects at its first request.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        let target = self.target()?;
+        Ok(target.options().client(target.node())?)
+    }
+
     /// Connects to the node for a call whose answer may take up to `timeout`.
     pub(crate) async fn connect_with_timeout(&self, timeout: Duration) -> Result<Client, Failure> {
         let target = self.target()?;

@@ -26,7 +26,7 @@ list_routes! {
     /// ?state 'open'|'acknowledged'|'cleared'|'all' - default: open
     /// 200 Alert[] - the alerts in this state
     /// Alert = {alert_id key severity title source node reporter: text, context: object, raised_at last_seen: time,
-    ///   nodes: {node: text, recovered: boolean, context: object}[],
+    ///   nodes: {node title: text, recovered: boolean, context: object}[],
     ///   count: count, state: 'open'|'acknowledged'|'cleared', level: 'level1'|'level2'|'level3',
     ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean}
     GET "/v1/alerts" alerts = list;

@@ -7,8 +7,9 @@ mod call;
 
 use axum::body::Body;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
-use bellwether::{MessageId, Sent};
+use bellwether::{Headers, MessageId, Sent};
 use bellwether_delivery::{Reason, Refusal};
 use serde::de::{IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -22,6 +23,7 @@ use crate::publication::sent_json;
 use crate::request::{InPath, path_parameters};
 use crate::response::json;
 use crate::routes::list_routes;
+use crate::trace_context::TraceContext;
 
 /// Maximum number of calls in a batch. Larger batches are refused as a whole.
 const BATCH_CALLS: usize = 10_000;
@@ -51,13 +53,16 @@ pub(crate) async fn broadcast(
     State(api): State<Api>,
     client: Client,
     path: InPath,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
     let helper = path_parameters(path)?;
     let helper = call::helper(&helper)?;
     let body = read_within(body, CALL_BYTES).await?;
     let (arguments, numbers) = parse_exact_json(&body)?;
-    let sent = execute(&api, &client, || HelperCall::parse(helper, arguments, numbers))?;
+    let sent = execute(&api, &client, &headers, || {
+        HelperCall::parse(helper, arguments, numbers)
+    })?;
     if let Sent::Published(id) = &sent {
         api.node.stored(id).await?;
     }
@@ -84,7 +89,12 @@ struct Failure {
 }
 
 /// Makes many calls. A failed call does not stop the others. If the client disconnects, the batch ends.
-pub(crate) async fn batch(State(api): State<Api>, client: Client, body: Body) -> Result<Response, Refusal> {
+pub(crate) async fn batch(
+    State(api): State<Api>,
+    client: Client,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
     let body = read_within(body, BATCH_BYTES).await?;
     let calls: Calls<'_> = parse_json(&body)?;
     if calls.count > BATCH_CALLS {
@@ -102,7 +112,7 @@ pub(crate) async fn batch(State(api): State<Api>, client: Client, body: Body) ->
         if index % TURN_CALLS == TURN_CALLS - 1 {
             tokio::task::yield_now().await;
         }
-        match execute(&api, &client, || HelperCall::parse_item(item)) {
+        match execute(&api, &client, &headers, || HelperCall::parse_item(item)) {
             Ok(sent) => {
                 answer.success += 1;
                 if let Sent::Published(id) = sent {
@@ -126,13 +136,22 @@ pub(crate) async fn batch(State(api): State<Api>, client: Client, body: Body) ->
     Ok(json(&answer))
 }
 
-fn execute(api: &Api, client: &Client, call: impl FnOnce() -> Result<HelperCall, Refusal>) -> Result<Sent, Refusal> {
+fn execute(
+    api: &Api,
+    client: &Client,
+    request: &HeaderMap,
+    call: impl FnOnce() -> Result<HelperCall, Refusal>,
+) -> Result<Sent, Refusal> {
     let integration = api.node.integration();
     if !integration.enabled() {
         return Ok(Sent::Disabled);
     }
     let call = call()?;
-    let mut integration = integration.with_long_numbers(call.numbers.clone());
+    let mut headers = Headers::default();
+    TraceContext::of(request).apply_to(&mut headers);
+    let mut integration = integration
+        .with_long_numbers(call.numbers.clone())
+        .with_headers(headers);
     if let Some(topic) = call.topic {
         integration = integration.on_topic(topic);
     }

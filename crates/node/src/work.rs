@@ -114,6 +114,12 @@ impl Node {
         self.groups_state().figures()
     }
 
+    /// Whether a worker has connected to a group, at any node, since this node started.
+    #[doc(hidden)]
+    pub fn has_had_worker(&self, name: &GroupName) -> bool {
+        self.groups_state().has_had_worker(name)
+    }
+
     /// How long the jobs have taken that this node has handed out, by group.
     pub fn job_times(&self) -> BTreeMap<GroupName, JobTimes> {
         self.groups_state().job_times()

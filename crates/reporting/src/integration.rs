@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bellwether_broker::PublishError;
 use bellwether_catalogue::{Broadcast, LongNumbers, Message, NodeName, Options};
-use bellwether_message::{Draft, Instance, MessageId, NodeId, Topic};
+use bellwether_message::{Draft, Headers, Instance, MessageId, NodeId, Topic};
 use serde::Serialize;
 
 pub use self::broadcasts::{BatchCounts, Details};
@@ -36,6 +36,7 @@ pub struct Integration {
     node: ReportingNode,
     options: Options,
     numbers: LongNumbers,
+    headers: Headers,
 }
 
 /// Status of the integration. Serialized, it is the response to `GET /v1/integration`.
@@ -69,6 +70,7 @@ impl ReportingNode {
             node: self.clone(),
             options: Options::default(),
             numbers: LongNumbers::default(),
+            headers: Headers::default(),
         }
     }
 }
@@ -85,6 +87,13 @@ impl Integration {
     #[must_use]
     pub fn about_node(mut self, node: impl Into<NodeName>) -> Self {
         self.options.node = Some(node.into());
+        self
+    }
+
+    /// Gives the broadcasts these headers, such as the trace context of their caller.
+    #[must_use]
+    pub fn with_headers(mut self, headers: Headers) -> Self {
+        self.headers = headers;
         self
     }
 
@@ -165,6 +174,9 @@ impl Integration {
         let addressed = broadcast.addressed(&self.options, &self.node.stamp())?;
         let mut draft = self.node.draft(&addressed)?;
         self.numbers.restore_payload(&mut draft);
+        if draft.headers.is_empty() {
+            draft.headers.clone_from(&self.headers);
+        }
         Ok((addressed.instance(), draft))
     }
 

@@ -17,9 +17,9 @@ use crate::agreement;
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
 use crate::reporters::system::SYSTEM;
+use crate::rules::subsystems::SubsystemBook;
 #[doc(inline)]
-pub use crate::rules::subsystems::Subsystem;
-use crate::rules::subsystems::{MAX_NAME_BYTES, SubsystemBook};
+pub use crate::rules::subsystems::{MAX_NAME_BYTES, Subsystem};
 
 /// Interval at which a wait looks whether the node of a ready subsystem has come back.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

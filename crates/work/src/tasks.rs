@@ -50,6 +50,11 @@ impl Groups {
         all.map(|group| (group.name.clone(), group.metrics())).collect()
     }
 
+    /// Whether a worker has connected to a group, at any node, since this node started the group.
+    pub fn has_had_worker(&self, name: &GroupName) -> bool {
+        self.get(name).is_ok_and(|group| group.lock().has_had_worker)
+    }
+
     /// How long the jobs have taken that this node has handed out, by group.
     pub fn job_times(&self) -> BTreeMap<GroupName, JobTimes> {
         let all = self.all().into_iter();

@@ -118,7 +118,11 @@ impl Acknowledge {
             let alert = printable(&self.alert_id);
             return answer.print_as(format_args!("published; this node does not know {alert} yet"));
         }
-        answer.print_row(COLUMNS)
+        answer.print(|| {
+            let mut row: Value = answer.parse()?;
+            show_all_nodes(&mut row);
+            print_table(COLUMNS, &[row])
+        })
     }
 
     /// The name of the acknowledger. `user` is the value of `$USER`.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use bellwether_client::{ConnectError, Path};
+use bellwether_client::Path;
 use clap::Args;
 use serde::Deserialize;
 use tokio::time::sleep;
@@ -43,15 +43,9 @@ impl Subsystems {
         block_on(async {
             let (began, wait) = (Instant::now(), self.wait.unwrap_or_default());
             let left = || wait.saturating_sub(began.elapsed());
+            // A service may start before the node of its host.
+            let client = self.node.client()?;
             loop {
-                // A service may start before the node of its host.
-                let client = match self.node.connect().await {
-                    Err(failure) if may_heal(&failure) && !left().is_zero() => {
-                        sleep(RETRY_AFTER).await;
-                        continue;
-                    }
-                    client => client?,
-                };
                 let mut query = Path::new("/v1/subsystems").query();
                 if !self.names.is_empty() {
                     query.add("names", &self.names.join(","));
@@ -77,14 +71,6 @@ impl Subsystems {
             }
         })
     }
-}
-
-/// Whether a connection may succeed once the node is there.
-fn may_heal(failure: &Failure) -> bool {
-    let Failure::Failed { error, .. } = failure else {
-        return false;
-    };
-    matches!(error.downcast_ref(), Some(ConnectError::Call { source }) if source.may_heal())
 }
 
 fn name(text: &str) -> Result<String, String> {

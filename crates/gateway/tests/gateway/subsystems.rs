@@ -35,6 +35,8 @@ async fn a_request_waits_until_its_subsystems_are_ready() {
         GET /v1/subsystems?names=a&wait=31 | 400 bad_query | up to 30
     ";
     waiter.expect_errors(refused).await;
+    let too_long = waiter.get(&format!("/v1/subsystems?names={}", "x".repeat(129))).await;
+    too_long.expect_error("400 bad_query", "at most 128 bytes");
     let mut other = server.client_with(&grant(&["events:*"], &[])).await;
     assert_eq!(other.get("/v1/subsystems").await.status, 403);
 }

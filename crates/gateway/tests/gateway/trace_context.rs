@@ -83,4 +83,14 @@ async fn the_context_of_a_request_applies_to_each_message_without_its_own() {
     let health = r#"{"node":"db-1","status":"healthy"}"#;
     post("/v1/messages/health/node_health_updated", &[], health.to_owned()).await;
     assert_eq!(next_context(&mut messages, &mut events).await, of_request);
+
+    let enabled = server
+        .client()
+        .await
+        .call(r#"PUT /v1/integration {"enabled":true}"#)
+        .await;
+    assert_eq!(enabled.status, 200, "{enabled:?}");
+    let update = json!({"component": "store", "status": "healthy"});
+    post("/v1/broadcast/health_update", &[], update.to_string()).await;
+    assert_eq!(next_context(&mut messages, &mut events).await, of_request);
 }

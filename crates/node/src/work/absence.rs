@@ -90,7 +90,7 @@ async fn check(node: &Node, watched: &mut BTreeMap<GroupName, Watched>, raised: 
         let (Ok((figures, _)), Some(seen)) = (figures, watched.get_mut(&group)) else {
             continue;
         };
-        seen.had_worker |= is_worked_on(&figures) || figures.acknowledged > 0;
+        seen.had_worker |= figures.acknowledged > 0 || node.has_had_worker(&group);
         if is_worked_on(&figures) || figures.pending == 0 {
             seen.idle_since = None;
             continue;

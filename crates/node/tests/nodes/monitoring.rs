@@ -114,6 +114,28 @@ async fn jobs_without_a_worker_raise_an_alert_until_a_worker_is_back_or_the_grou
 }
 
 #[tokio::test]
+async fn the_loss_of_a_worker_that_never_had_a_job_is_an_error() {
+    let lab = Lab::default();
+    let [a, b, _c] = three(&lab, |settings| {
+        settings.alerting.absent_after = Duration::from_millis(600)
+    })
+    .await;
+    let idle = GroupName::new("idle").unwrap();
+    a.set_group(&idle, GroupSettings::new(Instance::Events, [pattern("idle")]))
+        .unwrap();
+    until("b knows the group", || b.group(&idle).is_some()).await;
+    let worker = b.work(&idle).unwrap();
+    until("a knows of the worker", || a.has_had_worker(&idle)).await;
+    drop(worker);
+    a.publish(Instance::Events, &draft("idle", "x")).unwrap();
+    until("the alert is an error", || {
+        let mut open = a.alerts().open().into_iter();
+        open.any(|alert| alert.key == "workers_absent:idle" && alert.requires_ack)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_store_is_monitored_by_its_configured_or_published_settings_on_every_node() {
     let lab = Lab::default();
     let settings = |json: &str| serde_json::from_str::<StoreMonitoring>(json).unwrap();

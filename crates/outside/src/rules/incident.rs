@@ -146,7 +146,8 @@ fn incident_of<'a>(alert: &AlertView, node: &AffectedNode, incidents: &[&'a Inci
     };
     let covers = |incident: &&&Incident| {
         let is_acknowledged = incident.acknowledged_by.is_some();
-        let is_raised_again = has_other_id(incident) && is_acknowledged && alert.state == AlertState::Open;
+        let is_new = has_other_id(incident) || node.relapse_ms.is_some();
+        let is_raised_again = is_new && is_acknowledged && alert.state == AlertState::Open;
         is_about_node(incident) && incident.severity >= alert.severity && !is_raised_again
     };
     let covering = incidents.iter().filter(covers);
@@ -155,10 +156,12 @@ fn incident_of<'a>(alert: &AlertView, node: &AffectedNode, incidents: &[&'a Inci
 
 fn triggered(alert: &AlertView, node: &AffectedNode, is_further: bool) -> Notice {
     let mut id = alert.alert_id.clone();
-    if is_further {
+    let has_suffix = is_further || node.relapse_ms.is_some();
+    if has_suffix {
         // Not the name itself: PagerDuty takes ids of up to 255 characters.
         let mut digest = Digest::default();
         digest.text(&node.node);
+        digest.number(node.relapse_ms.unwrap_or_default().unsigned_abs());
         id += &format!("-{:016x}", digest.value());
     }
     let text = |text: &str| shortened(text, MAX_TEXT_BYTES).to_owned();
@@ -166,10 +169,10 @@ fn triggered(alert: &AlertView, node: &AffectedNode, is_further: bool) -> Notice
         event: Event::Trigger,
         incident: Incident {
             id,
-            of_alert: is_further.then(|| alert.alert_id.clone()),
+            of_alert: has_suffix.then(|| alert.alert_id.clone()),
             key: alert.key.clone(),
             severity: alert.severity,
-            title: text(&alert.title),
+            title: text(if is_further { &node.title } else { &alert.title }),
             source: text(&alert.source),
             node: text(&node.node),
             context: node.context.clone(),
@@ -307,6 +310,26 @@ mod tests {
             RULE,
         );
         assert_eq!(over, ["resolve 1".to_owned(), format!("resolve {}", further.id)]);
+    }
+
+    #[test]
+    fn a_node_that_fails_again_after_an_acknowledgement_is_a_new_incident() {
+        let mut both = alert("1", Severity::Error, AlertState::Open);
+        both.nodes = vec![affected("a", false), affected("b", false)];
+        both.nodes[1].title = "failed on b".to_owned();
+        let mut known = Vec::new();
+        send(&[both.clone()], &mut known, RULE);
+        assert_eq!(known[1].title, "failed on b");
+        known
+            .iter_mut()
+            .for_each(|incident| incident.acknowledged_by = Some("ops".to_owned()));
+        both.nodes[0].relapse_ms = Some(5);
+        let sent = send(&[both.clone()], &mut known, RULE);
+        assert!(
+            sent[0].starts_with("trigger 1-") && sent[1..] == ["resolve 1"],
+            "{sent:?}"
+        );
+        assert!(due(&[both], &known, RULE).is_empty());
     }
 
     #[test]

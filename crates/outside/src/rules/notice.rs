@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use bellwether_config::endpoint::Secret;
 use bellwether_config::endpoint::{Endpoint, Kind};
 
-use crate::rules::incident::{Event, Notice};
+use crate::rules::incident::{Event, Incident, Notice};
 use crate::rules::received::name_in;
 
 /// How often Alertmanager is sent an alert that is not over.
@@ -103,9 +103,17 @@ fn slack(Notice { event, incident }: &Notice) -> String {
         }
         Event::Acknowledge => {
             let by = incident.acknowledged_by.as_deref().unwrap_or("an unknown person");
-            format!("👀 {title}\nAcknowledged by {}", plain(by))
+            format!("👀 {title}{}\nAcknowledged by {}", further_node(incident), plain(by))
         }
-        Event::Resolve => format!("🟢 {title}\nThe problem is over."),
+        Event::Resolve => format!("🟢 {title}{}\nThe problem is over.", further_node(incident)),
+    }
+}
+
+/// Tells the incidents of one alert apart, which may have the same title.
+fn further_node(incident: &Incident) -> String {
+    match incident.of_alert {
+        Some(_) => format!(" ({})", plain(&incident.node)),
+        None => String::new(),
     }
 }
 

@@ -109,10 +109,14 @@ impl ReportingNode {
             return None;
         }
         let rule = read(&draft.payload).ok().filter(|rule| rule.check().is_ok())?;
-        let previous = self
-            .log_filters()
-            .into_iter()
-            .find(|known| known["filter_id"] == rule.id.as_str());
+        // A filter replaces the filter with its id, and an equal filter with another id.
+        let is_replaced = |known: &Value| {
+            let is_equal = known["filter_type"] == json!(rule.by)
+                && known["filter_value"] == json!(rule.value)
+                && known["action"] == rule.action.name();
+            is_equal || known["filter_id"] == rule.id.as_str()
+        };
+        let previous = self.log_filters().into_iter().find(is_replaced);
         let action = match (rule.enabled, &previous) {
             (false, _) => "delete",
             (true, Some(_)) => "update",

@@ -88,6 +88,8 @@ pub(super) struct State {
     /// Whether the group has worked on all messages that it has passed: it began with the first one, and has not changed
     /// since.
     pub(super) is_unchanged: bool,
+    /// Whether a worker has connected, at any node, since this node started the group.
+    pub(super) has_had_worker: bool,
     /// Whether its progress is stored.
     pub(super) is_on_disk: bool,
     /// Number of its open messages that are only in memory, as last counted; and whether that may have changed since.
@@ -135,6 +137,7 @@ impl Group {
             has_begun: false,
             change,
             is_unchanged,
+            has_had_worker: false,
             is_on_disk: false,
             tallied: 0,
             needs_tally: false,
@@ -187,6 +190,7 @@ impl Group {
             let mut state = self.lock();
             let had_workers = state.pool.has_workers();
             let changed = change(&mut state, now);
+            state.has_had_worker |= had_workers || !state.takers.is_empty();
             self.distribute(&mut state, now);
             state.pool.take_wakers(&mut wakers);
             state.signal_takers(now);

@@ -4,7 +4,7 @@ defmodule Bellwether.Readiness do
 
   alias Bellwether.{Address, Error, HTTP, PubSub}
 
-  # Of one request. A node allows 60 s, but proxies often end a silent request sooner.
+  # Of one request. A node allows 30 s, but proxies often end a silent request sooner.
   @max_wait_ms 20_000
   # To connect, and for the answer after the wait.
   @answer_ms 2000

@@ -57,13 +57,20 @@ impl<'a> Entry<'a> {
         ends.collect::<Option<Vec<End>>>()?.into_iter().max_by_key(|end| end.at)
     }
 
-    /// Whether a further node has failed since the last acknowledgement.
+    /// Whether a further node has failed since the last acknowledgement, or a node that had recovered.
     pub(super) fn has_unacknowledged_node(&self) -> bool {
-        let Some(acked_until) = self.raised.iter().filter_map(Raised::acked_until).max() else {
+        let Some(acked_until) = self.acked_until() else {
             return false;
         };
         let failures = self.failures();
-        failures.len() > 1 && failures.values().any(|failure| failure.first > acked_until)
+        let is_new = |(node, failure): (&&str, &Failure)| {
+            failure.first > acked_until || self.recoveries.relapse(node) > Some(acked_until)
+        };
+        failures.len() > 1 && failures.iter().any(is_new)
+    }
+
+    fn acked_until(&self) -> Option<Moment> {
+        self.raised.iter().filter_map(Raised::acked_until).max()
     }
 
     /// The acknowledgement in effect, if it has a resolution.
@@ -143,6 +150,7 @@ impl<'a> Entry<'a> {
         let broken = nodes.iter().find(|node| !node.has_recovered);
         if let Some(other) = broken.filter(|broken| broken.node != alert.affected()) {
             (alert.affected_node, alert.context) = (Some(other.node.clone()), other.context.clone());
+            alert.title.clone_from(&other.title);
         }
         let ack = self.acknowledged_for_all().and_then(|raised| raised.ack.clone());
         let (acknowledged_by, ack_note, resolution) = match ack {
@@ -176,6 +184,7 @@ impl<'a> Entry<'a> {
     /// The affected nodes: the node of the alert that names the entry, then the others in the order of their failure.
     fn nodes(&self) -> Vec<AffectedNode> {
         let (named, is_over) = (&self.named_by.alert, self.is_over());
+        let acked_until = self.acked_until();
         let mut failures = Vec::from_iter(self.failures());
         failures.sort_by_key(|(node, failure)| (*node != named.affected(), failure.first));
         let nodes = failures.into_iter().map(|(node, failure)| {
@@ -184,8 +193,12 @@ impl<'a> Entry<'a> {
                 .into_iter()
                 .chain(latest_first)
                 .find(|alert| alert.affected() == node);
+            let relapse = self.recoveries.relapse(node);
+            let relapse = relapse.filter(|at| acked_until.is_some_and(|acked_until| *at > acked_until));
             AffectedNode {
                 node: node.to_owned(),
+                title: alert.unwrap_or(named).title.clone(),
+                relapse_ms: relapse.map(|at| at.time_ms),
                 has_recovered: is_over || self.recoveries.of(node, failure).is_some(),
                 context: alert.map(|alert| alert.context.clone()).unwrap_or_default(),
             }

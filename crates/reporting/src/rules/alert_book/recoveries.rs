@@ -45,6 +45,9 @@ struct Recovery {
     end: End,
     /// Whether the node had failed itself. It is kept here because the alert about that failure expires.
     had_failed: bool,
+    /// The node's first failure after the recovery. It is kept here because the alert about it may be only counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    relapse: Option<Moment>,
 }
 
 impl Recoveries {
@@ -75,15 +78,32 @@ impl Recoveries {
     }
 
     pub(super) fn add(&mut self, node: &str, end: End) {
-        self.insert(node, Recovery { end, had_failed: false });
+        self.insert(
+            node,
+            Recovery {
+                end,
+                had_failed: false,
+                relapse: None,
+            },
+        );
     }
 
-    /// Marks the recovery that follows an alert about a node.
+    /// Marks the recoveries before and after an alert about a node.
     pub(super) fn note_failure(&mut self, node: &str, at: Moment) {
-        let mut recoveries = self.0.get_mut(node).into_iter().flatten();
-        if let Some(next) = recoveries.find(|recovery| recovery.end.at >= at) {
+        let Some(recoveries) = self.0.get_mut(node) else { return };
+        let next = recoveries.partition_point(|recovery| recovery.end.at < at);
+        let (before, after) = recoveries.split_at_mut(next);
+        if let Some(next) = after.first_mut() {
             next.had_failed = true;
         }
+        if let Some(previous) = before.last_mut() {
+            previous.relapse = earliest(previous.relapse, Some(at));
+        }
+    }
+
+    /// When a node failed again after its last recovery.
+    pub(super) fn relapse(&self, node: &str) -> Option<Moment> {
+        self.0.get(node)?.last()?.relapse
     }
 
     /// Adds the recoveries that another node knows.
@@ -113,6 +133,7 @@ impl Recoveries {
         if known.get(index).is_some_and(|same| same.end.at == recovery.end.at) {
             let same = known.remove(index);
             recovery.had_failed |= same.had_failed;
+            recovery.relapse = earliest(recovery.relapse, same.relapse);
             recovery.end.known_since = recovery.end.known_since.min(same.end.known_since);
         }
         known.insert(index, recovery);
@@ -129,4 +150,8 @@ impl Recoveries {
             }
         }
     }
+}
+
+fn earliest(one: Option<Moment>, other: Option<Moment>) -> Option<Moment> {
+    one.into_iter().chain(other).min()
 }

@@ -162,7 +162,7 @@ fn an_alert_is_shown_with_all_its_fields() {
     assert_eq!(book.open(), std::slice::from_ref(&shown));
     let mut expected = serde_json::json!({
         "alert_id": "1", "key": "k", "severity": "critical", "title": "title of 1", "source": "test", "node": "n",
-        "nodes": [{"node": "n", "recovered": false, "context": {}}],
+        "nodes": [{"node": "n", "title": "title of 1", "recovered": false, "context": {}}],
         "reporter": "n", "context": {},
         "raised_at": "1970-01-01T00:00:00.005Z", "last_seen": "1970-01-01T00:00:00.011Z", "count": 2, "state": "open",
         "level": "level1", "acknowledged_by": null, "ack_note": null, "resolution": null, "requires_ack": true,
@@ -175,6 +175,7 @@ fn an_alert_is_shown_with_all_its_fields() {
     expected["acknowledged_by"] = "ann".into();
     expected["ack_note"] = "disk".into();
     expected["resolution"] = "restarted".into();
+    expected["nodes"][0]["recovered"] = true.into();
     assert_eq!(serde_json::to_value(book.get("1")).unwrap(), expected);
     assert_eq!((book.open(), book.get("3")), (vec![], None));
 }

@@ -56,6 +56,12 @@ pub struct AlertView {
 pub struct AffectedNode {
     /// Name of the node.
     pub node: String,
+    /// The text of the alert about this node.
+    pub title: String,
+    /// When the node, which had recovered, failed again after the last acknowledgement; in milliseconds since 1970.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub relapse_ms: Option<i64>,
     /// Whether the problem is over at this node; `recovered` in JSON.
     #[serde(rename = "recovered")]
     pub has_recovered: bool,

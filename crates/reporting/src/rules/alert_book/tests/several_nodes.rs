@@ -29,6 +29,7 @@ fn failure(name: &str, at: Moment) -> Alert {
     Alert {
         affected_node: Some(name.to_owned()),
         is_per_node: true,
+        title: format!("failed on {name}"),
         former_key: Some(format!("store_failure:{name}")),
         context: serde_json::Map::from_iter([("disk".to_owned(), name.into())]),
         at,
@@ -86,6 +87,12 @@ fn an_alert_ends_when_all_its_nodes_have_recovered() {
         ("0 fail a, 1 ack ann, 2 fail a", "acknowledged a"),
         ("0 fail a, 1 ack ann, 2 fail b", "open a+b"),
         ("0 fail a, 1 ack ann, 2 fail b, 3 ack zed", "acknowledged a+b"),
+        ("0 fail a, 0 fail b, 1 recover a, 2 ack ann, 3 fail a", "open a+b"),
+        ("0 fail a, 0 fail b, 1 ack ann, 2 recover a, 3 fail a", "open a+b"),
+        (
+            "0 fail a, 0 fail b, 1 recover a, 2 fail a, 3 ack ann, 4 fail a",
+            "acknowledged a+b",
+        ),
     ] {
         let (original, mut copy) = (after_steps(steps), book());
         assert_eq!(ongoing(&original), expected, "{steps}");
@@ -102,6 +109,7 @@ fn an_alert_ends_when_all_its_nodes_have_recovered() {
 fn an_alert_shows_a_node_that_still_has_the_problem() {
     let alert = after_steps("0 fail a, 0 fail b, 1 recover a").open().remove(0);
     assert_eq!((alert.alert_id.as_str(), alert.count), ("1", 2));
+    assert_eq!(alert.title, "failed on b");
     assert_eq!(
         (alert.affected_node.as_str(), &alert.context["disk"]),
         ("b", &"b".into())
