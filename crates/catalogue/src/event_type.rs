@@ -1,6 +1,12 @@
 //! Event types: the message types that users define on `events`, each with a JSON Schema for every version.
 
+mod check;
+mod formats;
+mod json;
+mod patterns;
 mod problems;
+mod references;
+mod rules;
 mod schema;
 mod standalone;
 
@@ -18,11 +24,13 @@ use crate::registry::types_named;
 
 /// The instance of all event types. The other instances have the built-in types.
 pub const INSTANCE: Instance = Instance::Events;
-/// The `schema_version` of a draft that names no version. The node replaces it: by the newest version of the draft's
-/// event type, or by 1 if the draft has none.
+/// The `schema_version` of a draft that names no version. The node replaces it: by the [present
+/// version](EventType::present) of the draft's event type, or by 1 if the draft has none.
 pub const NEWEST: u16 = 0;
 /// Longest name of an event type, in bytes: the longest event tag.
 const MAX_NAME_BYTES: usize = 128;
+/// Bytes of a payload that are parsed in the time of one step of its check.
+const PARSED_BYTES_PER_STEP: usize = 2;
 
 /// A message type that a user has defined. It applies to the messages that have its name as their event tag, and one
 /// of its topics.
@@ -32,6 +40,8 @@ pub struct EventType {
     topics: Vec<Pattern>,
     earlier: Vec<Version>,
     newest: Version,
+    /// Number of the present version, if that is an earlier version.
+    rolled_back_to: Option<u16>,
 }
 
 /// One version of an event type.
@@ -51,7 +61,15 @@ impl EventType {
             topics,
             newest: versions.pop()?,
             earlier: versions,
+            rolled_back_to: None,
         })
+    }
+
+    /// Makes an earlier version the [present](Self::present) version.
+    #[must_use]
+    pub fn rolled_back_to(mut self, number: u16) -> Self {
+        self.rolled_back_to = Some(number);
+        self
     }
 
     /// The event tag of its messages.
@@ -79,13 +97,21 @@ impl EventType {
         &self.newest
     }
 
+    /// The version for messages that name none: the version whose schema was set last.
+    pub fn present(&self) -> &Version {
+        let earlier = self
+            .rolled_back_to
+            .and_then(|number| self.earlier.iter().find(|version| version.number == number));
+        earlier.unwrap_or(&self.newest)
+    }
+
     /// The version with this number, which may be [`NEWEST`].
     ///
     /// # Errors
     /// [`CheckError::UnknownVersion`]
     pub fn version(&self, number: u16) -> Result<&Version, CheckError> {
         let found = match number {
-            NEWEST => Some(&self.newest),
+            NEWEST => Some(self.present()),
             number => self.versions().find(|version| version.number == number),
         };
         found.ok_or_else(|| CheckError::UnknownVersion {
@@ -101,13 +127,30 @@ impl EventType {
     /// [`CheckError`]
     pub fn check(&self, version: u16, payload: &[u8]) -> Result<u16, CheckError> {
         let Version { number, schema } = self.version(version)?;
-        let (problems, more) = schema.problems(payload);
+        self.verdict(*number, schema.problems(payload))
+    }
+
+    /// Like [`check`](Self::check), if that is quick. It takes its steps, each some ten nanoseconds, from `steps`, and
+    /// returns `None` if they are not enough.
+    #[doc(hidden)]
+    pub fn check_within(&self, version: u16, payload: &[u8], steps: &mut usize) -> Option<Result<u16, CheckError>> {
+        let Version { number, schema } = match self.version(version) {
+            Ok(version) => version,
+            Err(err) => return Some(Err(err)),
+        };
+        *steps = steps
+            .checked_sub(payload.len() / PARSED_BYTES_PER_STEP)
+            .filter(|_| schema.is_read())?;
+        Some(self.verdict(*number, schema.problems_within(payload, steps)?))
+    }
+
+    fn verdict(&self, number: u16, (problems, more): (Vec<Problem>, usize)) -> Result<u16, CheckError> {
         if problems.is_empty() {
-            return Ok(*number);
+            return Ok(number);
         }
         Err(CheckError::Mismatch(Mismatch {
             name: self.name.clone(),
-            version: *number,
+            version: number,
             newest: self.newest.number,
             problems,
             more,
@@ -122,6 +165,7 @@ impl EventType {
             "topics": self.topics.iter().map(Pattern::as_str).collect::<Vec<_>>(),
             "versions": self.versions().map(|version| version.number).collect::<Vec<_>>(),
             "version": version.number,
+            "present": self.present().number,
             "schema": version.schema.json(),
         })
     }
@@ -202,7 +246,7 @@ pub struct Mismatch {
     pub newest: u16,
     /// What is wrong, sorted by path: 1 to 20 problems.
     pub problems: Vec<Problem>,
-    /// Number of further problems.
+    /// Number of further problems, up to 1,000.
     pub more: usize,
 }
 

@@ -3,26 +3,28 @@
 use std::fmt;
 use std::sync::OnceLock;
 
-use bellwether_text::without_middle;
-use boon::{CompileError, Compiler, Draft, SchemaIndex, Schemas, SchemeUrlLoader};
 use serde_json::Value;
 
+use super::check::{Stop, check};
 use super::problems::{self, Problem};
-use super::standalone::{DECIMAL_FORMATS, Dialect, standalone};
+use super::rules::Rules;
+use super::standalone::{Dialect, is_known_keyword, standalone};
 
 /// Largest schema, in bytes of JSON without spaces.
 pub const MAX_SCHEMA_BYTES: usize = 64 * 1024;
 /// Maximum depth of lists and objects in a schema. Common parsers read 128 levels, of which answers need some.
 const MAX_JSON_DEPTH: usize = 80;
-/// The validator needs an address for each schema.
-const ADDRESS: &str = "urn:bellwether:schema";
+/// Steps that the check of a payload may take: for each of its bytes, and in addition. A step takes about ten nanoseconds.
+/// Ordinary schemas need less than ten for a byte.
+const STEPS_PER_BYTE: usize = 500;
+const STEPS: usize = 1_000_000;
 
 /// A JSON Schema, as its author has written it.
 pub struct Schema {
     json: Value,
     bytes: usize,
-    /// Compiled for the first message, so that a node with many types starts as quickly as any.
-    validator: OnceLock<Result<(Schemas, SchemaIndex), SchemaError>>,
+    /// Read for the first message, so that a node with many types starts as quickly as any.
+    rules: OnceLock<Result<Rules, SchemaError>>,
 }
 
 impl Schema {
@@ -40,7 +42,15 @@ impl Schema {
             let words = format!("it has {} bytes; the maximum is {MAX_SCHEMA_BYTES}", schema.bytes);
             return Err(SchemaError::at("", words));
         }
-        schema.validator().map_err(Clone::clone)?;
+        schema.rules().map_err(Clone::clone)?;
+        if schema
+            .json
+            .as_object()
+            .is_some_and(|fields| !fields.is_empty() && !fields.keys().any(|name| is_known_keyword(name)))
+        {
+            let words = "it has no keyword that checks anything, such as `type` or `properties`; is it a message?";
+            return Err(SchemaError::at("", words));
+        }
         Ok(schema)
     }
 
@@ -49,7 +59,7 @@ impl Schema {
         Self {
             bytes: json.to_string().len(),
             json,
-            validator: OnceLock::new(),
+            rules: OnceLock::new(),
         }
     }
 
@@ -68,31 +78,54 @@ impl Schema {
         self.json.get("examples")?.get(0)
     }
 
-    /// The schema without references, so that it can be a part of another document.
+    /// Whether any JSON payload can be refused.
+    pub fn checks_anything(&self) -> bool {
+        self.rules().map_or(true, Rules::checks_anything)
+    }
+
+    /// The schema without references, so that it can be a part of another document. Where it contains itself, it allows
+    /// any value.
     pub fn standalone(&self, dialect: Dialect) -> Value {
-        standalone(&self.json, dialect).unwrap_or(Value::Bool(false))
+        standalone(&self.json, dialect)
     }
 
     /// The first problems of a payload, and the number of further problems. A payload without any matches.
     pub(super) fn problems(&self, payload: &[u8]) -> (Vec<Problem>, usize) {
-        let only = |words| (vec![Problem::of_whole(words)], 0);
-        let (schemas, index) = match self.validator() {
-            Ok(validator) => validator,
-            Err(err) => return only(format!("this node has to be updated: {err}")),
+        let limit = payload.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS);
+        self.problems_within(payload, &mut { limit }).unwrap_or_else(|| {
+            only(format!(
+                "its check takes more than {limit} steps: give the schema fewer alternatives or simpler patterns"
+            ))
+        })
+    }
+
+    /// Like [`problems`](Self::problems), and takes the steps from `steps`. `None` if they are not enough.
+    pub(super) fn problems_within(&self, payload: &[u8], steps: &mut usize) -> Option<(Vec<Problem>, usize)> {
+        let rules = match self.rules() {
+            Ok(rules) => rules,
+            Err(err) => return Some(only(format!("this node has to be updated: {err}"))),
         };
         let payload = payload.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(payload);
-        match serde_json::from_slice(payload) {
-            Ok(value) => match schemas.validate(&value, *index) {
-                Ok(()) => (Vec::new(), 0),
-                Err(err) => problems::of(&err),
-            },
-            Err(err) => only(format!("it is not JSON: {err}")),
+        match serde_json::from_slice(payload).map(|value| check(rules, &value, steps)) {
+            Ok(Ok(found)) => Some(found.sorted()),
+            Ok(Err(Stop::TooDeep)) => Some(only("it is nested too deeply for its schema".to_owned())),
+            Ok(Err(_)) => None,
+            Err(err) => Some(only(format!("it is not JSON: {err}"))),
         }
     }
 
-    fn validator(&self) -> Result<&(Schemas, SchemaIndex), &SchemaError> {
-        self.validator.get_or_init(|| compile(&self.json)).as_ref()
+    /// Whether the first check has read the schema.
+    pub(super) fn is_read(&self) -> bool {
+        self.rules.get().is_some()
     }
+
+    fn rules(&self) -> Result<&Rules, &SchemaError> {
+        self.rules.get_or_init(|| Rules::read(&self.json)).as_ref()
+    }
+}
+
+fn only(words: String) -> (Vec<Problem>, usize) {
+    (vec![Problem::of_whole(words)], 0)
 }
 
 impl fmt::Debug for Schema {
@@ -115,27 +148,6 @@ impl SchemaError {
         let (path, words) = (path.to_owned(), words.into());
         let problems = vec![Problem { path, words }];
         Self { problems }
-    }
-}
-
-fn compile(json: &Value) -> Result<(Schemas, SchemaIndex), SchemaError> {
-    let mut compiler = Compiler::new();
-    // The default loader reads files. The standalone schema has no references, and this loader knows no source.
-    compiler.use_loader(Box::new(SchemeUrlLoader::new()));
-    compiler.set_default_draft(Draft::V2020_12);
-    compiler.enable_format_assertions();
-    for format in DECIMAL_FORMATS {
-        compiler.register_format(format);
-    }
-    let mut schemas = Schemas::new();
-    let added = compiler.add_resource(ADDRESS, standalone(json, Dialect::Validator)?);
-    added.map_err(|err| SchemaError::at("", without_middle(err)))?;
-    match compiler.compile(ADDRESS, &mut schemas) {
-        Ok(index) => Ok((schemas, index)),
-        Err(CompileError::ValidationError { src, .. }) => Err(SchemaError {
-            problems: problems::of(&src).0,
-        }),
-        Err(err) => Err(SchemaError::at("", without_middle(err))),
     }
 }
 

@@ -45,7 +45,7 @@ fn every_problem_has_its_path() {
         ),
         (
             r#""gift":{"price":0.001}"#,
-            "`/gift/price`: must have at most 2 decimal places, but is 0.001",
+            "`/gift/price`: must be a multiple of 0.01, but is 0.001",
         ),
         (r#""id":[]"#, "`/id`: matches none of the alternatives"),
     ] {
@@ -124,18 +124,18 @@ fn a_schema_that_cannot_be_used_is_refused_with_the_reason() {
     for (schema, expected) in [
         (json!([]), "must be a schema"),
         (json!({"total": 12}), "is it a message?"),
-        (json!({"type": "text"}), "`/type`: value must be one of"),
+        (json!({"type": "text"}), "`/type`: must be one of null, boolean"),
         (
             json!({"properties": {"a": "string"}}),
             "`/properties/a`: must be a schema",
         ),
-        (json!({"required": "a"}), "`/required`: must be array, not string"),
+        (json!({"required": "a"}), "`/required`: must be a list of names"),
         (json!({"$ref": "other.json"}), "`/$ref`: must be a place in this schema"),
         (json!({"not": {"$ref": "urn:other#/a"}}), "`/not/$ref`: must be a place"),
         (json!({"$ref": "#/$defs/none"}), "must be a place"),
-        (json!({"items": {"$ref": "#"}}), "cannot contain itself"),
-        (json!({"$dynamicRef": "#a"}), "not supported"),
-        (json!({"pattern": "(?=a)"}), "look-around"),
+        (json!({"anyOf": [{"$ref": "#"}]}), "cannot contain itself"),
+        (json!({"$recursiveRef": "#"}), "not supported"),
+        (json!({"pattern": "(?<=a)"}), "look-behind"),
         (json!({"pattern": "(a)\\1"}), "backreferences"),
         (json!({"pattern": "((a{999}){999}){999}"}), "size limit"),
         (
@@ -143,15 +143,14 @@ fn a_schema_that_cannot_be_used_is_refused_with_the_reason() {
             "`/patternProperties`: Unicode property not found",
         ),
         (json!({"pattern": "a".repeat(1_001)}), "at most 1000 bytes"),
-        (json!({"multipleOf": 0.05}), "`/multipleOf`: must be a whole number"),
+        (json!({"multipleOf": 0}), "`/multipleOf`: must be a number above 0"),
         (json!({"title": "a".repeat(MAX_SCHEMA_BYTES)}), "the maximum is 65536"),
         (json!({"const": deep}), "more than 80 levels"),
-        (nested(33), "more than 32 levels"),
+        (doubling(70, json!(true)), "more than 64 levels"),
         (doubling(14, json!(true)), "more than 2000 parts"),
-        (doubling(7, json!({"pattern": "a"})), "more than 100 patterns"),
         (
-            doubling(7, json!({"const": "a".repeat(2_000)})),
-            "more than 131072 bytes",
+            json!({"allOf": Vec::from_iter((0..30).map(|nth| json!({"pattern": format!("{nth}.{{9000}}")})))}),
+            "size limit",
         ),
     ] {
         let err = Schema::new(schema).unwrap_err().to_string();
@@ -170,7 +169,7 @@ fn no_file_is_read() {
     assert!(Schema::new(json!({"$ref": file})).is_err());
     let named = typed(&[json!({"$schema": file, "$id": file, "type": "null"})]);
     assert_eq!(
-        named.newest().schema.standalone(Dialect::Validator),
+        named.newest().schema.standalone(Dialect::Draft2020),
         json!({"type": "null"})
     );
 }
@@ -185,8 +184,112 @@ fn the_deepest_schema_and_a_pattern_that_would_backtrack_are_checked() {
 
 #[test]
 fn nothing_matches_a_schema_that_this_program_cannot_use() {
-    let schema = Schema::known(json!({"items": {"$ref": "#"}}));
+    let schema = Schema::known(json!({"items": {"$recursiveRef": "#"}}));
     assert!(schema.problems(b"[]").0[0].words.contains("has to be updated"));
+}
+
+#[test]
+fn what_generators_write_accepts_their_own_messages() {
+    let table = r##"
+        {"type":"string","enum":["a"],"nullable":true}            | null "a"                              | 1 "b"
+        {"minimum":0,"exclusiveMinimum":true}                     | 0.1                                   | 0
+        {"multipleOf":0.05}                                       | 0.15 19.95 -3 1e300                   | 0.16 1e-30
+        {"multipleOf":3}                                          | 9007199254740993 6.0                  | 9007199254740992
+        {"format":"time"}                                         | "09:30:00" "09:30" "23:59:60.5+01:00" | "24:00" "9:30"
+        {"format":"date-time"}                                    | "2024-02-29T09:30:00.123456"          | "2026-02-29T09:30:00Z"
+        {"format":"duration"}                                     | "PT1.5S" "-P1DT2H" "P2W"              | "P" "PT" "P1S" "P1D2Y"
+        {"format":"email"}                                        | "zoë@bücher.example" "a@[10.0.0.1]"   | "a" "a..b@c" "a@-b"
+        {"format":"uri"}                                          | "urn:a" "https://a/é?b"               | "//a" "1:a"
+        {"pattern":"^(?!^[-+.]*$)[+-]?0*\\d*\\.?\\d*$"}           | "1.50"                                | "-." "a"
+        {"properties":{"next":{"$ref":"#"}},"required":["n"]}     | {"n":1,"next":{"n":2}}                | {"n":1,"next":{}}
+        {"items":{"$ref":"n"},"$defs":{"a":{"$id":"n","type":"null"}}} | [null]                           | [1]
+        {"uniqueItems":true}                                      | [1,"1",[1],{"a":1},{"a":2}]           | [1,1.0] [{"a":[]},2,{"a":[]}]
+        {"required":["a"],"properties":{"a":{"const":2}}}         | {"a":1,"a":2}                         | {"a":2,"a":1}
+        {"anyOf":[{"properties":{"a":true}}],"unevaluatedProperties":false} | {"a":1}                     | {"a":1,"b":1}
+    "##;
+    for row in table.trim().lines() {
+        let [schema, valid, invalid] = row.split(" | ").collect::<Vec<_>>()[..] else {
+            panic!("{row}")
+        };
+        let event_type = typed(&[serde_json::from_str(schema).unwrap()]);
+        // The documents of the APIs allow the same messages.
+        let written = typed(&[event_type.newest().schema.standalone(Dialect::Draft2020)]);
+        for payload in valid.split_whitespace() {
+            assert_eq!(
+                problems_of(&event_type, payload) + &problems_of(&written, payload),
+                "",
+                "{schema}"
+            );
+        }
+        for payload in invalid.split_whitespace() {
+            assert_ne!(problems_of(&event_type, payload), "", "{schema}: {payload}");
+        }
+    }
+}
+
+#[test]
+fn a_schema_that_checks_nothing_is_recognised() {
+    let order = json!({"required": ["total"]});
+    for (schema, checks) in [
+        (json!({"title": "Shop", "$defs": {"Order": order}}), false),
+        (json!({"description": "An order", "schema": order}), false),
+        (
+            json!({"$ref": "#/$defs/a", "$defs": {"a": {"format": "colour"}}}),
+            false,
+        ),
+        (json!({"$ref": "#/$defs/a", "$defs": {"a": order}}), true),
+    ] {
+        assert_eq!(
+            Schema::new(schema.clone()).unwrap().checks_anything(),
+            checks,
+            "{schema}"
+        );
+    }
+}
+
+#[test]
+fn an_invalid_message_takes_no_more_steps_than_a_valid_one_and_names_the_intended_alternative() {
+    let kind = |nth: u32| json!({"properties": {"kind": {"const": nth}, "id": {"type": "string"}}});
+    let batch = typed(&[json!({"items": {"oneOf": Vec::from_iter((0..10).map(kind))}})]);
+    let check = |id: Value| {
+        let (payload, mut steps) = (
+            json!(vec![json!({"kind": 3, "id": id}); 10_000]).to_string(),
+            usize::MAX,
+        );
+        let verdict = batch.check_within(NEWEST, payload.as_bytes(), &mut steps).unwrap();
+        (verdict.map_err(|err| err.to_string()), usize::MAX - steps)
+    };
+    let ((valid, valid_steps), (invalid, invalid_steps)) = (check("1".into()), check(1.into()));
+    assert_eq!(valid, Ok(1));
+    assert!(
+        invalid
+            .unwrap_err()
+            .ends_with("/id`: must be string, not number; and at least 1000 more")
+    );
+    assert!(invalid_steps < valid_steps, "{invalid_steps} {valid_steps}");
+    assert_eq!(batch.check_within(NEWEST, b"[{},{},{}]", &mut 20), None);
+}
+
+#[test]
+fn recursion_ends_within_its_steps_and_a_small_stack() {
+    let deepest = format!("{}1{}", r#"{"a":"#.repeat(120), "}".repeat(120));
+    let inner = json!({"properties": {"a": {"$ref": "#"}}, "type": "object"});
+    let chain = (0..10).fold(inner.clone(), |inner, _| json!({"anyOf": [{"not": {"not": inner}}]}));
+    let cases = [
+        (json!({"anyOf": [inner, {"type": "number"}]}), ""),
+        (json!({"anyOf": [inner, inner]}), "takes more than"),
+        (chain, "nested too deeply"),
+    ];
+    let checking = std::thread::Builder::new().stack_size(1 << 20).spawn(move || {
+        for (schema, expected) in cases {
+            let problems = problems_of(&typed(&[schema]), &deepest);
+            assert!(
+                problems.contains(expected) && problems.is_empty() == expected.is_empty(),
+                "{problems}"
+            );
+        }
+    });
+    checking.unwrap().join().unwrap();
 }
 
 #[test]
