@@ -7,6 +7,9 @@ use bellwether_access::Session;
 use crate::publication::check_message;
 use crate::refusal::Refusal;
 
+/// After this many checks against event types, a few milliseconds at most, other clients get their turn.
+const CHECKS_PER_TURN: usize = 16;
+
 /// Appends messages for a client, all or none. They are checked like messages that it publishes, and count against the
 /// same limits. If they name no originating node, it is this one.
 ///
@@ -29,6 +32,19 @@ pub async fn append(
         // missing. No message has this number, so only the answer to an earlier request can be returned.
         for (_, expect) in &mut append.messages {
             *expect = Expect::Number(u64::MAX);
+        }
+    }
+    let mut verdicts = Vec::new();
+    for (draft, _) in &append.messages {
+        let checking = node
+            .event_types()
+            .check_ahead(stream.settings.instance, draft, &draft.payload);
+        let checked = checking.ended().await;
+        if checked.result().is_some() {
+            verdicts.push(checked);
+            if verdicts.len() % CHECKS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
+            }
         }
     }
     let appended = node.streams().append(&stream.name, append).await;

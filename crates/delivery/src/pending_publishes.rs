@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use bellwether::Node;
+use bellwether::event_types::Checked;
 use bellwether_access::Session;
 
 use crate::publication::Publication;
@@ -133,10 +134,10 @@ impl<L> PendingPublishes<L> {
                     progress.is_admitting.store(true, Ordering::Relaxed);
                     let admitted = match &searched {
                         Ok(searched) => publication.admit(searched, &node, &session).await,
-                        Err(_) => Ok(()),
+                        Err(_) => Ok(Checked::default()),
                     };
                     progress.is_published.store(true, Ordering::Relaxed);
-                    admitted?;
+                    let _checked = admitted?;
                     // On its first poll, which follows at once.
                     publication.publish_admitted(searched?, &node, &session).await
                 });

@@ -1,6 +1,7 @@
 //! A message that a client publishes, whatever protocol and format it used.
 
 use bellwether::catalogue::spelling::canonical_topic;
+use bellwether::event_types::Checked;
 use bellwether::later::{Due, Later, LaterError};
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched};
@@ -34,7 +35,7 @@ impl Publication {
     /// [`Refusal`]; nothing was published, except with [`Reason::NotStored`].
     pub async fn publish(&mut self, node: &Node, session: &Session) -> Result<PublishReceipt, Refusal> {
         let searched = self.search(node, session).await?;
-        self.admit(&searched, node, session).await?;
+        let _checked = self.admit(&searched, node, session).await?;
         self.publish_admitted(searched, node, session).await
     }
 
@@ -55,18 +56,23 @@ impl Publication {
         check_message(self.instance, &mut self.draft, node, session)
     }
 
-    /// Counts the message against the client's limits. Then it waits for capacity, if its publisher asks for that.
+    /// Counts the message against the client's limits, and checks it against its event type. Then it waits for capacity,
+    /// if its publisher asks for that. Keep the result until the message is published.
     ///
     /// # Errors
     /// [`Refusal`]
-    pub(crate) async fn admit(&self, searched: &Searched, node: &Node, session: &Session) -> Result<(), Refusal> {
+    pub(crate) async fn admit(&self, searched: &Searched, node: &Node, session: &Session) -> Result<Checked, Refusal> {
         // A message that was published before must not be refused: its publisher would take it for unpublished.
         if !matches!(searched, Searched::New(_)) || !self.is_new(node)? {
-            return Ok(());
+            return Ok(Checked::default());
         }
         session.spend(self.draft.payload.len(), node.uptime())?;
+        let checking = node
+            .event_types()
+            .check_ahead(self.instance, &self.draft, &self.draft.payload);
+        let checked = checking.ended().await;
         let Some(within) = self.assurance.wait else {
-            return Ok(());
+            return Ok(checked);
         };
         let topic = canonical_topic(self.instance, &self.draft.topic);
         if !node.room(self.instance, topic.as_str(), within).await {
@@ -76,7 +82,7 @@ impl Publication {
             );
             return Err(Refusal::new(Reason::NoRoom, words));
         }
-        Ok(())
+        Ok(checked)
     }
 
     /// Adds the idempotency key and the end of the lifetime to the headers.

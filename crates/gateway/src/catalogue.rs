@@ -84,7 +84,7 @@ impl Form {
     }
 
     fn of_all(self, built_in: impl Iterator<Item = &'static MessageType>, own: &[Arc<EventType>]) -> Response {
-        let own = own.iter().filter_map(|own| self.of_version(own.newest()).cloned());
+        let own = own.iter().filter_map(|own| self.of_version(own.present()).cloned());
         json(&built_in.map(|message| self.of(message)).chain(own).collect::<Vec<_>>())
     }
 }
@@ -115,7 +115,7 @@ pub(crate) async fn instance(
 }
 
 fn described(own: &[Arc<EventType>]) -> Vec<Value> {
-    own.iter().map(|own| own.describe(own.newest())).collect()
+    own.iter().map(|own| own.describe(own.present())).collect()
 }
 
 /// One message type, by its tag or name.

@@ -9,7 +9,7 @@ use bellwether::audit::Change;
 use bellwether::catalogue::asyncapi_document;
 use bellwether::event_types::{Dialect, EventType, INSTANCE};
 use bellwether::{Instance, NodeId, Pattern};
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::{Reason, Refusal, pattern_warning};
 use bellwether_text::{excerpt, nearest};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,24 +17,27 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::body::{parse_json, read_within};
 use crate::request::{Call, InPath, parse_instance, path_parameters};
-use crate::response::json;
+use crate::response::{json, large_json};
 use crate::routes::list_routes;
 
 /// Maximum size of a definition, in which the largest schema may be indented.
 const DEFINITION_BYTES: usize = 1024 * 1024;
 /// Type of the resource on `audit`.
 const EVENT_TYPE: &str = "event_type";
+const CHECKS_NOTHING: &str = "the schema accepts every message: it needs keywords such as `type`, `required` or \
+                              `properties` at its top, or a `$ref` to one of its `$defs`";
 
 list_routes! {
     /// Define an event type on all nodes, or add a version to it
-    /// No version is added if one has this JSON Schema already. Without `topics`, a type keeps its topics, and a new
-    /// type has all. `warning` names the nodes that have not confirmed the type.
+    /// If a version has this JSON Schema already, that becomes the present version. Without `topics`, a type keeps its
+    /// topics, and a new type has all. `warning` tells of a rollback, of a type that checks nothing, and of nodes that
+    /// have not confirmed the type.
     /// {instance} 'events' - the instance of all event types
     /// {tag} text<128> (order_paid) - name of the type, and event tag of its messages
     /// body exactly {schema: object|boolean, topics?: text[]}
-    /// 200 {name: text, instance: Instance, topics: text[], versions: count[], version: count, schema: any,
+    /// 200 {name: text, instance: Instance, topics: text[], versions: count[], version present: count, schema: any,
     ///   new: boolean, warning?: text} - the type, and the version that has this schema
-    /// EventType = {name: text, instance: Instance, topics: text[], versions: count[], version: count, schema: any}
+    /// EventType = {name: text, instance: Instance, topics: text[], versions: count[], version present: count, schema: any}
     PUT "/v1/catalogue/{instance}/{tag}" put_event_type = put,
         errors BadInstance BadQuery BadPattern ReservedTopic BadSchema TooManyTypes TypeConflict NotStored Stopping;
 
@@ -67,33 +70,48 @@ async fn put(Call { api, client, .. }: Call, path: InPath<(String, String)>, bod
         Pattern::new(text).map_err(refusal)
     });
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
-    let before = newest(&api, &name);
+    let before = present(&api, &name);
     let set = api.node.event_types().set(&name, schema, &topics).await?;
     if set.has_changed {
-        client.audit(Change::between(EVENT_TYPE, &name, &before, &newest(&api, &name)));
+        client.audit(Change::between(EVENT_TYPE, &name, &before, &present(&api, &name)));
     }
     let mut answer = set.event_type.describe(&set.version);
     answer["new"] = set.is_new.into();
-    Ok(with_warning(answer, &set.unconfirmed))
+    let mut warnings = Vec::from_iter(pattern_warning(&topics));
+    if !set.version.schema.checks_anything() {
+        warnings.push(CHECKS_NOTHING.to_owned());
+    }
+    if set.is_rollback {
+        let (from, to) = (&before["version"], set.version.number);
+        warnings.push(format!(
+            "messages that name no version are now checked against version {to}, not {from}"
+        ));
+    }
+    Ok(with_warnings(answer, warnings, &set.unconfirmed))
 }
 
 async fn delete(Call { api, client, .. }: Call, path: InPath<(String, String)>) -> Result<Response, Refusal> {
     client.may_administer()?;
     let name = name_in(path)?;
-    let before = newest(&api, &name);
+    let before = present(&api, &name);
     let unconfirmed = api.node.event_types().remove(&name).await?;
     client.audit(Change::between(EVENT_TYPE, &name, &before, &Value::Null));
-    Ok(with_warning(json!({"name": name, "removed": true}), &unconfirmed))
+    Ok(with_warnings(
+        json!({"name": name, "removed": true}),
+        Vec::new(),
+        &unconfirmed,
+    ))
 }
 
-/// Describes a type in its newest version; `null` if there is no such type.
-fn newest(api: &Api, name: &str) -> Value {
+/// Describes a type in its present version; `null` if there is no such type.
+fn present(api: &Api, name: &str) -> Value {
     let event_type = api.node.event_types().get(name);
-    json!(event_type.and_then(|known| Some(known.describe(known.versions().last()?))))
+    json!(event_type.map(|known| known.describe(known.present())))
 }
 
 async fn asyncapi(State(api): State<Api>) -> Response {
-    json(&asyncapi_document(&api.node.event_types().list()))
+    let own = api.node.event_types().list();
+    large_json(move || asyncapi_document(&own)).await
 }
 
 fn name_in(path: InPath<(String, String)>) -> Result<String, Refusal> {
@@ -107,7 +125,7 @@ fn name_in(path: InPath<(String, String)>) -> Result<String, Refusal> {
     }
 }
 
-fn with_warning(mut answer: Value, unconfirmed: &[NodeId]) -> Response {
+fn with_warnings(mut answer: Value, mut warnings: Vec<String>, unconfirmed: &[NodeId]) -> Response {
     if !unconfirmed.is_empty() {
         let nodes: Vec<&str> = unconfirmed.iter().map(NodeId::as_str).collect();
         let words = format!(
@@ -115,7 +133,10 @@ fn with_warning(mut answer: Value, unconfirmed: &[NodeId]) -> Response {
              no messages",
             nodes.join(", ")
         );
-        answer["warning"] = words.into();
+        warnings.push(words);
+    }
+    if !warnings.is_empty() {
+        answer["warning"] = warnings.join("; ").into();
     }
     json(&answer)
 }
@@ -143,7 +164,7 @@ pub(crate) fn find(
     Err(Refusal::new(reason, words))
 }
 
-/// Adds event types to the OpenAPI document: a schema for each version, and a path that publishes the newest.
+/// Adds event types to the OpenAPI document: a schema for each version, and a path that publishes the present version.
 pub(crate) fn describe(document: &mut Value, event_types: &[Arc<EventType>]) {
     let mut general = document["paths"]["/v1/messages/{instance}/{tag}"]["post"].clone();
     if let Some(parameters) = general["parameters"].as_array_mut() {
@@ -155,13 +176,13 @@ pub(crate) fn describe(document: &mut Value, event_types: &[Arc<EventType>]) {
         for version in event_type.versions() {
             document["components"]["schemas"][id(version.number)] = version.schema.standalone(Dialect::Draft2020);
         }
-        let newest = event_type.newest().number;
+        let present = event_type.present().number;
         let mut operation = general.clone();
         operation["operationId"] = format!("publish_{INSTANCE}_{name}").into();
         operation["summary"] = format!("Publish `{name}`").into();
-        operation["description"] = format!("The body is that of version {newest}, the newest.").into();
+        operation["description"] = format!("The body is that of version {present}, the present version.").into();
         operation["requestBody"]["content"]["application/json"]["schema"] =
-            json!({"$ref": format!("#/components/schemas/{}", id(newest))});
+            json!({"$ref": format!("#/components/schemas/{}", id(present))});
         document["paths"][format!("/v1/messages/{INSTANCE}/{name}")] = json!({"post": operation});
     }
 }

@@ -4,6 +4,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal};
 use serde::Serialize;
+use tokio::sync::Semaphore;
 
 /// Header of an incomplete list. The list itself cannot show that: clients take every item for a part of it.
 pub(crate) const INCOMPLETE: &str = "bellwether-incomplete";
@@ -32,4 +33,17 @@ pub(crate) fn push_list<T>(json: &mut Vec<u8>, items: impl IntoIterator<Item = T
         write(item, json);
     }
     json.push(b']');
+}
+
+/// A JSON response that takes long to build, such as the schemas of all event types. It is built on another thread, one
+/// such response at a time.
+pub(crate) async fn large_json<T: Serialize>(build: impl FnOnce() -> T + Send + 'static) -> Response {
+    static TURN: Semaphore = Semaphore::const_new(1);
+    let turn = TURN.acquire().await;
+    let building = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        json(&build())
+    });
+    let failed = |_| axum::http::StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    building.await.unwrap_or_else(failed)
 }

@@ -115,9 +115,12 @@ async fn openapi(State(api): State<Api>) -> Response {
     if own.is_empty() {
         return ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.clone()).into_response();
     }
-    let mut document = openapi_document();
-    event_types::describe(&mut document, &own);
-    crate::response::json(&document)
+    let building = crate::response::large_json(move || {
+        let mut document = openapi_document();
+        event_types::describe(&mut document, &own);
+        document
+    });
+    building.await
 }
 
 /// The OpenAPI document of the listener, as it is served at `/openapi.json` while there are no event types.

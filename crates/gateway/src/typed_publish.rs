@@ -135,7 +135,9 @@ pub(crate) async fn validate(
         let body = read_within(body, api.max_payload_bytes(instance)).await?;
         let payload = parse_json(&body)?;
         let version = query.schema_version.map_or(NEWEST, NonZeroU16::get);
-        own.check(version, &body)?;
+        let checked = api.node.event_types().check_payload(own, version, &body).ended().await;
+        let stopping = || Refusal::new(Reason::Stopping, "the node is stopping");
+        checked.result().ok_or_else(stopping)?.clone()?;
         return Ok(json(&Valid { valid: true, payload }));
     }
     check_built_in_version(query.schema_version)?;

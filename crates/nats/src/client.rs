@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use bellwether::event_types::Checked;
 use bellwether::streams::StreamName;
 use bellwether::{Instance, MessageId, Node, Topic};
 use bellwether_access::{PolicyWatch, Session};
@@ -88,6 +89,8 @@ pub(crate) struct Client {
     jetstream: Option<Box<ClientJetStream>>,
     /// The result of the last check for a message that expects a certain previous message.
     last_checked: Option<LastChecked>,
+    /// The verdict of its event type on the message that is being published.
+    verdict: Checked,
     /// The version of the streams and consumers that the client's subscriptions were compared with.
     definitions_seen: u64,
     encoder: MessageEncoder,
@@ -135,6 +138,7 @@ impl Client {
             own_messages: OwnMessages::default(),
             jetstream: None,
             last_checked: None,
+            verdict: Checked::default(),
             definitions_seen: 0,
             encoder: MessageEncoder::default(),
             output: OutputBuffer::default(),

@@ -17,6 +17,7 @@
 //! All nodes know all types, and keep them on disk. A message is checked by the node that first accepts it, against
 //! the version that its draft names: 1 unless it is changed, or [`NEWEST`].
 
+mod ahead;
 mod records;
 mod sharing;
 
@@ -37,6 +38,8 @@ use bellwether_streams::Expect;
 use bellwether_text::excerpt;
 use serde_json::Value;
 
+#[doc(hidden)]
+pub use self::ahead::{Ahead, Checked};
 use self::sharing::Shared;
 use crate::streams::Append;
 
@@ -63,6 +66,8 @@ pub struct TypeSet {
     pub version: Version,
     /// Whether the type had no version with this schema before.
     pub is_new: bool,
+    /// Whether the type had this schema, and another version was the present version.
+    pub is_rollback: bool,
     /// Whether the type has changed: its versions or its topics.
     pub has_changed: bool,
     /// Members that have not confirmed the type. They are away and learn it later, or are of an earlier release and
@@ -71,8 +76,9 @@ pub struct TypeSet {
 }
 
 impl EventTypes {
-    /// Defines a type, or adds a version to it. If one of its versions has this schema already, none is added. With
-    /// `topics`, the type applies on these from now on; without any, it keeps its topics, and a new type has all.
+    /// Defines a type, or adds a version to it. If a version has this schema already, that becomes the
+    /// [present](EventType::present) version. With `topics`, the type applies on these from now on; without any,
+    /// it keeps its topics, and a new type has all.
     ///
     /// When this returns, the type is on the disk of this node, and in force at every node that has answered within
     /// three seconds. If the future is dropped, the type may still be set.
@@ -97,7 +103,8 @@ impl EventTypes {
             version: version.ok_or(TypeError::Removed)?,
             event_type,
             is_new: changes.version,
-            has_changed: changes.version || changes.topics,
+            is_rollback: changes.present,
+            has_changed: changes.version || changes.topics || changes.present,
             unconfirmed,
         })
     }
@@ -134,7 +141,7 @@ impl EventTypes {
     #[inline]
     pub fn name_version(&self, instance: Instance, draft: &mut Draft) {
         if draft.schema_version == NEWEST {
-            draft.schema_version = self.of(instance, draft).map_or(1, |found| found.newest().number);
+            draft.schema_version = self.of(instance, draft).map_or(1, |found| found.present().number);
         }
     }
 
@@ -179,7 +186,7 @@ impl EventTypes {
     #[inline]
     fn check(&self, instance: Instance, draft: &Draft) -> Result<u16, CheckError> {
         match self.of(instance, draft) {
-            Some(found) => found.check(draft.schema_version, &draft.payload),
+            Some(found) => self.0.verdicts.check(&found, draft.schema_version, &draft.payload),
             None => Ok(draft.schema_version.max(1)),
         }
     }

@@ -87,6 +87,13 @@ async def check_publishing() -> None:
     await expect_error("must be integer, not null")
     assert [(await received.next_msg(30)).data for _ in range(3)] == [b"1", b"2", b"3"]
 
+    # Large messages are checked on another thread, and keep their place among small ones.
+    large = json.dumps({"cents": "x" * 100_000}).encode()
+    for payload in [large, large.replace(b"cents", b"total"), b'{"cents":2}']:
+        await client.publish("orders.1", payload, headers=PAID)
+    await expect_error("`/cents`: missing")
+    assert [(await received.next_msg(30)).data for _ in range(2)] == [large, b'{"cents":2}']
+
     jetstream = client.jetstream(timeout=30)
     await jetstream.add_stream(name="ORDERS", subjects=["orders.>"])
     keyed = PAID | {"Nats-Msg-Id": "1"}
@@ -98,6 +105,7 @@ async def check_publishing() -> None:
             assert "`/cents`: missing" in error.description, error
     stored = await jetstream.publish("orders.2", b'{"cents":1}', headers=keyed)
     assert stored.seq == 1 and not stored.duplicate, stored
+    assert (await jetstream.publish("orders.2", large, headers=PAID)).seq == 2
     await client.close()
 
 

@@ -132,7 +132,7 @@ async fn a_draft_is_checked_against_version_1_of_its_event_type_unless_it_names_
     let mesh = TestMesh::new();
     let (a, orders) = with_orders(&mesh).await;
     let client = a.client().await;
-    for (field, version) in [("total", 1), ("cents", 2), ("total", 1)] {
+    for (field, version) in [("total", 1), ("cents", 2), ("total", 1), ("cents", 2)] {
         let schema = json!({"required": [field]});
         let set = client.set_event_type("paid", &schema, &[pattern("orders:*")]).await;
         assert_eq!(set.unwrap().version, version);

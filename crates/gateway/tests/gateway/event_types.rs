@@ -68,6 +68,62 @@ async fn every_way_to_publish_checks_the_newest_version_or_the_named_version() {
 }
 
 #[tokio::test]
+async fn a_check_that_takes_long_gives_the_same_verdict() {
+    let (_server, mut client) = TestServer::with_client().await;
+    // Each pattern reads the whole text, which takes more steps than the listener does itself.
+    let patterns = Vec::from_iter((1..60).map(|nth| json!({"pattern": format!("^[x{nth}]*$")})));
+    let schema = json!({"required": ["cents"], "additionalProperties": {"allOf": patterns}});
+    let set = client
+        .call(&format!("PUT /v1/catalogue/events/paid {}", json!({"schema": schema})))
+        .await;
+    assert_eq!(set.status, 200, "{set:?}");
+    let stream = r#"PUT /v1/streams/orders {"instance":"events","patterns":["orders:kept"]}"#;
+    assert!(client.call(stream).await.status.is_success());
+    for path in [
+        "/v1/publish/events/orders:7?event=paid",
+        "/v1/append/orders/orders:kept?event=paid&expect=any",
+        "/v1/validate/events/paid",
+    ] {
+        let mut post = async |field: &str| {
+            let body = json!({field: "x".repeat(900)}).to_string();
+            client.post(path, "application/json", body).await
+        };
+        post("total")
+            .await
+            .expect_error("422 schema_mismatch /cents", "version 1");
+        assert!(post("cents").await.status.is_success(), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_has_its_effect_and_a_warning_as_has_a_type_that_checks_nothing() {
+    let (_server, mut client) = start().await;
+    let first = json!({"required": ["total"], "examples": [{"total": 1}]});
+    for (name, definition, warning) in [
+        ("paid", json!({"schema": first}), "against version 1, not 2"),
+        ("dots", json!({"schema": first, "topics": ["orders.*"]}), "orders.*"),
+        (
+            "empty",
+            json!({"schema": {"title": "Shop", "$defs": {"Order": first}}}),
+            "accepts every message",
+        ),
+    ] {
+        let set = client
+            .call(&format!("PUT /v1/catalogue/events/{name} {definition}"))
+            .await
+            .json();
+        assert!(set["warning"].as_str().unwrap().contains(warning), "{set}");
+    }
+    let shown = client.get("/v1/catalogue/events/paid").await.json();
+    shown.assert_has(json!({"versions": [1, 2], "version": 1, "present": 1}));
+    let path = "/v1/publish/events/orders:7?event=paid";
+    assert_eq!(
+        client.post(path, "application/json", r#"{"total":1}"#).await.status,
+        200
+    );
+}
+
+#[tokio::test]
 async fn the_catalogue_and_openapi_have_the_event_types() {
     let (_server, mut client) = start().await;
     let newest = client.get("/v1/catalogue/events/paid").await.json();

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use bellwether::event_types::Checked;
 use bellwether::status::NotStored;
 use bytes::{Buf, BytesMut};
 
@@ -36,6 +37,8 @@ pub(super) enum Hold {
     Calls,
     /// The last message on a subject is looked up.
     Last(Pin<Box<dyn Future<Output = LastChecked> + Send>>),
+    /// The message is checked against its event type on another thread.
+    Verdict(Pin<Box<dyn Future<Output = Checked> + Send>>),
 }
 
 /// The result of an operation.
@@ -116,6 +119,10 @@ impl Client {
             Some(Hold::Confirmed(wait)) => wait.poll(&mut self.confirmations, context).is_ready(),
             Some(Hold::Last(checking)) => {
                 self.last_checked = Some(ready!(checking.as_mut().poll(context)));
+                true
+            }
+            Some(Hold::Verdict(checking)) => {
+                self.verdict = ready!(checking.as_mut().poll(context));
                 true
             }
             // These end with deliveries, after which this is polled again.

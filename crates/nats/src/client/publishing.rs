@@ -4,6 +4,7 @@ use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::event_types::Ahead;
 use bellwether::publishing::{Attempt, PublishedOnce};
 use bellwether::status::NotStored;
 use bellwether::streams::UNCHECKED;
@@ -69,6 +70,11 @@ impl Client {
             return Ok(Outcome::Retry(Hold::Calls));
         }
         let instance = self.prepare_draft(message)?;
+        let event_types = self.server.node.event_types();
+        match event_types.check_ahead(instance, self.drafts.draft(), message.payload) {
+            Ahead::Done(checked) => self.verdict = checked,
+            Ahead::Slow(checking) => return Ok(Outcome::Retry(Hold::Verdict(checking))),
+        }
         let target = match stream {
             Some(_) => None,
             None => self.targets.find(&self.server, instance, self.drafts.topic()),
@@ -178,6 +184,15 @@ impl Client {
         };
         let max_payload = self.announced_payload.min(TOGETHER_BYTES);
         if self.hold.is_some() || self.is_closing || self.options.verbose || self.rights.has_limit_for(max_payload) {
+            return 0;
+        }
+        if self
+            .server
+            .node
+            .event_types()
+            .of(instance, self.drafts.draft())
+            .is_some()
+        {
             return 0;
         }
         let (mut used, mut last) = (0, None);

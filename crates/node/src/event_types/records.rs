@@ -3,7 +3,7 @@
 //! `topics/NAME` has the patterns of a type, and `version/NAME/ORDER-NODE` one schema. No two nodes write the same
 //! version record, so no schema is lost if both add one at the same time. The versions are the distinct schemas in the
 //! order in which they were added. Each has the number that its node has given it, or the next free number if an
-//! earlier schema has taken that.
+//! earlier schema has taken that. `present/NAME` names an earlier version whose schema was set again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_message::{NodeId, Pattern, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{EventType, MAX_TOTAL_BYTES, MAX_TYPES, MAX_VERSIONS, Schema, TypeError, Version};
 
@@ -28,11 +28,22 @@ struct Added {
     schema: String,
 }
 
+/// The value of the record about a rollback.
+#[derive(Debug, Serialize, Deserialize)]
+struct Rollback {
+    /// The order of the version that was set again.
+    to: i64,
+    /// The highest order that the node knew. A later version ends the rollback, also one from an earlier release.
+    from: i64,
+}
+
 /// What setting a type has changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Changes {
     pub(super) version: bool,
     pub(super) topics: bool,
+    /// Whether a known version has become the present version.
+    pub(super) present: bool,
 }
 
 /// The records that one node knows.
@@ -43,7 +54,8 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Adds a version unless the type has one with this schema, and replaces the topics unless `topics` is empty.
+    /// Makes a schema the present version, a new version unless the type has it. Replaces the topics unless `topics` is
+    /// empty.
     pub(super) fn set(
         &mut self,
         name: &str,
@@ -71,6 +83,11 @@ impl Records {
             let key = format!("version/{name}/{}-{node}", added.order);
             self.register.set(&key, Some(json!(added)), node, now);
         }
+        let is_present = |known: &Arc<EventType>| known.present().schema.json() == schema.json();
+        let is_rollback = !is_new && !known.as_ref().is_some_and(is_present);
+        if is_rollback {
+            self.roll_back(name, schema, (node, now));
+        }
         let topics: Option<BTreeSet<&str>> = match topics {
             [] => known.is_none().then(|| ["*"].into()),
             topics => Some(topics.iter().map(Pattern::as_str).collect()),
@@ -80,6 +97,7 @@ impl Records {
         Ok(Changes {
             version: is_new,
             topics: changed.is_some(),
+            present: is_rollback,
         })
     }
 
@@ -118,6 +136,16 @@ impl Records {
         all.filter(|record| name_in(record) == name).cloned().collect()
     }
 
+    fn roll_back(&mut self, name: &str, schema: &Schema, (node, now): Author<'_>) {
+        let all = self.added(name);
+        let chosen = all.iter().find(|added| added.json() == *schema.json());
+        if let (Some(chosen), Some(last)) = (chosen, all.last()) {
+            let (to, from) = (chosen.order, last.order);
+            self.register
+                .set(&present_key(name), Some(json!(Rollback { to, from })), node, now);
+        }
+    }
+
     fn check_capacity(&self, known: Option<&EventType>, schema: &Schema) -> Result<(), TypeError> {
         if known.is_some_and(|known| known.versions().count() >= MAX_VERSIONS) {
             return Err(TypeError::TooManyVersions);
@@ -150,9 +178,9 @@ impl Records {
             return;
         };
         let mut versions: Vec<Version> = Vec::new();
-        for added in self.added(name) {
-            // Nothing matches a schema that cannot be read.
-            let json = serde_json::from_str(&added.schema).unwrap_or(json!(false));
+        let all = self.added(name);
+        for added in &all {
+            let json = added.json();
             let has_schema = |version: &&Version| *version.schema.json() == json;
             if versions.iter().any(|version| has_schema(&version)) {
                 continue;
@@ -174,10 +202,30 @@ impl Records {
             versions.push(Version { number, schema });
         }
         let topics = topics.iter().filter_map(|text| Pattern::new(text).ok()).collect();
-        if let Some(derived) = EventType::new(name, topics, versions) {
+        let rollback = self.register.get::<Rollback>(&present_key(name));
+        let rollback = rollback.filter(|rollback| all.iter().all(|added| added.order <= rollback.from));
+        let present = rollback.and_then(|rollback| {
+            let json = all.iter().find(|added| added.order == rollback.to)?.json();
+            Some(versions.iter().find(|version| *version.schema.json() == json)?.number)
+        });
+        if let Some(mut derived) = EventType::new(name, topics, versions) {
+            if let Some(number) = present {
+                derived = derived.rolled_back_to(number);
+            }
             self.types.insert(name.to_owned(), Arc::new(derived));
         }
     }
+}
+
+impl Added {
+    /// The schema. Nothing matches a schema that cannot be read.
+    fn json(&self) -> Value {
+        serde_json::from_str(&self.schema).unwrap_or(json!(false))
+    }
+}
+
+fn present_key(name: &str) -> String {
+    format!("present/{name}")
 }
 
 fn topics_key(name: &str) -> String {
@@ -225,6 +273,25 @@ mod tests {
         // A clock that is behind changes no number.
         assert!(set(&mut b, "t", "w", ("b", 1)).unwrap().version);
         assert_eq!(versions(&b), "1x2y3z4w");
+    }
+
+    #[test]
+    fn the_schema_that_was_set_last_is_the_present_version_at_every_node() {
+        let (mut a, mut b) = (Records::default(), Records::default());
+        for (ms, (value, is_rollback, present)) in (1..).zip([
+            ("x", false, 1),
+            ("y", false, 2),
+            ("x", true, 1),
+            ("x", false, 1),
+            ("z", false, 3),
+            ("y", true, 2),
+            ("z", true, 3),
+        ]) {
+            assert_eq!(set(&mut a, "t", value, ("a", ms)).unwrap().present, is_rollback);
+            exchange(&mut a, &mut b);
+            assert_eq!(b.get("t").unwrap().present().number, present, "step {ms}");
+        }
+        assert_eq!(versions(&b), "1x2y3z");
     }
 
     #[test]

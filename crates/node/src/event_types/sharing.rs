@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
+use super::ahead::Verdicts;
 use super::records::{Author, Records};
 use super::{EventTypes, Schema, TypeError};
 
@@ -46,6 +47,7 @@ pub(super) struct Shared {
     pub(super) records: RwLock<Records>,
     /// Spares publishers the lock while there are no types.
     pub(super) has_types: AtomicBool,
+    pub(super) verdicts: Arc<Verdicts>,
     /// Locked before `records`, and only off the runtime. An error if the files cannot be read.
     journal: Mutex<io::Result<Journal>>,
     may_block: bool,
@@ -79,6 +81,7 @@ impl EventTypes {
         let shared = Arc::new(Shared {
             has_types: AtomicBool::new(has_types),
             records: RwLock::new(records),
+            verdicts: Verdicts::new(),
             journal: Mutex::new(journal),
             may_block,
             is_stopping: AtomicBool::new(false),

@@ -29,7 +29,7 @@ impl Client {
             self.check_may_change(format!("$JS.API.STREAM.PURGE.{}", target.name).as_bytes())
                 .is_ok()
         };
-        let prepared = target.prepare(message, self.drafts.draft(), may_purge);
+        let prepared = target.prepare(message, (self.drafts.draft(), &self.verdict), may_purge);
         let reply = String::from_utf8_lossy(message.reply.unwrap_or_default());
         let begun = match (FastReply::parse(reply.as_bytes()), InBatch::of(message)) {
             (Some(_), Some(_)) => Err(ApiError::bad_request(

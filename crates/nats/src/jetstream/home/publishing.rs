@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::sync::Arc;
 
+use bellwether::event_types::Checked;
 use bellwether::streams::{Append, Appended, Expect, StreamName, Streams};
 use bellwether::{Draft, Instance, Pattern, Topic};
 use serde_json::Value;
@@ -46,6 +47,8 @@ pub(crate) struct Target {
 pub(crate) struct Prepared {
     append: Append,
     rollup: Option<Rollup>,
+    /// The verdicts of event types on the messages, which the append then need not repeat.
+    verdicts: Vec<Checked>,
     /// Size of subjects, headers and payloads.
     pub(super) bytes: usize,
 }
@@ -154,7 +157,7 @@ impl Target {
     pub(crate) fn prepare(
         &self,
         message: &Publish<'_>,
-        draft: &Draft,
+        (draft, verdict): (&Draft, &Checked),
         may_purge: impl FnOnce() -> bool,
     ) -> Result<Prepared, ApiError> {
         if self.is_sealed {
@@ -188,6 +191,7 @@ impl Target {
         Ok(Prepared {
             append,
             rollup: wishes.rollup,
+            verdicts: Vec::from_iter(verdict.result().map(|_| verdict.clone())),
             bytes: size + message.subject.len(),
         })
     }
@@ -196,7 +200,12 @@ impl Target {
     pub(crate) async fn append(
         &self,
         streams: &Streams,
-        Prepared { append, rollup, .. }: Prepared,
+        Prepared {
+            append,
+            rollup,
+            verdicts,
+            ..
+        }: Prepared,
     ) -> Result<Appended, ApiError> {
         let expects_key = append.expect_last_key.is_some();
         let replaced = rollup.and_then(|rollup| match rollup {
@@ -204,6 +213,7 @@ impl Target {
             Rollup::Stream => Some(None),
         });
         let appended = streams.append(&self.name, append).await;
+        drop(verdicts);
         let appended = appended.map_err(|err| ApiError::not_appended(err, expects_key))?;
         if let Some(pattern) = replaced.filter(|_| appended.first > 1 && !appended.is_repeated) {
             // Boxed, because this large future would otherwise be a part of each append.
@@ -313,6 +323,7 @@ impl Prepared {
     /// Adds messages that [can follow](Self::can_follow).
     pub(super) fn extend(&mut self, next: Self) {
         self.bytes += next.bytes;
+        self.verdicts.extend(next.verdicts);
         self.append.messages.extend(next.append.messages);
     }
 }
