@@ -113,11 +113,26 @@ async fn ask_on(
     // If the node refuses the question, it stops reading.
     let _ = send.write_all(question).await;
     let _ = send.finish();
-    recv.read_to_end(MAX_BYTES).await.map_err(|err| match err {
+    read_rest(&mut recv).await.map_err(|err| match err {
         ReadToEndError::Read(ReadError::Reset(NOT_PASSED_ON)) => NoAnswer::NotLinked,
         ReadToEndError::Read(ReadError::Reset(code)) if code != LOST => NoAnswer::Refused,
         _ => NoAnswer::Lost,
     })
+}
+
+/// Reads a stream to its end, up to [`MAX_BYTES`].
+///
+/// Not by quinn's `read_to_end`, which reads out of order. After an ordered read, quinn-proto 0.11.19 then returns bytes
+/// again that arrived twice, and panics when its count of them overflows.
+async fn read_rest(recv: &mut RecvStream) -> Result<Vec<u8>, ReadToEndError> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = recv.read_chunk(usize::MAX, true).await? {
+        if bytes.len() + chunk.bytes.len() > MAX_BYTES {
+            return Err(ReadToEndError::TooLong);
+        }
+        bytes.extend_from_slice(&chunk.bytes);
+    }
+    Ok(bytes)
 }
 
 /// Answers a question. `request` begins with its kind.
@@ -135,7 +150,7 @@ pub(crate) async fn answer(
         return refuse(&mut send);
     };
     send.set_priority(PRIORITY).ok();
-    let question = recv.read_to_end(MAX_BYTES).await.map_err(|_| AnswerError::NoRequest)?;
+    let question = read_rest(&mut recv).await.map_err(|_| AnswerError::NoRequest)?;
     let answer = tokio::select! {
         answer = answerer(question) => answer,
         _ = send.stopped() => return Ok(()),
