@@ -28,6 +28,7 @@ mod program_recorder;
 mod recorder;
 mod recording_publisher;
 mod recording_subscriber;
+pub mod rights;
 mod scenario;
 mod stream;
 pub mod table;

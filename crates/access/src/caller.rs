@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bellwether_catalogue::alert::{named_severity_topic, severity_topic};
 use bellwether_catalogue::store_health::subscription_topic;
 use bellwether_lock::RwLock;
+use bellwether_message::copy::source_topics;
 use bellwether_message::dead_letter::{is_of_dead_letters, original_topic};
 use bellwether_message::{Envelope, Instance, Pattern, Timestamp};
 
@@ -95,6 +96,17 @@ impl Caller {
             .map(drop)
     }
 
+    /// Whether the caller may publish to all topics of a stream with this pattern.
+    ///
+    /// # Errors
+    /// [`Denied`] if it may not.
+    pub fn may_publish_all(&self, instance: Instance, pattern: &Pattern) -> Result<(), Denied> {
+        match self.permitted(|rules| rules.append_coverage(instance, pattern)) {
+            Some(Coverage::All) => Ok(()),
+            _ => Err(self.deny(Action::Publish, Some((instance, pattern.as_str())))),
+        }
+    }
+
     /// Whether the caller may publish to some topic of an instance. For answers that name these instances: unlike
     /// [`may_publish`](Self::may_publish), this counts no refusal.
     pub fn has_publish_permission(&self, instance: Instance) -> bool {
@@ -178,7 +190,8 @@ impl Caller {
     /// subscriptions, `health:subscription_health:*`, also covers the health of their stores.
     ///
     /// A dead letter of a work group needs the permission for its own topic, and for the topic on which its message was
-    /// first published.
+    /// first published. Other [copies](bellwether_message::copy) need the permission for their own topic, and no denial
+    /// of the topics that they come from.
     pub fn may_receive_message(&self, message: &Envelope) -> bool {
         self.may_receive_as(message, message.topic())
             && original_topic(message).is_none_or(|topic| self.may_receive_as(message, topic))
@@ -188,29 +201,64 @@ impl Caller {
     /// worker, because its message may be a dead letter that was sent again.
     pub fn may_receive_as(&self, message: &Envelope, topic: &str) -> bool {
         let instance = message.instance();
-        let other = match instance {
+        let other_name = |topic: &str| match instance {
             Instance::Alerts => {
                 severity_topic(topic, message.head().event, message.payload()).or_else(|| named_severity_topic(topic))
             }
             Instance::Health => subscription_topic(topic, message.payload()),
             _ => None,
         };
+        let other = other_name(topic);
         let request = match (instance, &other) {
             (Instance::Alerts, Some(by_severity)) => AccessRequest::ReceiveAlert([topic, by_severity]),
             (Instance::Health, Some(of_store)) => AccessRequest::ReceiveHealth([topic, of_store]),
             _ => AccessRequest::Receive(instance, topic),
         };
-        self.evaluate(request).is_some()
+        let is_copy_of_denied = |rules: &Rules| {
+            let is_denied = |source: &str| {
+                rules.denies(instance, source) || other_name(source).is_some_and(|other| rules.denies(instance, &other))
+            };
+            !rules.denials(instance).is_empty() && source_topics(message).any(is_denied)
+        };
+        self.permitted(|rules| rules.evaluate(request).filter(|_| !is_copy_of_denied(rules)))
+            .is_some()
+    }
+
+    /// Whether the caller is denied to receive some topic of an instance. Then any message there may be a copy that it
+    /// may not receive, and each has to be [checked](Self::may_receive_message).
+    pub fn has_denials(&self, instance: Instance) -> bool {
+        self.is_denied_by(|rules| !rules.denials(instance).is_empty())
+    }
+
+    /// Whether a denial forbids the caller to receive a topic. For lists, which leave these topics out.
+    pub fn is_denied(&self, instance: Instance, topic: &str) -> bool {
+        self.is_denied_by(|rules| rules.denies(instance, topic))
+    }
+
+    /// Whether the caller may receive the copies of all messages of a stream with this pattern: no denial covers any.
+    ///
+    /// # Errors
+    /// [`Denied`] if it may not.
+    pub fn may_receive_copies(&self, instance: Instance, pattern: &Pattern) -> Result<(), Denied> {
+        match self.is_denied_by(|rules| rules.denies_part(instance, pattern)) {
+            true => Err(self.deny(Action::Subscribe, Some((instance, pattern.as_str())))),
+            false => Ok(()),
+        }
+    }
+
+    fn is_denied_by(&self, denies: impl FnOnce(&Rules) -> bool) -> bool {
+        self.permitted(|rules| (!denies(rules)).then_some(Coverage::All))
+            .is_none()
     }
 
     /// Whether [`may_receive_message`](Self::may_receive_message) depends on the payloads of an instance. If not, the
-    /// answer is the same for all messages on a topic.
+    /// answer is the same for all messages on a topic, unless the caller [has denials](Self::has_denials).
     pub fn depends_on_payload(instance: Instance) -> bool {
         matches!(instance, Instance::Alerts | Instance::Health)
     }
 
     /// Whether [`may_receive_message`](Self::may_receive_message) has to be asked for each message on a topic. If not,
-    /// the answer is the same for all of them.
+    /// the answer is the same for all of them, unless the caller [has denials](Self::has_denials).
     pub fn must_check_each(instance: Instance, topic: &str) -> bool {
         Self::depends_on_payload(instance) || is_of_dead_letters(topic)
     }
@@ -219,6 +267,11 @@ impl Caller {
     /// [`may_look`](Self::may_look), this counts no refusal.
     pub fn has_look_permission(&self) -> bool {
         self.evaluate(AccessRequest::Look).is_some()
+    }
+
+    /// Whether the caller has the permission `administer`, where others may do less. This counts no refusal.
+    pub fn has_administer_permission(&self) -> bool {
+        self.evaluate(AccessRequest::Administer).is_some()
     }
 
     /// Whether the caller may see members, instances, subscribers, alerts and metrics.

@@ -3,6 +3,7 @@
 use bellwether_catalogue::alert::{SeveritySelection, severity_topics};
 use bellwether_catalogue::spelling::{canonical_patterns, canonical_topic, patterns_of_names};
 use bellwether_catalogue::store_health::StoreHealthSelection;
+use bellwether_message::copy::{ANY_TOPIC, PROCESSES};
 use bellwether_message::{Instance, Pattern, Topic};
 use serde::{Deserialize, Serialize};
 
@@ -142,6 +143,28 @@ impl Rules {
         coverage(instance, (&everything, Selected::Matching), allow, deny)
     }
 
+    /// The part of a stream's topics with this pattern that may be published to.
+    pub(crate) fn append_coverage(&self, instance: Instance, pattern: &Pattern) -> Option<Coverage> {
+        let InstanceRules { allow, deny } = self.publish.get(instance.index())?;
+        coverage(instance, (pattern, Selected::Work), allow, deny)
+    }
+
+    /// The patterns of the topics that must not be received.
+    pub(crate) fn denials(&self, instance: Instance) -> &[Pattern] {
+        self.subscribe.get(instance.index()).map_or(&[], |rules| &rules.deny)
+    }
+
+    /// Whether a denial covers a topic, which may be [`ANY_TOPIC`].
+    pub(crate) fn denies(&self, instance: Instance, topic: &str) -> bool {
+        let covers = |denial: &Pattern| topic == ANY_TOPIC || denial.matches(topic);
+        self.denials(instance).iter().any(covers)
+    }
+
+    /// Whether a denial covers some topic of a stream with this pattern.
+    pub(crate) fn denies_part(&self, instance: Instance, pattern: &Pattern) -> bool {
+        coverage(instance, (pattern, Selected::Work), self.denials(instance), &[]).is_some()
+    }
+
     /// The part of a work group's messages for a pattern that may be received.
     pub(crate) fn work_coverage(&self, instance: Instance, pattern: &Pattern) -> Option<Coverage> {
         self.coverage(instance, pattern, Selected::Work)
@@ -149,7 +172,8 @@ impl Rules {
 
     /// Like [`work_coverage`](Self::work_coverage), for receivers whose messages are not checked one by one. So denials
     /// that depend on the payload count, too: of a severity of alerts, and of the health of subscriptions. Denials of
-    /// topics on which the pattern selects messages by their payload count as well.
+    /// topics on which the pattern selects messages by their payload count as well, and any denial where the pattern
+    /// matches copies of other messages.
     pub(crate) fn forward_coverage(&self, instance: Instance, pattern: &Pattern) -> Option<Coverage> {
         let by_topic = self.work_coverage(instance, pattern)?;
         let InstanceRules { deny, .. } = self.subscribe.get(instance.index())?;
@@ -176,6 +200,8 @@ impl Rules {
             }
             _ => false,
         };
+        let may_match_copies = matches!(pattern.levels().next(), Some(PROCESSES | Topic::NATS | "+" | "*"));
+        let may_be_denied = may_be_denied || (may_match_copies && !deny.is_empty());
         Some(if may_be_denied { Coverage::Partial } else { by_topic })
     }
 

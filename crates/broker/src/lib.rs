@@ -42,7 +42,7 @@ pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PA
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};
 pub use self::published_keys::KEY_WINDOW;
 pub use self::routes::TopicCount;
-pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule};
+pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule, Share};
 pub use self::settings::{InstanceSettings, Overflow, Storage};
 pub use self::subscription::{Position, Subscription};
 pub use self::tap_buffer::Tapped;

@@ -42,6 +42,15 @@ pub struct LaterMessage {
     pub is_on_disk: bool,
 }
 
+/// How much of [`MAX_LATER_MESSAGES`] and [`MAX_LATER_BYTES`] one publisher may use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Share {
+    /// All that is free.
+    All,
+    /// Half, so that some is left for others.
+    Half,
+}
+
 /// The messages of a node that are published later.
 #[derive(Debug, Default)]
 pub struct Schedule {
@@ -54,6 +63,8 @@ pub struct Schedule {
     /// Ids by instance, topic and idempotency key.
     keys: HashMap<(Instance, String, String), LaterId>,
     bytes: usize,
+    /// Number and cost of the messages of each publisher that has some.
+    used: HashMap<String, (usize, usize)>,
     /// When the node started, by the clock as it is set now.
     started_at: Option<Timestamp>,
 }
@@ -88,6 +99,12 @@ impl Schedule {
         self.messages.len() < MAX_LATER_MESSAGES && self.bytes + message.cost() <= MAX_LATER_BYTES
     }
 
+    /// Whether the publisher of one more message stays within its share.
+    pub fn is_within(&self, share: Share, message: &LaterMessage) -> bool {
+        let (messages, bytes) = self.used.get(&message.publisher).copied().unwrap_or_default();
+        share == Share::All || (messages < MAX_LATER_MESSAGES / 2 && bytes + message.cost() <= MAX_LATER_BYTES / 2)
+    }
+
     /// Adds a message. One with a delay waits for the rest of it by the clock, but never longer than the whole delay.
     pub fn add(&mut self, message: LaterMessage, clock: Timestamp, uptime: Duration) {
         let wake = match message.delay {
@@ -95,6 +112,8 @@ impl Schedule {
             Some(delay) => Wake::Uptime(uptime + message.due.since(clock).min(delay)),
         };
         self.bytes += message.cost();
+        let (messages, bytes) = self.used.entry(message.publisher.clone()).or_default();
+        (*messages, *bytes) = (*messages + 1, *bytes + message.cost());
         if let Some(key) = message.key() {
             self.keys.insert(key, message.id);
         }
@@ -153,6 +172,9 @@ impl Schedule {
         self.clear_wake(id);
         let message = self.messages.remove(&id)?.message;
         self.bytes -= message.cost();
+        if let Some((publisher, (messages @ 2.., bytes))) = self.used.remove_entry(&message.publisher) {
+            self.used.insert(publisher, (messages - 1, bytes - message.cost()));
+        }
         if let Some(key) = message.key() {
             self.keys.remove(&key);
         }

@@ -151,6 +151,10 @@ layer! {
     /// Host names that HTTP clients may use for this node in addition to its addresses: those of the certificate.
     http_hosts: Vec<String> = [] => http_hosts {};
 
+    /// Origins of web pages that may use this node from a browser, such as "http://localhost:5173". They have the rights
+    /// of their token, and all rights without a table [access].
+    http_origins: Vec<String> = [] => http_origins {};
+
     /// Networks to which this node sends for endpoints that clients define (`bellwether endpoints set`): "10.0.0.0/8",
     /// an IP address, or "public" for the internet. Without any, clients cannot define endpoints. Those of this file,
     /// in [[endpoints]], are not restricted.

@@ -134,6 +134,8 @@ pub struct Config {
     pub nats_origin_headers: bool,
     /// Host names that HTTP clients may use for this node in addition to its addresses and `localhost`. Default none.
     pub http_hosts: Vec<String>,
+    /// Origins of web pages that may use this node, such as `http://localhost:5173`. Default none.
+    pub http_origins: Vec<String>,
     /// Access control. Default `None`: every client may do everything.
     pub access: Option<AccessSettings>,
     /// Limits of each principal that has none of its own.
@@ -191,6 +193,7 @@ impl Config {
             nats_origin_headers: true,
             insecure_doors: false,
             http_hosts: Vec::new(),
+            http_origins: Vec::new(),
             access: None,
             limits: Limits::default(),
             seeds: Vec::new(),

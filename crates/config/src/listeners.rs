@@ -83,6 +83,12 @@ pub enum DoorProblem {
     /// An invalid host name.
     #[error("`{given}` is not a host name; write it without scheme and port, such as events.example.com")]
     HostName { given: String },
+    /// An invalid origin of a web page.
+    #[error(
+        "`{given}` is not the origin of a web page; write its scheme, host and port without a path or wildcard, such as \
+         http://localhost:5173"
+    )]
+    Origin { given: String },
 }
 
 /// The keys of the listeners that a layer gives as `localhost`.
@@ -177,12 +183,31 @@ impl Config {
                 return Err(listener_error(setting, DoorProblem::HostName { given }));
             }
         }
+        for (index, origin) in self.http_origins.iter().enumerate() {
+            if !is_origin(origin) {
+                let given = excerpt(origin);
+                let setting = self.origins.setting(&format!("http_origins[{index}]"));
+                return Err(listener_error(setting, DoorProblem::Origin { given }));
+            }
+        }
         Ok(())
     }
 }
 
 fn listener_error(setting: Setting, problem: DoorProblem) -> ConfigError {
     ConfigError::Door { setting, problem }
+}
+
+/// Whether a text is `SCHEME://HOST[:PORT]`, perhaps with a `/` at its end, as the address bar shows it.
+fn is_origin(text: &str) -> bool {
+    let Some((scheme, authority)) = text.strip_suffix('/').unwrap_or(text).split_once("://") else {
+        return false;
+    };
+    let is_port = |port: &str| !port.starts_with('+') && port.parse::<u16>().is_ok();
+    let with_port = authority.rsplit_once(':').filter(|(_, port)| is_port(port));
+    let host = with_port.map_or(authority, |(host, _)| host);
+    let address = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    is_host_name(scheme) && address.map_or_else(|| is_host_name(host), |address| address.parse::<Ipv6Addr>().is_ok())
 }
 
 fn is_host_name(text: &str) -> bool {

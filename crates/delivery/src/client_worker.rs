@@ -45,7 +45,7 @@ impl ClientWorker {
             Some(settings) if topics.is_empty() || works_on(&settings, topics) => settings,
             Some(settings) => return Err(other_topics(name, &settings)),
         };
-        check_access(session.caller(), name, &settings)?;
+        check_access(node, session.caller(), name, &settings)?;
         let permit = session.permit_subscription()?;
         let warning = memory_warning(node, &settings).filter(|_| is_new);
         if let Some(warning) = &warning {
@@ -93,7 +93,7 @@ impl ClientWorker {
         Poll::Ready(match caller.may_receive_as(job.envelope(), job.topic()) {
             true => Ok(job),
             // It is dropped, so this delivery counts: if no worker may receive the job, it becomes a dead letter.
-            false => Err(self.refused(&job)),
+            false => Err(self.refused()),
         })
     }
 
@@ -108,11 +108,12 @@ impl ClientWorker {
             return Poll::Ready(Err(self.ended()));
         };
         let caller = self.session.caller();
-        let depends_on_payload = Caller::depends_on_payload(self.settings.instance);
+        let instance = self.settings.instance;
+        let is_checked_each = Caller::depends_on_payload(instance) || caller.has_denials(instance);
         let mut allowed_topic = None;
         let allowed = jobs.iter().take_while(|job| {
             let topic = job.topic();
-            if depends_on_payload || allowed_topic != Some(topic) {
+            if is_checked_each || allowed_topic != Some(topic) {
                 allowed_topic = caller.may_receive_as(job.envelope(), topic).then_some(topic);
             }
             allowed_topic.is_some()
@@ -121,10 +122,8 @@ impl ClientWorker {
         // Other workers may get the refused job and the jobs after it. If jobs before it are allowed, only these are
         // returned, and the next call may return the error. Then the delivery of the refused job counts, as above.
         jobs.drain(allowed.max(1)..).for_each(Job::hand_back);
-        if allowed == 0
-            && let Some(job) = jobs.first()
-        {
-            return Poll::Ready(Err(self.refused(job)));
+        if allowed == 0 && !jobs.is_empty() {
+            return Poll::Ready(Err(self.refused()));
         }
         Poll::Ready(Ok(jobs))
     }
@@ -139,8 +138,8 @@ impl ClientWorker {
     }
 
     /// The refusal of a client that may not receive a job.
-    fn refused(&self, job: &Job) -> Refusal {
-        refuse_part(self.session.caller(), job.envelope().instance(), job.topic())
+    fn refused(&self) -> Refusal {
+        refuse_part(self.session.caller(), format_args!("in the work group `{}`", self.name))
     }
 
     /// Fails if the client may no longer work on the group.
@@ -148,7 +147,7 @@ impl ClientWorker {
     /// # Errors
     /// [`Refusal`]
     pub fn check_access(&self, caller: &Caller) -> Result<(), Refusal> {
-        check_access(caller, &self.name, &self.settings)
+        check_access(&self.node, caller, &self.name, &self.settings)
     }
 }
 
@@ -180,6 +179,8 @@ fn create(
     caller.may_administer()?;
     check_has_own_settings(name)?;
     let settings = GroupSettings::new(*instance, patterns.iter().cloned());
+    // A worker that is refused must leave no group behind.
+    check_access(node, caller, name, &settings)?;
     if node.set_group(name, settings.clone())? {
         let created = serde_json::json!(settings);
         node.audit(

@@ -1,5 +1,8 @@
 //! Which clients may take jobs of a work group, and change it; and which may read streams.
 
+use std::fmt;
+
+use bellwether::streams::StreamName;
 use bellwether::work::{GroupName, GroupSettings};
 use bellwether::{Envelope, Instance, Node, Pattern};
 use bellwether_access::{Caller, Coverage, Denied};
@@ -13,7 +16,7 @@ use crate::refusal::{Reason, Refusal};
 /// [`Refusal`]
 pub fn may_work(node: &Node, caller: &Caller, name: &GroupName) -> Result<(), Refusal> {
     match node.group(name) {
-        Some(settings) => check_access(caller, name, &settings),
+        Some(settings) => check_access(node, caller, name, &settings),
         None => Err(unknown_group(name)),
     }
 }
@@ -47,9 +50,42 @@ pub fn check_has_own_settings(name: &GroupName) -> Result<(), Refusal> {
 }
 
 /// Fails if the client may not work on a group with these settings.
-pub(crate) fn check_access(caller: &Caller, name: &GroupName, settings: &GroupSettings) -> Result<(), Refusal> {
+pub(crate) fn check_access(
+    node: &Node,
+    caller: &Caller,
+    name: &GroupName,
+    settings: &GroupSettings,
+) -> Result<(), Refusal> {
     may_affect_endpoint(caller, name)?;
-    may_receive_all(caller, settings.instance, &settings.patterns)
+    may_receive_all(caller, settings.instance, &settings.patterns)?;
+    // Before it takes a job: each one that it may not receive would count as a failed delivery.
+    let mut stream = settings.stream.iter().filter(|_| caller.has_denials(settings.instance));
+    stream.try_for_each(|stream| may_receive_events_of(node, caller, stream))
+}
+
+/// Fails if a stream is the log of a process, and the client is denied some of the events that start its runs.
+///
+/// # Errors
+/// [`Refusal`]
+pub fn may_receive_events_of(node: &Node, caller: &Caller, log: &StreamName) -> Result<(), Refusal> {
+    let process = node.processes().get(log);
+    let Some(source) = process.and_then(|process| node.streams().get(&process.settings.stream)) else {
+        return Ok(());
+    };
+    for pattern in &source.settings.patterns {
+        caller
+            .may_receive_copies(source.settings.instance, pattern)
+            .map_err(|_| {
+                refuse_part(
+                    caller,
+                    format_args!(
+                        "in the stream `{}`, whose events the process `{log}` copies",
+                        source.name
+                    ),
+                )
+            })?;
+    }
+    Ok(())
 }
 
 /// Fails unless the client may receive everything on these topics: it sees the content, or how much there is. Dead
@@ -60,31 +96,36 @@ pub(crate) fn check_access(caller: &Caller, name: &GroupName, settings: &GroupSe
 pub fn may_receive_all(caller: &Caller, instance: Instance, patterns: &[Pattern]) -> Result<(), Refusal> {
     for pattern in patterns {
         if caller.may_work(instance, pattern)? != Coverage::All {
-            return Err(refuse_part(caller, instance, pattern.as_str()));
+            return Err(refuse_part(
+                caller,
+                format_args!("on {instance}/{}", pattern.as_str().escape_debug()),
+            ));
         }
     }
     Ok(())
 }
 
 /// Fails if the client may not receive a message of a stream, although it [may receive all](may_receive_all) that the
-/// patterns of the stream select now: a dead letter, one that is denied because of its payload, or one on a topic that
-/// the stream had before.
+/// patterns of the stream select now: a dead letter or another copy, one that is denied because of its payload, or one on a
+/// topic that the stream had before.
 ///
 /// # Errors
 /// [`Refusal`]
 pub fn may_receive_stored(caller: &Caller, message: &Envelope) -> Result<(), Refusal> {
-    let (instance, topic) = (message.instance(), message.topic());
     match caller.may_receive_message(message) {
         true => Ok(()),
-        false => Err(refuse_part(caller, instance, topic)),
+        false => Err(refuse_part(
+            caller,
+            format_args!("in this stream, such as message {}", message.seq()),
+        )),
     }
 }
 
-/// The refusal of a client that may receive only a part of the messages.
-pub(crate) fn refuse_part(caller: &Caller, instance: Instance, topic: &str) -> Refusal {
-    let (name, topic) = (caller.name().escape_debug(), topic.escape_debug());
-    let words =
-        format!("`{name}` may not receive everything on {instance}/{topic}, which a worker, consumer or reader needs");
+/// The refusal of a client that may receive only a part of the messages in a `place`. That must not be the topic of one
+/// of them, which the client may not know.
+pub(crate) fn refuse_part(caller: &Caller, place: fmt::Arguments<'_>) -> Refusal {
+    let name = caller.name().escape_debug();
+    let words = format!("`{name}` may not receive everything {place}, which a worker, consumer or reader needs");
     Refusal::new(Reason::Denied, words)
 }
 

@@ -51,7 +51,7 @@ pub use self::client_subscription::{
 pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
 pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS};
 pub use self::group_access::{
-    check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_stored, may_work,
+    check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,
 };
 pub use self::handover::{Handover, UpgradedSession};
 pub use self::job_json::JobJson;
@@ -59,7 +59,7 @@ pub use self::log_throttle::LogThrottle;
 pub use self::notice::notice;
 pub use self::pending_publishes::{Outcome, PendingPublishes};
 pub use self::publication::{
-    Publication, check_destination, check_json_depth, max_payload_bytes, without_byte_order_mark,
+    Publication, check_destination, check_json_depth, check_not_of_process, max_payload_bytes, without_byte_order_mark,
 };
 pub use self::publish_options::{OptionText, PublishOptions};
 pub use self::publish_receipt::PublishReceipt;

@@ -2,9 +2,10 @@
 
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::event_types::Checked;
-use bellwether::later::{Due, Later, LaterError};
+use bellwether::later::{AcceptedLater, Due, Later, LaterError, Share};
 use bellwether::messages::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY};
 use bellwether::publishing::{PublishedOnce, Searched};
+use bellwether::streams::APPENDED_AS;
 use bellwether::{Confirm, Draft, Instance, Node, Timestamp, Topic};
 use bellwether_access::Session;
 use serde_json::value::RawValue;
@@ -53,7 +54,8 @@ impl Publication {
     fn check(&mut self, node: &Node, session: &Session) -> Result<(), Refusal> {
         self.add_headers()
             .map_err(|err| Refusal::new(Reason::BadField, err.to_string()))?;
-        check_message(self.instance, &mut self.draft, node, session)
+        check_message(self.instance, &mut self.draft, node, session)?;
+        check_not_of_process(node, self.instance, &self.draft.topic)
     }
 
     /// Counts the message against the client's limits, and checks it against its event type. Then it waits for capacity,
@@ -144,13 +146,18 @@ impl Publication {
             confirm, within, due, ..
         } = self.assurance;
         if let Some(due) = due {
-            let publisher = session.caller().name();
+            let (caller, publisher) = (session.caller(), session.caller().name());
             let later = Later {
                 due,
                 publisher,
                 attempt,
             };
-            return publish_later(node, instance, draft, later).await;
+            let share = if caller.has_administer_permission() {
+                Share::All
+            } else {
+                Share::Half
+            };
+            return receipt_of(node.publish_later_within(instance, draft, later, share).await);
         }
         // Check for responders first: after "no responders" the request must not be delivered.
         if draft.reply_to.is_some() && !node.is_wanted(instance, draft.topic.as_str()) && self.is_new(node)? {
@@ -187,8 +194,8 @@ impl Publication {
     }
 }
 
-/// Checks a message, and that the client may publish it. Removes a byte order mark before JSON, and gives the message
-/// a schema version if it names none. The node checks it against its event type.
+/// Checks a message, and that the client may publish it. Removes a byte order mark before JSON and the header
+/// [`APPENDED_AS`], and gives the message a schema version if it names none. The node checks it against its event type.
 pub(crate) fn check_message(
     instance: Instance,
     draft: &mut Draft,
@@ -199,6 +206,8 @@ pub(crate) fn check_message(
         let mark = draft.payload.len() - without_byte_order_mark(&draft.payload).len();
         draft.payload.drain(..mark);
     }
+    // With it, streams would take the message for one that they have already.
+    draft.headers.remove(APPENDED_AS);
     session.caller().may_publish(instance, draft.topic.as_str())?;
     draft.check(node.max_payload_bytes(instance))?;
     node.event_types().name_version(instance, draft);
@@ -212,14 +221,9 @@ pub(crate) fn check_message(
     Ok(())
 }
 
-/// Publishes a message when it is due.
-async fn publish_later(
-    node: &Node,
-    instance: Instance,
-    draft: &Draft,
-    later: Later<'_>,
-) -> Result<PublishReceipt, Refusal> {
-    match node.publish_later(instance, draft, later).await {
+/// The receipt for a message that is published when it is due.
+fn receipt_of(accepted: Result<AcceptedLater, LaterError>) -> Result<PublishReceipt, Refusal> {
+    match accepted {
         Ok(accepted) => Ok(accepted.into()),
         Err(LaterError::Published { id }) => Ok(PublishReceipt {
             id: Some(id),
@@ -281,6 +285,18 @@ pub fn check_destination(instance: Instance, topic: &Topic) -> Result<(), Refusa
         return Err(Refusal::new(Reason::ReservedTopic, words));
     }
     Ok(())
+}
+
+/// Refuses the topics of an existing process: subscribers would take a client's message there for a job or a record.
+///
+/// # Errors
+/// [`Reason::ReservedTopic`]
+pub fn check_not_of_process(node: &Node, instance: Instance, topic: &Topic) -> Result<(), Refusal> {
+    let Some(process) = node.processes().owner_of(instance, topic.as_str()) else {
+        return Ok(());
+    };
+    let words = format!("the topics `processes:{process}:*` belong to the process `{process}`; choose another topic");
+    Err(Refusal::new(Reason::ReservedTopic, words))
 }
 
 #[cfg(test)]

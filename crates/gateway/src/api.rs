@@ -31,9 +31,9 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) fn router(self, hosts: guard::OwnHosts) -> Router {
+    pub(crate) fn router(self, hosts: guard::OwnHosts, origins: guard::OtherOrigins) -> Router {
         let by = (self.access.clone(), self.node.clone());
-        let guard = move |request, next| guard::guard(hosts.clone(), request, next);
+        let guard = move |request, next| guard::guard(hosts.clone(), origins.clone(), request, next);
         let authenticate = move |request, next| client::authenticate(by.clone(), request, next);
         routes::router()
             .fallback(unknown_path)

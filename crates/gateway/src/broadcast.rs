@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether::{Headers, MessageId, Sent};
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::{Reason, Refusal, check_not_of_process};
 use serde::de::{IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -160,6 +160,7 @@ fn execute(
     }
     let sent = integration.broadcast_if(call.broadcast, |instance, draft| {
         client.may_publish(instance, draft.topic.as_str())?;
+        check_not_of_process(&api.node, instance, &draft.topic)?;
         Ok::<_, Refusal>(client.spend(draft.payload.len())?)
     });
     sent?.map_err(|err| Refusal::from(err).map_words(|words| call.numbers.restore(words)))

@@ -116,7 +116,8 @@ fn serve(name: &str, headers: &HeaderMap) -> Response {
         // Revalidated every time, so that a page never mixes files of two versions.
         (header::CACHE_CONTROL, "no-cache"),
         (header::CONTENT_SECURITY_POLICY, POLICY),
-        (header::REFERRER_POLICY, "no-referrer"),
+        // Without TLS, only this tells the node that a request comes from its own page.
+        (header::REFERRER_POLICY, "same-origin"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ] {
         response.headers_mut().insert(name, HeaderValue::from_static(value));

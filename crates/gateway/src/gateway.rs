@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::Api;
 use crate::control::Control;
-use crate::guard::OwnHosts;
+use crate::guard::{OtherOrigins, OwnHosts};
 use crate::listener::{AcceptedConnection, BoundListener, Listener, Tls};
 use crate::mesh_view::KeptSnapshots;
 use crate::request_timer::IdleConnections;
@@ -35,6 +35,7 @@ pub struct Gateway {
     listeners: Vec<BoundListener>,
     max_idle: usize,
     hosts: OwnHosts,
+    origins: OtherOrigins,
     control: Option<Control>,
     endpoints: Option<Endpoints>,
     dropped_log_lines: Option<fn() -> u64>,
@@ -72,6 +73,7 @@ impl Gateway {
             listeners: vec![listener],
             max_idle: DEFAULT_IDLE_CONNECTIONS,
             hosts: watch::channel(Arc::default()).1,
+            origins: watch::channel(Arc::default()).1,
             control: None,
             endpoints: None,
             dropped_log_lines: None,
@@ -116,6 +118,13 @@ impl Gateway {
     /// against the current value.
     pub fn watch_hosts(mut self, names: watch::Receiver<Arc<[String]>>) -> Self {
         self.hosts = names;
+        self
+    }
+
+    /// Lets web pages of these origins, such as `http://localhost:5173`, use the node. Each request is checked against
+    /// the current value.
+    pub fn watch_origins(mut self, origins: watch::Receiver<Arc<[String]>>) -> Self {
+        self.origins = origins;
         self
     }
 
@@ -183,7 +192,7 @@ impl Gateway {
             dropped_log_lines: self.dropped_log_lines,
         };
         circuit_breaker::answer_nodes(&api.node);
-        let router = TowerToHyperService::new(api.router(self.hosts));
+        let router = TowerToHyperService::new(api.router(self.hosts, self.origins));
         let idle = Arc::new(IdleConnections::new(self.max_idle));
         let serve = |client: AcceptedConnection, is_extra: bool| {
             connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())

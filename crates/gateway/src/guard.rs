@@ -1,41 +1,64 @@
 //! Rejects requests that foreign web pages send through a browser on this host.
 //!
 //! A page can point a name of its own at 127.0.0.1 (DNS rebinding); its requests then carry that name in `Host`. Or it
-//! posts to the address directly; its requests then carry the page's `Origin`. Other programs are not affected: they
-//! send the address they dialed in `Host`, and no `Origin`. No page can reach a Unix socket, so requests from there are
-//! not checked. Nor can one omit `Host`, which HTTP/1.0 permits and some probes do.
+//! posts to the address directly; its requests then carry the page's `Origin`. Or it names the address in an image
+//! or a link; the browser then sends no `Origin`, but marks the request in `Sec-Fetch-Site`.
+//!
+//! Other programs are not affected: they send the address they dialed in `Host`, and none of the other headers. No page
+//! can reach a Unix socket, so requests from there are not checked. Nor can one omit `Host`, which HTTP/1.0 permits and
+//! some probes do.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use axum::extract::Request;
-use axum::http::header::{HOST, ORIGIN};
-use axum::http::{HeaderMap, Version};
+use axum::http::header::{HOST, ORIGIN, REFERER, USER_AGENT};
+use axum::http::{HeaderMap, HeaderValue, Version};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bellwether_delivery::{Reason, Refusal, Transport};
 use tokio::sync::watch;
 
+use crate::cors;
+
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 /// Paths that answer requests without `Host`.
 const PROBE_PATHS: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+/// Beginnings of the paths to which a link of another site must not lead. All others are pages, or only describe the node.
+const API_PATHS: [&str; 3] = ["/v1/", "/api/", "/socket/"];
+/// Beginnings of the paths at which a `GET` takes something away from others: jobs, or the messages of a queue group.
+const TAKING_PATHS: [&str; 2] = ["/v1/work/", "/v1/subscribe"];
 
 /// Host names that clients may use for this node besides IP addresses and `localhost`, from the configuration.
 pub(crate) type OwnHosts = watch::Receiver<Arc<[String]>>;
 
+/// Origins of the web pages that may use this node besides its own, from the configuration.
+pub(crate) type OtherOrigins = watch::Receiver<Arc<[String]>>;
+
 /// Middleware that passes a request on or rejects it.
-pub(crate) async fn guard(hosts: OwnHosts, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(hosts: OwnHosts, origins: OtherOrigins, request: Request, next: Next) -> Response {
     // The request target may contain a host too, which then takes precedence over the header.
     let target = request.uri().authority().map(|authority| authority.as_str());
-    let checked = match request.extensions().get::<Transport>() {
-        Some(Transport::Unix { .. }) => Ok(()),
-        _ if target.is_none() && is_bare_probe(&request) => Ok(()),
-        Some(Transport::Tls) => check(request.headers(), target, &hosts, HTTPS_PORT),
-        Some(Transport::Tcp) | None => check(request.headers(), target, &hosts, HTTP_PORT),
+    let own_port = match request.extensions().get::<Transport>() {
+        Some(Transport::Unix { .. }) => None,
+        _ if target.is_none() && is_bare_probe(&request) => None,
+        Some(Transport::Tls) => Some(HTTPS_PORT),
+        Some(Transport::Tcp) | None => Some(HTTP_PORT),
     };
+    let checked = own_port.map_or(Ok(None), |own_port| {
+        let (headers, path) = (request.headers(), request.uri().path());
+        let host = own_host(headers, target, &hosts)?;
+        check_page(
+            headers,
+            path,
+            |origin| is_same_origin(origin, host, &hosts, own_port),
+            &origins,
+        )
+    });
     match checked {
-        Ok(()) => next.run(request).await,
+        Ok(None) => next.run(request).await,
+        Ok(Some(origin)) => cors::answer(origin, request, next).await,
         Err(err) => err.into_response(),
     }
 }
@@ -48,8 +71,8 @@ fn is_bare_probe(request: &Request) -> bool {
         && !headers.contains_key(ORIGIN)
 }
 
-/// Checks `Host` and `Origin`. `own_port` is the port of URLs that name none.
-fn check(headers: &HeaderMap, target: Option<&str>, hosts: &OwnHosts, own_port: u16) -> Result<(), Refusal> {
+/// Checks `Host`, and returns it.
+fn own_host<'a>(headers: &'a HeaderMap, target: Option<&str>, hosts: &OwnHosts) -> Result<&'a str, Refusal> {
     let mut given = headers.get_all(HOST).iter();
     let (Some(host), None) = (given.next(), given.next()) else {
         return Err(Refusal::new(
@@ -66,19 +89,65 @@ fn check(headers: &HeaderMap, target: Option<&str>, hosts: &OwnHosts, own_port: 
              use its address, or add the name to `http_hosts` in its configuration",
         ));
     }
-    let same_origin = |origin: &str| is_same_origin(origin, host, hosts, own_port);
-    if !headers
-        .get_all(ORIGIN)
-        .iter()
-        .all(|origin| origin.to_str().is_ok_and(same_origin))
-    {
-        return Err(Refusal::new(
-            Reason::BadOrigin,
-            "the request comes from a web page of another origin; this node serves its own pages and programs only. A \
-             proxy must pass on the Host header as it is, and its name must be in `http_hosts`",
-        ));
+    Ok(host)
+}
+
+/// Checks the page that a request comes from, if any. Returns its origin if that is another one, and allowed.
+fn check_page(
+    headers: &HeaderMap,
+    path: &str,
+    is_own: impl Fn(&str) -> bool,
+    others: &OtherOrigins,
+) -> Result<Option<HeaderValue>, Refusal> {
+    let origins: Vec<&HeaderValue> = headers.get_all(ORIGIN).iter().collect();
+    let is_allowed = |origin: &str| others.borrow().iter().any(|allowed| is_origin(origin, allowed));
+    let words = match origins[..] {
+        [] if may_be_foreign(headers, path, &is_own) => {
+            "the browser sends this request for an image, a frame or a link of a page that may be of another site. A page \
+             in `http_origins` can use fetch, EventSource and WebSocket; to look at the answer, use a program such as curl"
+        }
+        [] => return Ok(None),
+        _ if origins.iter().all(|origin| origin.to_str().is_ok_and(&is_own)) => return Ok(None),
+        [origin] if origin.to_str().is_ok_and(is_allowed) => return Ok(Some(origin.clone())),
+        _ => {
+            "the request comes from a web page of another origin; to allow it, add its origin to `http_origins`. A proxy \
+             must pass on the Host header as it is, and its name must be in `http_hosts`"
+        }
+    };
+    Err(Refusal::new(Reason::BadOrigin, words))
+}
+
+/// Whether a request without `Origin` has to be taken for one of a foreign page.
+fn may_be_foreign(headers: &HeaderMap, path: &str, is_own: impl Fn(&str) -> bool) -> bool {
+    let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let is_under = |beginnings: &[&str]| beginnings.iter().any(|beginning| path.starts_with(beginning));
+    match header("sec-fetch-site") {
+        // `none`: a person has typed the address.
+        Some("same-origin" | "none") => false,
+        Some(_) => header("sec-fetch-dest") != Some("document") || is_under(&API_PATHS),
+        // Browsers mark requests only over TLS and to loopback. Otherwise a page can hide where it is from, but cannot
+        // claim to be ours. All browsers have "Gecko" in their name; programs that begin with "Mozilla" do not.
+        None => {
+            let is_browser = header(USER_AGENT.as_str()).is_some_and(|agent| agent.contains("Gecko"));
+            let page = header(REFERER.as_str()).map(|url| url.splitn(4, '/').take(3).collect::<Vec<_>>().join("/"));
+            is_browser && is_under(&TAKING_PATHS) && path != "/v1/subscribers" && !page.as_deref().is_some_and(is_own)
+        }
     }
-    Ok(())
+}
+
+/// Whether an `Origin` is one that the configuration names. That may have the default port, and a `/` at its end.
+fn is_origin(origin: &str, allowed: &str) -> bool {
+    let parts = |origin: &str| {
+        let (scheme, authority) = origin.split_once("://")?;
+        let (scheme, (host, port)) = (scheme.to_ascii_lowercase(), split_port(authority)?);
+        let default_port = match scheme.as_str() {
+            "http" => Some(HTTP_PORT),
+            "https" => Some(HTTPS_PORT),
+            _ => None,
+        };
+        Some((scheme, host, port.or(default_port)))
+    };
+    parts(origin).is_some_and(|origin| Some(origin) == parts(allowed.trim_end_matches('/')))
 }
 
 fn is_configured(name: &str, hosts: &OwnHosts) -> bool {
@@ -215,6 +284,24 @@ mod tests {
     }
 
     #[test]
+    fn an_allowed_origin_has_the_same_scheme_host_and_port() {
+        for (origin, allowed, same) in [
+            ("http://localhost:5173", "http://localhost:5173", true),
+            ("http://localhost:5173", "HTTP://LocalHost:5173/", true),
+            ("https://app.example", "https://app.example:443", true),
+            ("http://[::1]:5173", "http://[0::1]:5173", true),
+            ("tauri://localhost", "tauri://localhost", true),
+            ("http://app.example", "https://app.example", false),
+            ("http://localhost:5174", "http://localhost:5173", false),
+            ("https://app.example.evil.example", "https://app.example", false),
+            ("null", "null", false),
+            ("https://app.example", "*", false),
+        ] {
+            assert_eq!(is_origin(origin, allowed), same, "{origin} for {allowed}");
+        }
+    }
+
+    #[test]
     fn configured_names_are_own_hosts_and_their_pages_have_the_same_origin() {
         let hosts = own_hosts(["Events.example"]);
         let mut headers = HeaderMap::new();
@@ -235,7 +322,10 @@ mod tests {
             if let Some(origin) = origin {
                 headers.insert(ORIGIN, origin.parse().unwrap());
             }
-            let checked = check(&headers, None, &hosts, HTTPS_PORT);
+            let checked = own_host(&headers, None, &hosts).and_then(|host| {
+                let is_own = |origin: &str| is_same_origin(origin, host, &hosts, HTTPS_PORT);
+                check_page(&headers, "/", is_own, &own_hosts([]))
+            });
             assert_eq!(checked.is_ok(), fine, "{origin:?} to {host}");
         }
     }

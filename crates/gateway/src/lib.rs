@@ -46,6 +46,7 @@ mod alerts;
 mod broadcast;
 mod buckets;
 mod control;
+mod cors;
 mod dead_letters;
 mod endpoints;
 mod event_types;

@@ -11,8 +11,8 @@ use bellwether::processes::{
 };
 use bellwether::streams::{Keeps, StreamInfo, StreamName};
 use bellwether::work::GroupName;
-use bellwether::{NodeId, Topic};
-use bellwether_delivery::{Reason, Refusal, may_receive_all};
+use bellwether::{Node, NodeId, Topic};
+use bellwether_delivery::{Reason, Refusal, may_receive_all, may_receive_events_of};
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -245,7 +245,7 @@ pub(crate) struct RunsQuery {
 
 pub(crate) async fn runs(Call { api, client, query }: Call<RunsQuery>, path: InPath) -> Result<Response, Refusal> {
     let (name, processes) = (parse_name(&path_parameters(path)?)?, api.node.processes());
-    may_see_runs(&client, &processes, &name).await?;
+    may_see_runs(&client, &api.node, &name).await?;
     let max = query.max.unwrap_or(DEFAULT_RUNS);
     if !(1..=MAX_LISTED_RUNS).contains(&max) {
         let words = format!("`max` must be a number of runs, 1 to {MAX_LISTED_RUNS}");
@@ -262,10 +262,10 @@ pub(crate) async fn runs(Call { api, client, query }: Call<RunsQuery>, path: InP
     Ok(json(&processes.runs(&name, query.state, after, max).await?))
 }
 
-/// Fails unless the client may read the log: runs have the topics of events, and the words of workers.
-async fn may_see_runs(client: &Client, processes: &Processes, name: &StreamName) -> Result<(), Refusal> {
-    match processes.find(name).await {
-        Ok(info) => may_read(client, &info.log),
+/// Fails unless the client may read the log, and is denied no event: runs have the topics of events, and the words of workers.
+async fn may_see_runs(client: &Client, node: &Node, name: &StreamName) -> Result<(), Refusal> {
+    match node.processes().find(name).await {
+        Ok(info) => may_read(client, &info.log).and_then(|()| may_receive_events_of(node, client.caller(), name)),
         Err(err) => {
             client.may_look()?;
             Err(err.into())
@@ -294,7 +294,7 @@ pub(crate) async fn run(
 ) -> Result<Response, Refusal> {
     let (name, run) = path_parameters(path)?;
     let (name, processes) = (parse_name(&name)?, api.node.processes());
-    may_see_runs(&client, &processes, &name).await?;
+    may_see_runs(&client, &api.node, &name).await?;
     let wait = query.wait.as_deref().map(parse_wait).transpose()?.unwrap_or_default();
     let run = find_run(&processes, &name, &run).await?;
     Ok(json(&processes.run(&name, run, wait).await?))
@@ -316,6 +316,7 @@ pub(crate) async fn continue_run(
     let (name, processes) = (parse_name(&name)?, api.node.processes());
     let Continue { with } = read_json(body, CONTINUATION_BYTES).await?;
     may_read(&client, &processes.find(&name).await?.log)?;
+    may_receive_events_of(&api.node, client.caller(), &name)?;
     let run = find_run(&processes, &name, &run).await?;
     let before = json!({"state": processes.run(&name, run, Duration::ZERO).await?.state});
     processes.continue_run(&name, run, with, client.name()).await?;

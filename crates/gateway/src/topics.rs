@@ -19,6 +19,7 @@ const MAX_LIMIT: usize = 1000;
 
 list_routes! {
     /// The busiest topics on this node
+    /// Without those that the client is denied to receive.
     /// ?instance Instance - only topics of this instance
     /// ?limit 0..1000 - maximum number of topics; default: 20
     /// 200 {instance: Instance, topic: text, messages: count}[] - the busiest first
@@ -60,6 +61,7 @@ pub(crate) async fn topics(Call { api, client, query }: Call<TopicsQuery>) -> Re
             })
         })
         .collect();
+    rows.retain(|row| !client.caller().is_denied(row.instance, &row.topic));
     rows.sort_by_key(|row| Reverse(row.messages));
     rows.truncate(limit);
     Ok(json(&rows))

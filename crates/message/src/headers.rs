@@ -71,6 +71,16 @@ impl Headers {
         Ok(())
     }
 
+    /// Removes the headers with this name. Upper and lower case are treated alike.
+    pub fn remove(&mut self, name: &str) {
+        if self.view().values(name).next().is_some() {
+            let kept = self.view().iter().filter(|(each, _)| !each.eq_ignore_ascii_case(name));
+            self.0 = kept
+                .flat_map(|(each, value)| [each, SEPARATOR, value, LINE_END])
+                .collect();
+        }
+    }
+
     /// Deserializes headers from [their JSON form](HeadersView), and leaves out those that break a rule. For the output
     /// of other nodes, which may have other rules.
     ///

@@ -48,6 +48,7 @@ mod subscription_scope;
 pub mod bucket;
 pub mod cloud_event;
 pub mod codec;
+pub mod copy;
 pub mod dead_letter;
 pub mod json;
 pub mod leb128;

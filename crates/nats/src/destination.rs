@@ -35,7 +35,7 @@ impl Destination {
             self.topic.clear();
             self.topic.push_str(topic);
             self.policy = policy;
-            self.is_checked_each = Caller::must_check_each(instance, topic);
+            self.is_checked_each = Caller::must_check_each(instance, topic) || caller.has_denials(instance);
             let is_permitted = self.is_checked_each || caller.may_receive(instance, topic);
             self.is_delivered = is_permitted && self.write_line(pattern, sid);
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bellwether::event_types::NEWEST;
 use bellwether::messages::EXPIRES_AT;
 use bellwether::publishing::Attempt;
+use bellwether::streams::APPENDED_AS;
 use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, Instance, Node, NodeId, Timestamp, Topic};
 use bellwether_text::quantity;
 
@@ -167,6 +168,10 @@ impl DraftBuilder {
             };
             if let Some(own) = headers::own_name(name) {
                 self.read_own_header(own, value)?;
+                continue;
+            }
+            // With it, streams would take the message for one that they have already.
+            if line.is_named(APPENDED_AS) {
                 continue;
             }
             if line.is_named(CONTENT_TYPE) && !value.is_empty() && self.draft.content_type == ContentType::Bytes {

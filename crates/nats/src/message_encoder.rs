@@ -12,6 +12,7 @@ use std::io::Write;
 use bellwether::messages::IDEMPOTENCY_KEY;
 use bellwether::streams::{APPENDED_AS, ORIGIN, STREAM_VERSION, is_of_stream};
 use bellwether::{ContentType, DEFAULT_EVENT, Envelope, Head, Instance, Timestamp};
+use bellwether_message::copy::COPIED_FROM;
 
 use crate::destination::Destination;
 use crate::headers::{self, CONTENT_TYPE, STATUS};
@@ -87,7 +88,7 @@ fn visible_headers<'a>(head: &Head<'a>) -> impl Iterator<Item = (&'a str, &'a st
     let is_added = move |name: &str| is_stored && [STREAM_VERSION, ORIGIN, IDEMPOTENCY_KEY].contains(&name);
     headers
         .iter()
-        .filter(move |(name, _)| !is_added(name) && *name != APPENDED_AS)
+        .filter(move |(name, _)| !is_added(name) && ![APPENDED_AS, COPIED_FROM].contains(name))
 }
 
 impl MessageEncoder {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 
 #[doc(inline)]
-pub use bellwether_broker::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME};
+pub use bellwether_broker::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Share};
 use bellwether_broker::{PublishError, Schedule};
 use bellwether_catalogue::spelling::canonical_draft;
 #[doc(inline)]
@@ -88,6 +88,14 @@ pub enum LaterError {
         MAX_LATER_BYTES >> 20
     )]
     Full,
+    /// The publisher has used up its [`Share`].
+    #[error(
+        "this node already keeps {} messages of this publisher for later, or {} MiB of them: more needs the right to \
+         administer; cancel some, or wait",
+        MAX_LATER_MESSAGES / 2,
+        MAX_LATER_BYTES >> 21
+    )]
+    ShareUsed,
     /// The instance is on disk, and the message could not be written.
     #[error("the message could not be written to the data directory")]
     Storage {
@@ -162,11 +170,26 @@ impl Node {
         draft: &Draft,
         later: impl Into<Later<'a>>,
     ) -> Result<AcceptedLater, LaterError> {
+        self.publish_later_within(instance, draft, later.into(), Share::All)
+            .await
+    }
+
+    /// Like [`publish_later`](Self::publish_later), for a publisher that may use only a share of the node's capacity.
+    ///
+    /// # Errors
+    /// [`LaterError`]; the message is not published later.
+    pub async fn publish_later_within(
+        &self,
+        instance: Instance,
+        draft: &Draft,
+        later: Later<'_>,
+        share: Share,
+    ) -> Result<AcceptedLater, LaterError> {
         let Later {
             due,
             publisher,
             attempt,
-        } = later.into();
+        } = later;
         let mut draft = canonical_draft(instance, draft).into_owned();
         let checked = draft.check(self.max_payload_bytes(instance));
         checked.map_err(PublishError::from)?;
@@ -200,7 +223,7 @@ impl Node {
         let first_sent = attempt.first_sent;
         let accepted = self
             .later_messages()
-            .ask(|answer| Request::Add(message, first_sent, answer));
+            .ask(|answer| Request::Add(message, first_sent, share, answer));
         accepted.await.unwrap_or(Err(PublishError::Closed.into()))
     }
 
@@ -233,7 +256,12 @@ pub(crate) struct LaterMessages {
 
 #[derive(Debug)]
 enum Request {
-    Add(LaterMessage, Option<Duration>, ResultSender<AcceptedLater, LaterError>),
+    Add(
+        LaterMessage,
+        Option<Duration>,
+        Share,
+        ResultSender<AcceptedLater, LaterError>,
+    ),
     Cancel(LaterId, ResultSender<LaterMessage, CancelError>),
     /// Answered once nothing is being written, and nothing more will be. With the flag, the messages in memory are written
     /// first; the answer is the number of those that could not be.

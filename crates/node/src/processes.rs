@@ -34,6 +34,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_mesh::{Lane, NoAnswer};
+use bellwether_message::Instance;
+use bellwether_message::copy::PROCESSES;
 use bellwether_message::{NodeId, Topic};
 use bellwether_streams::StreamId;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -222,6 +224,18 @@ impl Processes {
             .into_iter()
             .filter_map(ProcessInfo::of)
             .collect()
+    }
+
+    /// A process, if this node knows it.
+    pub fn get(&self, name: &StreamName) -> Option<ProcessInfo> {
+        ProcessInfo::of(self.0.streams().get(name)?)
+    }
+
+    /// The process that a topic belongs to, if any. Only the process writes there.
+    pub fn owner_of(&self, instance: Instance, topic: &str) -> Option<StreamName> {
+        let (name, _) = topic.strip_prefix(PROCESSES)?.strip_prefix(':')?.split_once(':')?;
+        let log = self.get(&StreamName::new(name).ok()?)?.log;
+        (log.settings.instance == instance).then_some(log.name)
     }
 
     /// Finds a process. Asks other nodes if this one does not know it yet.

@@ -21,6 +21,7 @@ fn equal_configurations_have_no_changes() {
 const CHANGES: &str = r#"
  -> listen = "127.0.0.1:1" => ; listen
  -> http_hosts = ["a.example"] => http_hosts;
+ -> http_origins = ["http://a.example"] => http_origins;
  -> drain_timeout_ms = 1 | log = "debug" => drain_timeout_ms log;
  -> [access] => access;
 [[access.principals]] | name = "web" -> [[access.principals]] | name = "web" | look = true => access;
@@ -52,7 +53,7 @@ fn everything_else() -> Config {
         "name = \"b\"\ncluster = \"other\"\nlisten = \"127.0.0.1:1\"\nadvertise = \"127.0.0.1:2\"\nhttp = \"off\"\n\
          zone = \"z\"\nnats = \"127.0.0.1:3\"\nnats_advertise = \"off\"\nnats_origin_headers = false\n\
          socket = \"/s\"\ntls_certificate = \"c\"\ntls_key = \"k\"\n\
-         insecure_doors = true\nhttp_hosts = [\"h\"]\nseeds = [\"b:1\"]\ndata_dir = '/d \"a\"\\b'\ngossip_interval_ms = 300\n\
+         insecure_doors = true\nhttp_hosts = [\"h\"]\nhttp_origins = [\"http://h\"]\nseeds = [\"b:1\"]\ndata_dir = '/d \"a\"\\b'\ngossip_interval_ms = 300\n\
          drain_timeout_ms = 1\nlog = \"debug\"\n\
          endpoint_networks = [\"public\"]\n\
          [[endpoints]]\nname = \"a\"\nkind = \"pagerduty\"\n\

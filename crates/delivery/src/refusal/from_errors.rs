@@ -86,7 +86,7 @@ impl From<LaterError> for Refusal {
         let reason = match err {
             LaterError::Publish(err) => return err.into(),
             LaterError::TooLate => Reason::BadQuery,
-            LaterError::Full => Reason::TooManyLater,
+            LaterError::Full | LaterError::ShareUsed => Reason::TooManyLater,
             LaterError::Storage { .. } => Reason::StorageFailed,
             _ => Reason::Internal,
         };

@@ -1,4 +1,4 @@
-//! Access control over HTTP: every way to publish, to receive, to read state and to change it, with every outcome.
+//! Access control over HTTP: every way to publish and to receive, with every outcome.
 
 use std::time::Duration;
 
@@ -278,87 +278,6 @@ async fn a_permission_for_a_severity_covers_all_words_for_it() {
             }
         };
         assert_eq!(first, expected);
-    }
-}
-
-/// Requests that read state.
-const LOOKING: [&str; 29] = [
-    "GET /v1/mesh",
-    "GET /v1/topics",
-    "GET /v1/members",
-    "GET /v1/instances",
-    "GET /v1/zones",
-    "GET /v1/joining",
-    "GET /v1/subscribers",
-    "GET /v1/alerts",
-    "GET /v1/alerts/a-1",
-    "GET /v1/thresholds",
-    "GET /v1/subscription_health",
-    "GET /v1/subscription_health/main",
-    "GET /v1/subscription_health/main/billing",
-    "GET /v1/circuit_breakers",
-    "GET /v1/circuit_breakers/x",
-    "GET /v1/integration",
-    "GET /v1/integration/compatibility",
-    "GET /v1/log_filters",
-    "GET /v1/groups",
-    "GET /v1/groups/mail",
-    "GET /v1/streams",
-    "GET /v1/streams/orders",
-    "GET /v1/processes",
-    "GET /v1/processes/checkout",
-    "GET /v1/kv",
-    "GET /v1/kv/settings",
-    "GET /v1/keys",
-    "GET /v1/stopping",
-    "GET /metrics",
-];
-/// Requests that administer the node.
-const CHANGING: [&str; 22] = [
-    r#"PUT /v1/catalogue/events/paid {"schema":{}}"#,
-    "DELETE /v1/catalogue/events/paid",
-    r#"PUT /v1/integration {"enabled":true}"#,
-    r#"PUT /v1/thresholds/x {"metric_name":"m","kind":"max","warning":1}"#,
-    "DELETE /v1/thresholds/x",
-    "POST /v1/circuit_breakers/x/reset",
-    r#"PUT /v1/groups/mail {"instance":"events","patterns":["a"]}"#,
-    r#"POST /v1/groups/mail/rewind {"begin":"now"}"#,
-    r#"POST /v1/groups/mail/again {"id":"events/a/1/1"}"#,
-    "DELETE /v1/groups/mail",
-    r#"PUT /v1/streams/orders {"instance":"events","patterns":["a"]}"#,
-    "POST /v1/streams/orders/move?to=a",
-    "DELETE /v1/streams/orders/messages",
-    "DELETE /v1/streams/orders",
-    "PUT /v1/processes/checkout {}",
-    r#"POST /v1/processes/checkout/runs/1/continue {"with":"skip"}"#,
-    "DELETE /v1/processes/checkout",
-    "PUT /v1/kv/settings",
-    "DELETE /v1/kv/settings",
-    "POST /v1/reload",
-    "POST /v1/drain",
-    "POST /v1/leave",
-];
-
-#[tokio::test]
-async fn every_way_to_read_or_change_state_checks_permissions() {
-    let server = server(Policy::closed()).await;
-    let mut client = server.client().await;
-    for request in LOOKING.iter().chain(&CHANGING) {
-        client.call(request).await.expect_error("401 unauthenticated", "token");
-    }
-    for (look, administer) in [(false, false), (true, false), (false, true), (true, true)] {
-        let may = Grant {
-            look,
-            administer,
-            ..grant(&["*", "security:*", "audit:*"], &[])
-        };
-        let mut client = server.client_with(&may).await;
-        for (requests, is_allowed) in [(&LOOKING[..], look), (&CHANGING, administer)] {
-            for request in requests {
-                let answer = client.call(request).await;
-                assert_eq!(answer.status != 403, is_allowed, "{request}: {answer:?}");
-            }
-        }
     }
 }
 

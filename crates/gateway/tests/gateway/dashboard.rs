@@ -50,7 +50,7 @@ async fn the_files_are_served_with_their_types_and_a_strict_policy() {
         }
         assert!(!policy.contains("unsafe") && !policy.contains('*'), "{policy}");
         assert_eq!(header(&response, "x-content-type-options"), "nosniff", "{path}");
-        assert_eq!(header(&response, "referrer-policy"), "no-referrer", "{path}");
+        assert_eq!(header(&response, "referrer-policy"), "same-origin", "{path}");
         assert_eq!(header(&response, "cache-control"), "no-cache", "{path}");
     }
 }

@@ -58,3 +58,31 @@ async fn a_client_cancels_what_it_has_published_and_an_operator_everything() {
     }
     assert_eq!(listed(&mut shop).await, [json!(ids[2])]);
 }
+
+#[tokio::test]
+async fn a_principal_that_does_not_administer_leaves_half_of_the_space_to_others() {
+    let server = server(Policy::closed()).await;
+    let request = format!("POST /v1/publish/system/t?delay=1h {}", "x".repeat(63 * 1024));
+    let mut greedy = server.client_with(&grant(&["system:*"], &[])).await;
+    // Each counts as 64 KiB, and its key as a little more.
+    for _ in 0..511 {
+        assert!(greedy.call(&request).await.status.is_success());
+    }
+    let refused = greedy.call(&request).await;
+    assert_eq!(refused.json()["reason"], "too_many_later", "{refused:?}");
+    let administrator = Grant {
+        administer: true,
+        ..grant(&["system:*"], &[])
+    };
+    for token in [
+        named_token("other", 2, grant(&["system:*"], &[])),
+        named_token("web", 3, administrator),
+    ] {
+        let answer = server.client().await.with_token(&token).call(&request).await;
+        assert!(answer.status.is_success(), "{answer:?}");
+    }
+    for message in server.node.later().iter().take(3) {
+        server.node.cancel_later(message.id).await.unwrap();
+    }
+    assert!(greedy.call(&request).await.status.is_success());
+}

@@ -1,7 +1,7 @@
 //! Phoenix channels from a client's view: WebSocket clients that write their frames by hand.
 
 mod access;
-mod client;
+pub(crate) mod client;
 mod closing;
 mod connecting;
 mod joining;

@@ -1,9 +1,12 @@
 //! Processes and views over HTTP.
 
+use bellwether::Instance;
 use bellwether_access::Grant;
 use bellwether_tests::Client;
 use bellwether_tests::deadline::eventually;
+use bellwether_tests::embedded::{next_json, subscribe};
 use bellwether_tests::json::AssertHas;
+use bellwether_tests::rights::all_rights;
 use serde_json::{Value, json};
 
 use crate::access::{closed_server, grant, looking};
@@ -217,4 +220,126 @@ async fn a_process_shows_events_only_to_clients_that_may_read_them() {
             .await
             .expect_error("403 denied", "");
     }
+}
+
+/// A server with the process `checkout`, whose first run has its first job; and an administrator.
+async fn with_run() -> (TestServer, Client) {
+    let (server, _) = closed_server().await;
+    server.node.integration().enable();
+    let mut administrator = server.client_with(&all_rights()).await;
+    for request in [ORDERS, CHECKOUT, &PLACE.replace(" x", " confidential")] {
+        succeed(&mut administrator, request).await;
+    }
+    (server, administrator)
+}
+
+#[tokio::test]
+async fn a_denial_follows_an_event_into_jobs_records_dead_letters_and_further_processes() {
+    let (server, mut administrator) = with_run().await;
+    let mut alerts = subscribe(&server.node, Instance::Alerts, "*").await;
+    for request in [
+        r#"PUT /v1/streams/failures {"instance":"events","patterns":["dead_letters:mail"]}"#,
+        r#"PUT /v1/processes/repair {"stream":"failures","start":"placed","steps":[{"name":"mend"}]}"#,
+        r#"PUT /v1/groups/mail {"instance":"events","patterns":["orders:*"],"begin":"earliest"}"#,
+    ] {
+        succeed(&mut administrator, request).await;
+    }
+    for group in ["mail", "repair-mend", "checkout-charge", "checkout-charge-undo"] {
+        let job = work(&mut administrator, group, "give_up").await;
+        assert!(job.to_string().contains("confidential"), "{job}");
+    }
+    let alert = loop {
+        let (_, alert) = next_json(&mut alerts).await;
+        if alert.to_string().contains("run 1 of the process checkout") {
+            break alert.to_string();
+        }
+    };
+    assert!(!alert.contains("orders:7"), "{alert}");
+
+    let everything = "pattern=events/*&from=earliest";
+    let mut all = server.client_with(&all_rights()).await.open(everything).await;
+    let mut copies = vec![
+        "checkout:do:charge",
+        "checkout:runs:1",
+        "repair:do:mend",
+        "dead_letters:checkout-charge",
+    ];
+    while !copies.is_empty() {
+        let line = all.next().await.unwrap();
+        copies.retain(|topic| !line.contains(topic));
+    }
+    server.publish(Instance::Events, "t", "the end");
+    let denied = Grant {
+        look: true,
+        administer_endpoints: true,
+        ..grant(&["events:*"], &["events:orders:*"])
+    };
+    let mut received = server.client_with(&denied).await.open(everything).await;
+    while let Some(line) = received.next().await.filter(|line| !line.contains("the end")) {
+        assert!(!line.contains("confidential") && !line.contains("orders:7"), "{line}");
+    }
+    let mut client = server.client_with(&denied).await;
+    for (request, status) in [
+        ("GET /v1/topics?limit=1000", 200),
+        ("GET /v1/groups/checkout-charge/dead", 200),
+        ("GET /v1/streams/checkout/messages", 403),
+        ("GET /v1/streams/repair/messages?pattern=processes:repair:do:*", 403),
+        ("GET /v1/processes/checkout/runs", 403),
+        ("GET /v1/processes/checkout/runs/1", 403),
+        ("POST /v1/work/checkout-ship/take", 403),
+        (
+            r#"PUT /v1/endpoints/e {"kind":"webhook","url":"http://10.0.0.1/","patterns":["events/processes:*"],"secrets":["whsec_AAAAAAKQ9r8GKYqrTwjUPD8ILPZIo2La"]}"#,
+            403,
+        ),
+    ] {
+        let answer = client.call(request).await;
+        let is_shown = ["confidential", "orders:7"].map(|secret| answer.body.contains(secret));
+        assert_eq!(
+            (answer.status.as_u16(), is_shown),
+            (status, [false; 2]),
+            "{request}: {answer:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_worker_needs_no_permission_for_the_events_and_may_be_denied_others() {
+    let (server, _) = with_run().await;
+    let mut worker = server
+        .client_with(&grant(&["events:processes:checkout:do:*"], &["events:salaries:*"]))
+        .await;
+    let job = work(&mut worker, "checkout-charge", "done").await;
+    assert_eq!(job["message"]["payload"], "confidential");
+}
+
+#[tokio::test]
+async fn clients_cannot_speak_for_a_process_or_a_stream() {
+    let (server, mut client) = with_run().await;
+    client
+        .expect_errors(
+            r#"
+        POST /v1/publish/events/processes:checkout:do:charge x | 403 reserved_topic | belong to the process `checkout`
+        POST /v1/publish/events/processes:checkout:x?delay=1s x | 403 reserved_topic | belong to the process `checkout`
+    "#,
+        )
+        .await;
+    for topic in [
+        "events/processes:other:do:x",
+        "events/processes:checkout",
+        "metrics/processes:checkout:cpu",
+    ] {
+        succeed(&mut client, &format!("POST /v1/publish/{topic} x")).await;
+    }
+    let forged =
+        json!({"instance": "events", "topic": "orders:8", "payload": 1, "headers": {"appended-as": "orders/1"}});
+    let mut received = subscribe(&server.node, Instance::Events, "orders:8").await;
+    client
+        .post("/v1/publish", "application/x-ndjson", forged.to_string())
+        .await;
+    let (message, _) = next_json(&mut received).await;
+    assert!(!message.has_headers(), "{message:?}");
+    eventually("the stream has it", async || {
+        succeed(&mut client, "GET /v1/streams/orders").await["messages"] == 2
+    })
+    .await;
 }

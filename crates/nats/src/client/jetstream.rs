@@ -11,9 +11,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bellwether::Instance;
-use bellwether::streams::StreamName;
-use bellwether_access::Session;
 use bellwether_delivery::ReadySet;
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
@@ -32,7 +29,7 @@ use crate::jetstream::pull::Status;
 use crate::jetstream::source::UnsentJob;
 use crate::jetstream::subjects::{Kind, Published, Request};
 use crate::operation::Publish;
-use crate::subject::{place_of, topic_of_request, without_prefix};
+use crate::subject::{place_of, without_prefix};
 
 /// Requests and answers of a client that are not finished. When there are this many, no further input is read.
 const MAX_CALLS: usize = 256;
@@ -212,8 +209,7 @@ impl Client {
         true
     }
 
-    /// Handles the part that concerns the connection, and checks the rights that depend on the subject of the request.
-    /// A task does the rest, and sends the response.
+    /// Handles the part that concerns the connection. A task does the rest, and sends the response.
     fn carry_out(
         &mut self,
         request: &Request<'_>,
@@ -231,22 +227,12 @@ impl Client {
         let (kind, stream, name) = (request.kind, request.stream(), request.consumer().unwrap_or_default());
         let mut new = None;
         match kind {
-            Kind::StreamCreate => self.check_may_change(subject)?,
-            Kind::StreamUpdate | Kind::StreamDelete | Kind::StreamPurge | Kind::MessageDelete => {
-                self.check_may_change(subject)?;
-                self.check_may_change_others(stream)?;
-            }
             Kind::ConsumerCreate | Kind::DurableCreate => {
                 let wanted = NewConsumer::read(&self.server, request, payload)?;
-                let StreamConsumer { config, name, .. } = &wanted.consumer;
-                if config.only_reads() {
+                if wanted.consumer.config.only_reads() {
                     let consumer = self.add_reader(wanted.consumer)?;
                     self.describe(kind, consumer, reply);
                     return Ok(());
-                }
-                // Otherwise the client could replace a durable consumer by one that is deleted when it is unused.
-                if config.outlives_its_client() || self.is_lasting(stream, name) {
-                    self.check_may_change(subject)?;
                 }
                 new = Some(wanted);
             }
@@ -261,46 +247,12 @@ impl Client {
                 self.respond(reply, "", &response(kind, Ok(json!({"success": true}))));
                 return Ok(());
             }
-            Kind::ConsumerDelete | Kind::ConsumerPause | Kind::ConsumerReset if self.is_lasting(stream, name) => {
-                self.check_may_change(subject)?;
-            }
             _ => {}
         }
-        let call = Call::new(self.server.clone(), session, request, payload, new);
+        let call = Call::new(self.server.clone(), session, (request, subject), payload, new);
         let answer = call.answer(reply.to_owned(), self.jetstream().sender.clone());
         self.jetstream().call(reply, answer);
         Ok(())
-    }
-
-    /// Whether a client has created a consumer with these names that outlives it.
-    fn is_lasting(&self, stream: &str, name: &str) -> bool {
-        let definitions = self.server.definitions();
-        let consumer = definitions.consumer(stream, name);
-        consumer.is_some_and(|consumer| consumer.config.outlives_its_client())
-    }
-
-    /// Fails if a client of another protocol has created the stream, and this client may not administer.
-    fn check_may_change_others(&self, stream: &str) -> Result<(), ApiError> {
-        let known = StreamName::new(stream).ok();
-        let known = known.and_then(|name| self.server.node.streams().get(&name));
-        let session = self
-            .session
-            .as_ref()
-            .filter(|_| known.is_some_and(|info| info.settings.extra.is_none()));
-        let allowed = session.map_or(Ok(()), |session| session.caller().may_administer());
-        allowed.map_err(|err| ApiError::denied(format!("no NATS client has created this stream: {err}")))
-    }
-
-    /// Fails unless the client may publish on the subject of its request, as a NATS server requires.
-    pub(super) fn check_may_change(&self, subject: &[u8]) -> Result<(), ApiError> {
-        let topic = topic_of_request(&String::from_utf8_lossy(subject));
-        let may_publish = |session: &Arc<Session>| session.caller().may_publish(Instance::Events, &topic).is_ok();
-        match self.session.as_ref().is_some_and(may_publish) {
-            true => Ok(()),
-            false => Err(ApiError::denied(
-                "this needs the right to publish on the subject of the request",
-            )),
-        }
     }
 
     /// Answers with the state of a consumer that only reads.

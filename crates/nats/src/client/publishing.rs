@@ -10,7 +10,8 @@ use bellwether::status::NotStored;
 use bellwether::streams::UNCHECKED;
 use bellwether::{Instance, MessageId, PublishError};
 use bellwether_access::LimitExceeded;
-use bellwether_delivery::check_json_depth;
+use bellwether_delivery::{check_json_depth, check_not_of_process};
+use bellwether_message::copy::is_of_processes;
 
 use super::jetstream::{expected_last, has_condition};
 use super::{Client, Hold, Outcome, Storing};
@@ -248,7 +249,12 @@ impl Client {
             if topic.is_reserved_in(instance) || session.caller().may_publish(instance, topic.as_str()).is_err() {
                 return Err(Fault::MayNotPublish(Quoted::new(message.subject)));
             }
-            self.drafts.permitted_by = self.rights.version;
+            // A process may be created at any time, so its topics are checked for each message.
+            match is_of_processes(topic.as_str()) {
+                true => check_not_of_process(&self.server.node, instance, topic)
+                    .map_err(|refusal| refused(refusal.words()))?,
+                false => self.drafts.permitted_by = self.rights.version,
+            }
         }
         self.drafts.name_version(&self.server.node, instance);
         if self.drafts.is_json() {

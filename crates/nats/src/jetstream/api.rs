@@ -2,6 +2,7 @@
 
 mod consumers;
 mod messages;
+mod rights;
 mod stream_consumer;
 
 use std::sync::Arc;
@@ -16,9 +17,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 pub(crate) use self::messages::{check_last, direct_headers, publish_answer, publish_error};
+pub(crate) use self::rights::may_purge;
 pub(crate) use self::stream_consumer::{GroupConsumer, NewConsumer, StreamConsumer};
 use crate::client::info::API_LEVEL;
-use crate::jetstream::config::{StreamConfig, StreamStorage};
+use crate::jetstream::config::{StreamConfig, StreamStorage, patterns_of};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Frame, Response};
 use crate::jetstream::sequence::sequence_of;
@@ -45,6 +47,7 @@ pub(crate) struct Call {
     pub(super) server: Arc<ServerContext>,
     pub(super) session: Arc<Session>,
     pub(super) request: Request<'static>,
+    subject: String,
     pub(super) payload: Vec<u8>,
     /// The consumer to create.
     new: Option<NewConsumer>,
@@ -97,7 +100,7 @@ impl Call {
     pub(crate) fn new(
         server: Arc<ServerContext>,
         session: Arc<Session>,
-        request: &Request<'_>,
+        (request, subject): (&Request<'_>, &[u8]),
         payload: &[u8],
         new: Option<NewConsumer>,
     ) -> Self {
@@ -105,6 +108,7 @@ impl Call {
             server,
             session,
             request: request.to_static(),
+            subject: String::from_utf8_lossy(subject).into_owned(),
             payload: payload.to_vec(),
             new,
             until: Instant::now() + READ_WITHIN,
@@ -115,7 +119,7 @@ impl Call {
     pub(crate) async fn answer(self, to: String, frames: mpsc::Sender<Frame>) -> Option<(String, Vec<u8>)> {
         let kind = self.request.kind;
         let answered = match kind {
-            _ if let Err(err) = self.look_for_stream().await => Err(err),
+            _ if let Err(err) = self.look_for_stream().await.and_then(|()| self.check_rights()) => Err(err),
             Kind::DirectGet => match self.stream() {
                 Ok(
                     ref stream @ Stream {
@@ -169,7 +173,7 @@ impl Call {
             Kind::StreamList => self.stream_list().await,
             Kind::StreamCreate | Kind::StreamUpdate => self.set_stream().await,
             Kind::StreamInfo => self.stream_info(&self.stream()?).await,
-            Kind::StreamDelete => self.delete_stream().await,
+            Kind::StreamDelete => self.delete_stream().await.inspect(|_| self.release_stream()),
             Kind::MessageGet => self.get_message().await,
             Kind::ConsumerCreate | Kind::DurableCreate => self.create_consumer().await,
             Kind::ConsumerInfo => self.consumer_info(&self.group_consumer()?).await,
@@ -270,7 +274,13 @@ impl Call {
             return Err(ApiError::STREAM_NAME);
         }
         let is_update = self.request.kind == Kind::StreamUpdate;
-        self.server.definitions().check_stream(&config, instance, is_update)?;
+        let known = self.server.definitions().check_stream(&config, instance, is_update)?;
+        let known = known.filter(|known| known.created.is_some());
+        // Programs that only read create their stream at each start, which changes nothing.
+        if is_update || known.as_ref().is_none_or(|known| known.config.storage < config.storage) {
+            self.may_store(instance, &patterns_of(&config.subjects))?;
+        }
+        let _claim = known.is_none().then(|| self.claim_stream()).transpose()?;
         let before = json!(self.stream().ok().map(|stream| stream.config));
         if config.storage != StreamStorage::Memory
             && let Err(err) = self.server.node.keep_on_disk(instance).await

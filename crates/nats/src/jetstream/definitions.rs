@@ -20,6 +20,7 @@ pub(crate) const MAX_DEFINITIONS: usize = 2_000;
 /// Keys of the records begin with these. A name has no `/`.
 const STREAM: &str = "stream/";
 const CONSUMER: &str = "consumer/";
+const OWNER: &str = "owner/";
 
 /// A consumer that is a work group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,16 @@ pub(crate) struct Consumer {
     pub(crate) name: String,
     pub(crate) config: ConsumerConfig,
     pub(crate) created: Timestamp,
+    /// The principal that has created it. Earlier versions name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<String>,
+}
+
+/// The principal whose share a stream counts for, with or without a home. Streams of administrators have none.
+#[derive(Debug, Serialize, Deserialize)]
+struct Owner {
+    name: String,
+    since: Timestamp,
 }
 
 #[derive(Debug)]
@@ -38,6 +49,7 @@ pub(crate) struct Definitions {
     /// The streams and consumers of the register, by their keys.
     streams: BTreeMap<String, Arc<Stream>>,
     consumers: BTreeMap<String, Consumer>,
+    owners: BTreeMap<String, Owner>,
     /// Keys of records that were changed on this node, and have not been sent to others.
     unsent: BTreeSet<String>,
 }
@@ -49,6 +61,7 @@ impl Definitions {
             register: Register::default(),
             streams: BTreeMap::new(),
             consumers: BTreeMap::new(),
+            owners: BTreeMap::new(),
             unsent: BTreeSet::new(),
         }
     }
@@ -155,6 +168,26 @@ impl Definitions {
         Ok(())
     }
 
+    /// The names of the streams that count for a principal, and since when.
+    pub(crate) fn streams_of(&self, owner: &str) -> Vec<(String, Timestamp)> {
+        let own = self.owners.iter().filter(|(_, known)| known.name == owner);
+        own.filter_map(|(key, known)| Some((key.strip_prefix(OWNER)?.to_owned(), known.since)))
+            .collect()
+    }
+
+    pub(crate) fn set_owner(&mut self, stream: &str, owner: Option<&str>, now: Timestamp) {
+        let key = format!("{OWNER}{stream}");
+        let owner = owner.map(|name| {
+            serde_json::json!(Owner {
+                name: name.to_owned(),
+                since: now
+            })
+        });
+        if owner.is_some() || self.owners.contains_key(&key) {
+            self.write(&key, owner, now);
+        }
+    }
+
     pub(crate) fn consumer(&self, stream: &str, name: &str) -> Option<&Consumer> {
         self.consumers.get(&consumer_key(stream, name))
     }
@@ -217,6 +250,8 @@ impl Definitions {
             replace(&mut self.streams, key, self.register.get(key).map(Arc::new));
         } else if key.starts_with(CONSUMER) {
             replace(&mut self.consumers, key, self.register.get(key));
+        } else if key.starts_with(OWNER) {
+            replace(&mut self.owners, key, self.register.get(key));
         }
     }
 
@@ -266,6 +301,7 @@ mod tests {
 
     fn consumer(name: &str, config: Value) -> Consumer {
         Consumer {
+            owner: None,
             stream: "EVENTS".to_owned(),
             name: name.to_owned(),
             config: ConsumerConfig::read(serde_json::from_value(config).unwrap(), &["events.>".to_owned()], false)

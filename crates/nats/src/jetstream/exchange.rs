@@ -231,6 +231,7 @@ mod tests {
             name: group.to_string(),
             config: ConsumerConfig::default(),
             created: Timestamp::now(),
+            owner: None,
         };
         let settings = GroupSettings::new(Instance::Events, [Pattern::new("orders").unwrap()]);
         node.set_group(&group, settings).unwrap();

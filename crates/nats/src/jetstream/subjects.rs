@@ -242,6 +242,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_table_of_rights_has_each_request() {
+        let listed = bellwether_tests::rights::entries(bellwether_tests::rights::Protocol::Nats);
+        for (request, _) in Kind::ALL {
+            assert!(
+                listed.iter().any(|entry| entry.request == *request),
+                "crates/access/RIGHTS.md lacks {request}"
+            );
+        }
+    }
+
+    #[test]
     fn requests_are_recognized_with_their_arguments() {
         let parse = |subject| match Published::parse(subject) {
             Some(Published::Request(request)) => Some(request),

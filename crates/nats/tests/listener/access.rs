@@ -29,9 +29,14 @@ fn grant() -> Grant {
     }
 }
 
-fn keys() -> TokenKeys {
+pub(crate) fn keys() -> TokenKeys {
     let secret = "0123456789abcdef0123456789abcdef";
     TokenKeys::new("lab", &KeyRing::new("lab", [secret]).unwrap())
+}
+
+pub(crate) fn token_of(name: &str, grant: Grant) -> String {
+    let claims = Claims::new(TokenId::new([1; 8]), name, grant, Timestamp::now(), HOUR).unwrap();
+    keys().sign(claims).unwrap()
 }
 
 fn token_with(grant: Grant, id: u8, now: Timestamp, age: Duration) -> String {

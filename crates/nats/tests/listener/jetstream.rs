@@ -7,6 +7,7 @@ mod consumers;
 mod limits;
 mod permissions;
 mod replicas;
+mod rights;
 mod streams;
 
 use std::time::Duration;

@@ -14,7 +14,7 @@ use bellwether_store::Journal;
 use tokio::sync::mpsc;
 
 use super::journal::HostTime;
-use super::{AcceptedLater, CancelError, LaterError, REQUESTS, Request, journal};
+use super::{AcceptedLater, CancelError, LaterError, REQUESTS, Request, Share, journal};
 use crate::node::Node;
 use crate::publishing::Attempt;
 
@@ -122,9 +122,9 @@ impl Keeper {
         let mut stop = None;
         for request in requests.drain(..) {
             match request {
-                Request::Add(message, first_sent, answer) => {
+                Request::Add(message, first_sent, share, answer) => {
                     let is_on_disk = message.is_on_disk;
-                    match self.add(node, &now, message, first_sent) {
+                    match self.add(node, &now, message, first_sent, share) {
                         Ok((accepted, record)) if is_on_disk => {
                             records.extend(record);
                             added.push((accepted, answer));
@@ -222,6 +222,7 @@ impl Keeper {
         now: &HostTime,
         mut message: LaterMessage,
         first_sent: Option<Duration>,
+        share: Share,
     ) -> Result<(AcceptedLater, Option<Vec<u8>>), LaterError> {
         let mut schedule = self.schedule.lock();
         if let Some(key) = message.draft.headers.view().idempotency_key()
@@ -245,6 +246,9 @@ impl Keeper {
         }
         if !schedule.has_capacity_for(&message) {
             return Err(LaterError::Full);
+        }
+        if !schedule.is_within(share, &message) {
+            return Err(LaterError::ShareUsed);
         }
         self.accepted += 1;
         message.id.number = self.accepted;

@@ -377,11 +377,12 @@ impl Runner {
     fn report(&mut self, state: &mut State) {
         let (home, process, stuck) = (self.node.streams_state(), &self.name, state.runs.figures().stuck);
         if let Some(run) = state.runs.take_newly_stuck() {
-            let (number, topic, reason) = (run.run, &run.topic, run.reason.as_deref().unwrap_or_default());
+            // Without its topic and the worker's words: who gets alerts may be denied these.
+            let (number, step) = (run.run, run.step.as_deref().unwrap_or_default());
             tracing::error!(%process, run = number, stuck, "a run of a process waits for a person");
             let message = format!(
-                "run {number} of the process {process} ({topic}) waits for a person: {reason}. \
-                 `bellwether processes runs {process} --stuck` lists all such runs"
+                "run {number} of the process {process} waits for a person at the step {step}. \
+                 `bellwether processes runs {process} --stuck` lists all such runs, with their topics and reasons"
             );
             home.raise_alert(STUCK_ALERT, process, &message);
             self.may_have_alert = true;

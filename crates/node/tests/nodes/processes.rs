@@ -209,7 +209,7 @@ async fn what_cannot_be_undone_waits_for_a_person_with_an_alert() {
         alert()
             .unwrap()
             .title
-            .contains("run 1 of the process checkout (orders:7)")
+            .contains("run 1 of the process checkout waits for a person at the step mail")
     );
     let processes = b.processes();
     let listed = processes.runs(&checkout(), Some(RunState::Stuck), 0, 10).await.unwrap();

@@ -1,5 +1,6 @@
 //! Dead letters: messages that no worker could finish.
 
+use bellwether_message::copy::sources_first;
 use bellwether_message::dead_letter::{DEAD_LETTERS, ORIGINAL_TOPIC};
 use bellwether_message::{Draft, Envelope, GroupName, Headers, MessageId, Topic};
 use bellwether_text::shortened;
@@ -31,7 +32,7 @@ pub fn dead_letter(group: &GroupName, envelope: &Envelope, reason: &str, deliver
         // They fit: an id, a topic and a reason are short.
         let _ = headers.push(name, value);
     }
-    for (name, value) in given.iter().filter(|(name, _)| !ALL.contains(name)) {
+    for (name, value) in sources_first(given).filter(|(name, _)| !ALL.contains(name)) {
         if headers.push(name, value).is_err() {
             break;
         }

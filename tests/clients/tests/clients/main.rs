@@ -10,6 +10,7 @@ mod alertmanager;
 mod async_nats;
 mod async_nats_jetstream;
 mod balancer;
+mod browser_origins;
 mod browser_phoenix;
 mod browser_sse;
 mod checkout;

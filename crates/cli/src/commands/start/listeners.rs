@@ -37,6 +37,7 @@ impl Listeners {
         access.set_revoked(revoked.flatten().unwrap_or_default());
         let (revoked_sender, revoked) = watch::channel(file);
         let (hosts_sender, hosts) = watch::channel(config.http_hosts.as_slice().into());
+        let (origins_sender, origins) = watch::channel(config.http_origins.as_slice().into());
         let (certified, tls) = files
             .tls
             .map(|tls| (tls.certified, [tls.http, tls.nats].map(watch::Sender::new)))
@@ -46,7 +47,7 @@ impl Listeners {
             None => [None, None],
         };
         let gateway = gateway(config, http)?.map(|gateway| {
-            let gateway = gateway.watch_hosts(hosts).controlled_by(control);
+            let gateway = gateway.watch_hosts(hosts).watch_origins(origins).controlled_by(control);
             gateway.dropped_log_lines(stderr::dropped_lines)
         });
         let listeners = Self {
@@ -60,6 +61,7 @@ impl Listeners {
             certified,
             tls,
             hosts: hosts_sender,
+            origins: origins_sender,
             revoked: revoked_sender,
         };
         Ok((listeners, live_settings))

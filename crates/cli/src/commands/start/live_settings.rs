@@ -24,6 +24,7 @@ pub(super) struct LiveSettings {
     /// For HTTP and for NATS.
     pub(super) tls: Option<[watch::Sender<Arc<ServerConfig>>; 2]>,
     pub(super) hosts: watch::Sender<Arc<[String]>>,
+    pub(super) origins: watch::Sender<Arc<[String]>>,
     pub(super) revoked: watch::Sender<Option<RevokedFile>>,
 }
 
@@ -37,6 +38,9 @@ impl LiveSettings {
         }
         if older.http_hosts != newer.http_hosts {
             self.hosts.send_replace(newer.http_hosts.as_slice().into());
+        }
+        if older.http_origins != newer.http_origins {
+            self.origins.send_replace(newer.http_origins.as_slice().into());
         }
         if files.tls.is_some_and(|tls| self.set_certificate(tls)) {
             changed.push(CERTIFICATE);

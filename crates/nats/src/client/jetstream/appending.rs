@@ -7,6 +7,7 @@ use bellwether::streams::StreamName;
 use tokio::sync::mpsc;
 
 use super::super::{Client, Outcome};
+use crate::jetstream::api::may_purge;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::atomic::InBatch;
 use crate::jetstream::home::fast::{FastBatch, FastReply, MAX_FAST_BATCHES, Step};
@@ -25,11 +26,13 @@ impl Client {
     pub(in crate::client) fn append(&mut self, message: &Publish<'_>, target: &Arc<Target>) -> Outcome {
         self.drafts.complete(message.payload);
         // A rollup of the stream would remove what the client may not publish.
-        let may_purge = || {
-            self.check_may_change(format!("$JS.API.STREAM.PURGE.{}", target.name).as_bytes())
-                .is_ok()
+        let may_roll_up = || {
+            let subject = format!("$JS.API.STREAM.PURGE.{}", target.name);
+            let stream = self.server.stream(target.name.as_str());
+            let asking = self.session.as_ref().zip(stream.ok());
+            asking.is_some_and(|(session, stream)| may_purge(&self.server, session.caller(), &subject, &stream).is_ok())
         };
-        let prepared = target.prepare(message, (self.drafts.draft(), &self.verdict), may_purge);
+        let prepared = target.prepare(message, (self.drafts.draft(), &self.verdict), may_roll_up);
         let reply = String::from_utf8_lossy(message.reply.unwrap_or_default());
         let begun = match (FastReply::parse(reply.as_bytes()), InBatch::of(message)) {
             (Some(_), Some(_)) => Err(ApiError::bad_request(

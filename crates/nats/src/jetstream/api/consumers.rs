@@ -144,17 +144,24 @@ impl Call {
             }
             _ => {}
         }
+        if known.is_none() {
+            self.may_add_consumer()?;
+        }
         let (is_known, before) = (known.is_some(), self.server.consumer_settings(&stream, &name));
         node.set_group(&group, settings.clone())
             .map_err(|err| ApiError::consumer_config(err.to_string()))?;
         config.complete(&name, Some(&settings));
         let now = Timestamp::now();
-        let created = earlier.filter(|_| is_known).map_or(now, |earlier| earlier.created);
+        let (created, owner) = match earlier.filter(|_| is_known) {
+            Some(earlier) => (earlier.created, earlier.owner),
+            None => (now, Some(self.session.caller().name().to_owned())),
+        };
         let consumer = Consumer {
             stream: stream.name().to_owned(),
             name: name.clone(),
             config,
             created,
+            owner,
         };
         let set = self
             .server

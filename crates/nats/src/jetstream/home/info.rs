@@ -118,7 +118,13 @@ impl Call {
     async fn subjects_of(&self, info: &StreamInfo, filter: &str) -> Result<(usize, BTreeMap<String, u64>), ApiError> {
         let filter = SubjectPattern::parse(filter.as_bytes()).map_err(|err| ApiError::bad_request(err.to_string()))?;
         let topics = self.server.node.streams().topics(&info.name, None).await;
-        let topics = topics.map_err(ApiError::of_stream)?;
+        let mut topics = topics.map_err(ApiError::of_stream)?;
+        // The stream may have had other subjects before.
+        topics.retain(|(topic, _)| {
+            self.session
+                .caller()
+                .may_receive(info.settings.instance, topic.as_str())
+        });
         let subjects = topics.iter().filter_map(|(topic, messages)| {
             let mut subject = Vec::new();
             let has_subject = write_subject(info.settings.instance, topic.as_str(), &mut subject);

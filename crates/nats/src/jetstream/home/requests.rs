@@ -69,6 +69,8 @@ impl Call {
             }
             _ => {
                 known.iter().try_for_each(|known| config.check_update(known))?;
+                self.may_store(settings.instance, &settings.patterns)?;
+                let _claim = known.is_none().then(|| self.claim_stream()).transpose()?;
                 options.home = config.home()?;
                 let set = streams
                     .set_with(&name, settings, options)

@@ -9,6 +9,8 @@
 //!
 //! An append is stored whole or not at all. So each event starts one run, and a run never lacks its next job.
 
+pub use bellwether_message::copy::PROCESS_TOPIC;
+use bellwether_message::copy::{COPIED_FROM, PROCESSES, sources_of_copy};
 use bellwether_message::{Draft, EXPIRES_AT, Envelope, Headers, IDEMPOTENCY_KEY, Pattern, Timestamp, Topic};
 use bellwether_streams::{Lineage, StreamId, StreamName};
 use serde::{Deserialize, Serialize};
@@ -19,10 +21,9 @@ use crate::streams::{APPENDED_AS, ORIGIN, STREAM_VERSION};
 
 /// Header of each job: the number of its run.
 pub const PROCESS_RUN: &str = "process-run";
-/// Header of each job: the topic of the event that has started its run.
-pub const PROCESS_TOPIC: &str = "process-topic";
 /// Headers of an event that its jobs do not get.
-const OWN_HEADERS: [&str; 7] = [
+const OWN_HEADERS: [&str; 8] = [
+    COPIED_FROM,
     PROCESS_RUN,
     PROCESS_TOPIC,
     STREAM_VERSION,
@@ -219,7 +220,11 @@ impl Batch {
             _ => None,
         };
         let (event, run, topic) = (record.event(), run.run, run.topic.clone());
-        self.add_json(run_topic(&self.process, run), event, &Entry { run, topic, record });
+        let mut headers = Headers::default();
+        // A record names the topic of its event, and may have a worker's words about it.
+        let _ = headers.push(PROCESS_TOPIC, topic.as_str());
+        self.add_json(run_topic(&self.process, run), event, &Entry { run, topic, record })
+            .headers = headers;
         self.unfilled.extend(job.as_ref().map(|_| self.drafts.len()));
         self.drafts.extend(job);
     }
@@ -239,10 +244,11 @@ impl Batch {
         self.add_json(position_topic(&self.process), "position", position);
     }
 
-    fn add_json(&mut self, topic: Topic, event: &'static str, content: &impl Serialize) {
+    fn add_json(&mut self, topic: Topic, event: &'static str, content: &impl Serialize) -> &mut Draft {
         let json = serde_json::to_string(content).expect("texts and numbers are JSON");
         self.bytes += json.len();
         self.drafts.push(Draft::new(topic, event).json(json));
+        self.drafts.last_mut().expect("one was just added")
     }
 }
 
@@ -264,21 +270,27 @@ impl Record {
 
 /// What all jobs of a run have in common, from its event or from one of the jobs.
 pub(crate) fn content_of(message: &Envelope, run: &Run) -> Draft {
-    with_headers_of(message.to_draft(), run)
+    let sources = match message.topic() == run.topic.as_str() {
+        true => sources_of_copy(message, Some(run.topic.as_str())),
+        // A job has those of its event, and is not the source of the next one.
+        false => message.head().headers().values(COPIED_FROM).collect(),
+    };
+    with_headers_of(message.to_draft(), run, &sources)
 }
 
 /// The content of the jobs of a run whose event is lost.
 pub(super) fn empty_content(run: &Run) -> Draft {
-    with_headers_of(Draft::new(run.topic.clone(), "event").text(""), run)
+    with_headers_of(Draft::new(run.topic.clone(), "event").text(""), run, &[])
 }
 
-fn with_headers_of(mut content: Draft, run: &Run) -> Draft {
+fn with_headers_of(mut content: Draft, run: &Run, sources: &[&str]) -> Draft {
     let given = std::mem::take(&mut content.headers);
     let number = run.run.to_string();
     let is_kept = |(name, _): &(&str, &str)| !OWN_HEADERS.iter().any(|own| own.eq_ignore_ascii_case(name));
     let own = [(PROCESS_RUN, number.as_str()), (PROCESS_TOPIC, run.topic.as_str())];
     let mut headers = Headers::default();
-    for (name, value) in own.into_iter().chain(given.view().iter().filter(is_kept)) {
+    let own = own.into_iter().chain(sources.iter().map(|topic| (COPIED_FROM, *topic)));
+    for (name, value) in own.chain(given.view().iter().filter(is_kept)) {
         if headers.view().as_str().len() + name.len() + value.len() > HEADER_BYTES {
             break;
         }
@@ -295,12 +307,12 @@ pub(super) fn size_of_job(content: &Draft) -> usize {
 }
 
 fn topic(process: &StreamName, rest: std::fmt::Arguments<'_>) -> Topic {
-    Topic::new(&format!("processes:{process}:{rest}")).expect("names and numbers are levels of a topic")
+    Topic::new(&format!("{PROCESSES}:{process}:{rest}")).expect("names and numbers are levels of a topic")
 }
 
 /// The pattern of all topics of a process.
 pub(crate) fn all_topics(process: &StreamName) -> Pattern {
-    Pattern::new(&format!("processes:{process}:*")).expect("a name is a level of a topic")
+    Pattern::new(&format!("{PROCESSES}:{process}:*")).expect("a name is a level of a topic")
 }
 
 pub(crate) fn run_topic(process: &StreamName, run: u64) -> Topic {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bellwether_mesh::on_disk;
+use bellwether_message::copy::{COPIED_FROM, sources_of_copy};
 use bellwether_message::{Draft, Envelope, Headers, IDEMPOTENCY_KEY, Topic};
 use bellwether_streams::Republish;
 use bellwether_text::percent_decoded;
@@ -65,11 +66,17 @@ impl Stream {
                 .iter()
                 .map(|(name, _)| *name)
                 .chain(RESERVED_HEADERS)
-                .chain([IDEMPOTENCY_KEY]);
+                .chain([IDEMPOTENCY_KEY, COPIED_FROM]);
             !others.any(|other| other.eq_ignore_ascii_case(name))
         };
         let kept = given.view().iter().filter(|(name, _)| is_kept(name));
-        for (name, value) in kept.chain(own.iter().map(|(name, value)| (*name, value.as_str()))) {
+        let sources = sources_of_copy(message, None)
+            .into_iter()
+            .map(|topic| (COPIED_FROM, topic));
+        for (name, value) in sources
+            .chain(kept)
+            .chain(own.iter().map(|(name, value)| (*name, value.as_str())))
+        {
             draft.headers.push(name, value).map_err(|err| err.to_string())?;
         }
         Ok(draft)
