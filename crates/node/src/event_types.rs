@@ -34,14 +34,12 @@ pub use bellwether_catalogue::event_type::{
     SchemaError, Version, check_name,
 };
 use bellwether_message::{Draft, Instance, NodeId, Pattern};
-use bellwether_streams::Expect;
 use bellwether_text::excerpt;
 use serde_json::Value;
 
 #[doc(hidden)]
 pub use self::ahead::{Ahead, Checked};
 use self::sharing::Shared;
-use crate::streams::Append;
 
 /// Maximum number of event types in a mesh.
 pub const MAX_TYPES: usize = 1_000;
@@ -155,36 +153,9 @@ impl EventTypes {
         Ok(())
     }
 
-    /// Checks the messages of an append, and gives them the numbers of their versions.
-    ///
-    /// An append that is repeated must not be refused if its messages are there, although their type has changed since.
-    /// So an invalid append with a key gets a condition that cannot be met, and the error is returned as a value: the
-    /// append is to be sent, and only the answer to an earlier request can be a success.
-    pub(crate) fn admit_append(
-        &self,
-        instance: Instance,
-        append: &mut Append,
-    ) -> Result<Option<CheckError>, CheckError> {
-        let mut first_error = None;
-        for (draft, _) in &mut append.messages {
-            self.name_version(instance, draft);
-            first_error = first_error.or_else(|| self.check(instance, draft).err());
-        }
-        match first_error {
-            Some(err) if append.key.is_none() => Err(err),
-            Some(err) => {
-                for (_, expect) in &mut append.messages {
-                    *expect = Expect::Number(u64::MAX);
-                }
-                Ok(Some(err))
-            }
-            None => Ok(None),
-        }
-    }
-
     /// Returns the number of the message's version.
     #[inline]
-    fn check(&self, instance: Instance, draft: &Draft) -> Result<u16, CheckError> {
+    pub(crate) fn check(&self, instance: Instance, draft: &Draft) -> Result<u16, CheckError> {
         match self.of(instance, draft) {
             Some(found) => self.0.verdicts.check(&found, draft.schema_version, &draft.payload),
             None => Ok(draft.schema_version.max(1)),

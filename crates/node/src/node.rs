@@ -17,6 +17,7 @@ use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, Supervisor};
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
+use bellwether_streams::Home;
 use bellwether_work::Groups;
 
 pub use self::starting::StartError;
@@ -30,7 +31,6 @@ use crate::processes::Desks;
 use crate::publishing::Elsewhere;
 use crate::spans::Spans;
 use crate::storage::Feeds;
-use crate::streams::Home;
 use crate::witness::Witness;
 
 /// A running node. Cheap to clone. It runs until [`shutdown`](Self::shutdown) or [`leave`](Self::leave), even when

@@ -164,8 +164,9 @@ impl Processes {
         let definition = self.next_definition(before, settings.clone()).await?;
         (log.copies, log.process) = (settings.copies, serde_json::to_string(&definition).ok().map(Into::into));
         // Both sides of a partition ask the same node, so there are never two logs that start runs for one event.
-        let home = Some(source.home);
-        let is_new = streams.set_with(name, log, SetOptions { home, keeps }).await?.is_new;
+        let mut options = SetOptions::default();
+        (options.home, options.keeps) = (Some(source.home), keeps);
+        let is_new = streams.set_with(name, log, options).await?.is_new;
         for (task, step) in tasks() {
             self.set_group(name, &task, Some(step))?;
         }
@@ -263,8 +264,9 @@ impl Processes {
             return Err(ProcessError::HasRuns { run: run.run });
         }
         let home = self.0.streams_state();
-        home.delete(name).await?;
-        home.end_alert(STUCK_ALERT, name, &format!("the process {name} is deleted"));
+        home.streams().delete(name).await?;
+        home.host()
+            .end_alert(STUCK_ALERT, name, &format!("the process {name} is deleted"));
         Ok(())
     }
 

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
+use bellwether_streams::Home;
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
 
@@ -52,7 +53,7 @@ use self::streams::HomeStreams;
 use crate::node::Node;
 use crate::processes::Desks;
 use crate::selection::select;
-use crate::streams::{Home, is_done_before};
+use crate::streams::is_done_before;
 
 impl Node {
     /// Creates a group, or changes its settings, except its instance. Returns whether it is new. Messages wait for the

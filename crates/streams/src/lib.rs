@@ -1,54 +1,13 @@
 //! Streams with a home: one node numbers the messages of a stream, so that it can promise what holds for all of them.
 //!
-//! - [`StreamSettings`] and [`Definitions`]: which streams there are, and the topics of each.
-//! - [`Numbering`]: numbers and versions of appended messages, and the conditions on them ([`Expect`]).
-//! - [`AppendedKeys`]: recognises appends that are repeated.
-//! - [`Bucket`]: which topic a key has in a key-value bucket.
-//! - [`Removed`] and [`Usage`]: what purges and limits have removed; [`Protections`]: what must not change.
-//! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
-//! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
-//! - [`Holders`]: which nodes keep copies, and when enough of them have a message.
-//!
-//! All are plain state: time is passed in, and nothing here reads or writes a file.
+//! `rules` decide: they are plain state, and get the time. `tasks` run them with the disk and the mesh. A node has one
+//! [`Home`], and gives its programs [`Streams`]. The package `bellwether` exports what these need as `bellwether::streams`.
 
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
-mod additions;
-mod ages;
-mod bucket;
-mod definitions;
-mod expiring;
-mod holders;
-mod keys;
-mod name;
-mod numbering;
-mod overlap;
-mod position;
-mod protections;
-mod ranges;
-mod removed;
-mod republish;
-mod settings;
-mod usage;
+mod rules;
+mod tasks;
 
-pub use self::additions::Additions;
-pub use self::ages::{Ages, Marker, SteadyClock};
-pub use self::bucket::{Bucket, BucketError};
-pub use self::definitions::{Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
-pub use self::expiring::Expiring;
-pub use self::holders::{Holders, LogOutline, Written, majority};
-pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_KEYS};
-pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};
-pub use self::numbering::{Expect, Newest, Numbering, WrongVersion};
-pub use self::overlap::overlap;
-pub use self::position::{Lineage, Removal};
-pub use self::protections::{Protected, Protections};
-pub use self::ranges::Ranges;
-pub use self::removed::{MAX_PURGES, Purge, Removed, TooManyPurges};
-pub use self::republish::{Level, Republish};
-pub use self::settings::{
-    Keeps, MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, MIN_AGE, SettingsError, StreamSettings, WhenDone,
-    WhenFull,
-};
-pub use self::usage::{Limit, Usage};
+pub use self::rules::*;
+pub use self::tasks::*;

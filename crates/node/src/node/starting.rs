@@ -14,6 +14,7 @@ use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallCloc
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, OsDisk};
+use bellwether_streams::{Home, NodeParts};
 use bellwether_work::Groups;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -31,7 +32,7 @@ use crate::snapshot;
 use crate::spans::Spans;
 use crate::storage::{self, Feeds};
 use crate::stored_names;
-use crate::streams::Home;
+use crate::streams::HostOfStreams;
 use crate::witness::{self, Witness};
 use crate::work;
 
@@ -145,14 +146,18 @@ impl Node {
         }
         let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
         let folder = (disk.clone(), StateFolder::groups(&data_dir, &config.name));
-        let streams = Home::new(
+        let streams = Home::new(NodeParts {
+            cluster: &config.cluster,
             disk,
-            &data_dir,
-            &config.cluster,
-            (&broker, mesh.as_ref()),
-            (&supervisor, &reporting),
-            &event_types,
-        );
+            data_dir: &data_dir,
+            broker: &broker,
+            mesh: mesh.as_ref(),
+            supervisor: &supervisor,
+            host: Box::new(HostOfStreams {
+                event_types: event_types.clone(),
+                reporting: reporting.clone(),
+            }),
+        });
         streams.start();
         let desks = Arc::new(Desks::default());
         let messages = work::messages(&streams, &desks);

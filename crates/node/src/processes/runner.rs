@@ -384,10 +384,10 @@ impl Runner {
                 "run {number} of the process {process} waits for a person at the step {step}. \
                  `bellwether processes runs {process} --stuck` lists all such runs, with their topics and reasons"
             );
-            home.raise_alert(STUCK_ALERT, process, &message);
+            home.host().raise_alert(STUCK_ALERT, process, &message);
             self.may_have_alert = true;
         } else if stuck == 0 && std::mem::take(&mut self.may_have_alert) {
-            home.end_alert(
+            home.host().end_alert(
                 STUCK_ALERT,
                 process,
                 &format!("no run of the process {process} is stuck"),

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
-use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
+use bellwether_streams::{Home, Ranges, StreamFeed, StreamId, StreamName, StreamSettings};
 use bellwether_work::rules::dispatcher::{JobEnd, Removals};
 use bellwether_work::{GroupStates, StreamPart, Streams};
 use tokio::sync::watch;
 
 use crate::processes::Desks;
-use crate::streams::{Home, StreamFeed};
 
 #[derive(Debug)]
 pub(super) struct HomeStreams(pub(super) Arc<Home>, pub(super) Arc<Desks>);

@@ -1,6 +1,7 @@
 //! What a group had done with the messages of each node, before it went on with a stream that has captured them.
 
-use bellwether_message::{MessageId, NodeId, Place, Timestamp};
+use bellwether_message::{Envelope, MessageId, NodeId, Place, Timestamp};
+use bellwether_streams::origin_of;
 use serde::{Deserialize, Serialize};
 
 use crate::rules::dispatcher::Since;
@@ -21,6 +22,11 @@ pub struct DoneBefore {
     again: Vec<StoredPlace>,
     /// Messages before this time, up to this place: the group has not come to its beginning yet.
     since: Option<(Timestamp, Option<StoredPlace>)>,
+}
+
+/// Whether a message of a stream was captured, and a work group was done with it before.
+pub fn is_done_before(done: &[DoneBefore], message: &Envelope) -> bool {
+    origin_of(message).is_some_and(|id| done.iter().any(|done| done.has(&id, message.timestamp())))
 }
 
 fn stored(place: Place) -> StoredPlace {

@@ -1,18 +1,15 @@
 //! What groups need of streams with a home. The node, which keeps the streams, provides it.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 
 use async_trait::async_trait;
 use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
+pub use bellwether_streams::{GroupStates, StreamPart};
 use bellwether_streams::{Ranges, StreamId, StreamName, StreamSettings};
 use tokio::sync::watch;
 
 use crate::rules::dispatcher::{JobEnd, Removals};
-
-/// The progress of the groups of a stream: the encoded records of each, by its name.
-pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
 
 /// The streams that a node knows.
 #[async_trait]
@@ -94,13 +91,4 @@ pub trait StreamFeed: Debug + Send + Sync {
 
     /// Waits until something was appended or removed since the last read. Cancel safe.
     async fn changed(&mut self);
-}
-
-/// The next part of a stream.
-#[derive(Debug)]
-pub enum StreamPart {
-    /// All messages up to this number are removed.
-    Removed(u64),
-    /// The selected messages up to this number.
-    Messages(Vec<Envelope>, u64),
 }

@@ -4,11 +4,12 @@
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 6] = [
     "mesh/src/records",
     "node/src/processes/rules",
     "outside/src/rules",
     "reporting/src/rules",
+    "streams/src/rules",
     "work/src/rules",
 ];
 const FORBIDDEN: [&str; 8] = [

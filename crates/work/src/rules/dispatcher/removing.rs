@@ -1,25 +1,9 @@
 //! Drops the jobs whose messages were removed from their stream after they were read.
 
-use std::fmt;
-
-use bellwether_message::{Envelope, Place};
+use bellwether_message::Place;
+pub use bellwether_streams::{JobRemoval as Removal, Removals};
 
 use super::{Dispatcher, Stage};
-
-/// Why a job needs no more work, although no worker has done it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Removal {
-    /// Its message was purged or replaced, or the group no longer selects it.
-    Intended,
-    /// A limit of its stream may have removed its message. It counts as deleted.
-    ByLimit,
-}
-
-/// Finds out whether a message was removed from its stream.
-pub trait Removals: fmt::Debug + Send + Sync {
-    /// `None` if the stream has the message, or the message is not of the stream. Does not block.
-    fn removal_of(&self, message: &Envelope) -> Option<Removal>;
-}
 
 impl Dispatcher {
     /// Asks `removals` from now on before a job is handed out or becomes a dead letter.

@@ -1,0 +1,659 @@
+//! The tasks that keep streams on disk and copy them, and [`Streams`], by which programs use them.
+
+mod adopting;
+mod appending;
+mod changing;
+mod copies;
+mod definitions;
+mod error;
+mod exchange;
+mod expiry;
+mod feed;
+mod home;
+mod keeper;
+mod moment;
+mod news;
+mod of_processes;
+mod opening;
+mod questions;
+mod queue;
+mod reader;
+mod reading;
+mod refused;
+mod removing;
+mod sharing;
+mod stream;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::rules::{Purge, StreamId};
+use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
+use bellwether_mesh::{Feature, living};
+use bellwether_message::{Draft, Envelope, Instance, MessageId, NodeId, Pattern, Place, Timestamp, Topic};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::rules::{Appended, Expect, Keeps, Lineage, Removal, StreamName, StreamSettings};
+
+pub use self::adopting::Views;
+pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
+pub use self::exchange::origin_of;
+pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
+use self::home::info;
+pub use self::home::{Home, Host, NodeParts};
+use self::questions::{Question, Wanted};
+pub use self::reader::{StreamItem, StreamReader};
+use self::refused::Refused;
+
+/// Maximum number of messages in one append.
+pub const MAX_APPENDED: usize = 1_000;
+/// Default of [`ReadStream::max`].
+const DEFAULT_PAGE: usize = 1_000;
+/// Header of each stored message: its place among the messages of its topic. Clients cannot set it.
+pub const STREAM_VERSION: &str = "stream-version";
+/// Header of a stored message that was published on its topic: the id of the published one. An append with this header is
+/// refused.
+pub const ORIGIN: &str = "origin-id";
+/// Header with which an appended message is published on its topic: `STREAM/NUMBER`. An append with this header is
+/// refused.
+pub const APPENDED_AS: &str = "appended-as";
+/// Header of a published message with a condition that nobody has checked, because its node knew no stream for it. No
+/// stream captures such a message.
+pub const UNCHECKED: &str = "unchecked-condition";
+/// Headers that a stream sets itself.
+const RESERVED_HEADERS: [&str; 3] = [STREAM_VERSION, ORIGIN, APPENDED_AS];
+
+/// Whether a message was read from a stream. Its number there is [`Envelope::seq`].
+pub fn is_of_stream(message: &Envelope) -> bool {
+    StreamId::of_writer(&message.source().node).is_some()
+}
+
+impl Home {
+    /// The streams of the mesh, for programs.
+    pub fn streams(self: &Arc<Self>) -> Streams {
+        Streams(self.clone())
+    }
+}
+
+/// The streams of the mesh, as a node uses them. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Streams(Arc<Home>);
+
+/// A stream and its settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamInfo {
+    /// Name of the stream.
+    pub name: StreamName,
+    /// Node that keeps it.
+    pub home: NodeId,
+    /// Other nodes that keep a [copy](StreamSettings::copies). One that is still being filled is not among them.
+    pub holders: Vec<NodeId>,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// Its topics and limits.
+    pub settings: StreamSettings,
+}
+
+/// How a stream is [set](Streams::set_with).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct SetOptions {
+    /// The node that is to keep a new stream. Default: this node, once it has joined its mesh.
+    pub home: Option<NodeId>,
+    /// The settings that a stream keeps if it exists. Default: none.
+    pub keeps: Keeps,
+}
+
+impl SetOptions {
+    /// Keeps the copies that an operator has given the stream: for a program that sets its streams at each start.
+    pub fn keeping_copies() -> Self {
+        let mut options = Self::default();
+        options.keeps.copies = true;
+        options
+    }
+}
+
+/// What [setting](Streams::set_with) a stream has done.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct SetOutcome {
+    /// Whether the stream was created.
+    pub is_new: bool,
+    /// Its settings before. `None` for a new stream, and if only a home of an earlier release knew them.
+    pub before: Option<StreamSettings>,
+    /// Its settings now.
+    pub settings: StreamSettings,
+}
+
+/// What a stream has at present.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StreamFigures {
+    /// Number of messages.
+    pub messages: u64,
+    /// Size of the messages in bytes, with headers and signatures.
+    pub bytes: u64,
+    /// All messages before this number are removed.
+    pub first: u64,
+    /// Number of the last message; 0 before the first one.
+    pub last: u64,
+    /// Size in bytes of the files on disk.
+    pub file_bytes: u64,
+    /// Number of its [copies](StreamSettings::copies) that are missing, away, or still being filled.
+    #[serde(default)]
+    pub missing_copies: usize,
+}
+
+/// Messages to append, all or none.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Append {
+    /// The messages in their order, from 1 to [`MAX_APPENDED`], each with its condition.
+    pub messages: Vec<(Draft, Expect)>,
+    /// Idempotency key of the request. A request with a key that the stream knows appends nothing, and has the answer of
+    /// the first one. Keys are known for two minutes, also after a restart; with [`Expect::Version`] as long as the
+    /// messages are there. Default: the header `idempotency-key` of the first message.
+    pub key: Option<String>,
+    /// How long ago the request was first sent, if it is repeated. If keys were forgotten since then, it is refused.
+    pub first_sent: Option<Duration>,
+    /// Number of the last message in the whole stream; 0: there has been none. Otherwise nothing is appended. Default: any.
+    pub expect_last: Option<u64>,
+    /// Idempotency key of the last message in the whole stream. Otherwise nothing is appended. Default: any.
+    pub expect_last_key: Option<String>,
+    /// Number of the newest message on the topics that match these patterns; 0: there is none. Otherwise nothing is
+    /// appended. Patterns with wildcards go through all topics that begin like them. Default: any.
+    pub expect_newest: Option<(Vec<Pattern>, u64)>,
+    /// Only in a [bucket](Bucket): the values end after this time, by the clock of the home. From 1 s up to the `max_age` of
+    /// the bucket. Default: they have no age of their own.
+    pub max_age: Option<Duration>,
+    /// When a captured message was published.
+    published_at: Option<Timestamp>,
+    /// Whether a process appends to its own log.
+    is_of_process: bool,
+}
+
+impl Append {
+    /// Appends one message.
+    pub fn new(draft: Draft, expect: Expect) -> Self {
+        Self {
+            messages: vec![(draft, expect)],
+            key: None,
+            first_sent: None,
+            expect_last: None,
+            expect_last_key: None,
+            expect_newest: None,
+            max_age: None,
+            published_at: None,
+            is_of_process: false,
+        }
+    }
+
+    /// Adds the next message. Its condition also counts the messages before it.
+    #[must_use]
+    pub fn and(mut self, draft: Draft, expect: Expect) -> Self {
+        self.messages.push((draft, expect));
+        self
+    }
+
+    /// Sets the idempotency key.
+    #[must_use]
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+
+    fn request_key(&self) -> Option<String> {
+        let (first, _) = self.messages.first()?;
+        Some(request_key(first.topic.as_str(), self.key.as_ref()?))
+    }
+}
+
+/// What identifies a request: its key counts for the topic of its first message, as for a publish.
+fn request_key(topic: &str, key: &str) -> String {
+    format!("{topic} {key}")
+}
+
+/// Selects messages of a stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReadStream {
+    /// Patterns of the topics. Without any, all messages are read.
+    pub patterns: Vec<Pattern>,
+    /// Only messages after this number. Default 0: from the first one.
+    pub after: u64,
+    /// Only the newest message of each topic.
+    pub last_per_topic: bool,
+    /// Maximum number of messages in a [`Page`]. Default 1,000.
+    pub max: usize,
+    /// Whether the messages after each page are counted. Default: no.
+    pub counts: bool,
+    /// The [lineage](Page::lineage) that the reader has got with the number `after`. With it, the read fails if that number
+    /// has been given again since. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
+    /// Only messages up to this number.
+    until: u64,
+    /// Whether messages after `until` replace nothing, so that several pages show one state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_as_of_until: bool,
+    /// Whether the reader has had all earlier changes. It gets a marker even if the key was set again since: otherwise a
+    /// lock that has ended would look like one that was renewed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_watching: bool,
+}
+
+impl ReadStream {
+    /// Selects all messages with these patterns.
+    pub fn new(patterns: impl IntoIterator<Item = Pattern>) -> Self {
+        Self {
+            patterns: patterns.into_iter().collect(),
+            after: 0,
+            last_per_topic: false,
+            max: DEFAULT_PAGE,
+            counts: false,
+            lineage: None,
+            until: u64::MAX,
+            is_as_of_until: false,
+            is_watching: false,
+        }
+    }
+
+    /// Selects only messages after this number.
+    #[must_use]
+    pub fn after(mut self, number: u64) -> Self {
+        self.after = number;
+        self
+    }
+
+    /// Selects only the newest message of each topic.
+    #[must_use]
+    pub fn last_per_topic(mut self) -> Self {
+        self.last_per_topic = true;
+        self
+    }
+
+    /// Also counts the messages after each page.
+    #[must_use]
+    pub fn counting(mut self) -> Self {
+        self.counts = true;
+        self
+    }
+
+    /// Limits the number of messages in a page.
+    #[must_use]
+    pub fn max(mut self, messages: usize) -> Self {
+        self.max = messages;
+        self
+    }
+}
+
+/// A message of a stream.
+#[derive(Debug, Clone)]
+pub struct StreamMessage {
+    /// Number in the stream.
+    pub number: u64,
+    /// Place among the messages of its topic: 1, 2, 3, …
+    pub version: u64,
+    /// The message.
+    pub envelope: Envelope,
+}
+
+/// Messages that were read together.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Page {
+    /// The messages, in the order of their numbers.
+    pub messages: Vec<StreamMessage>,
+    /// Everything selected up to this number was read. The next page begins after it.
+    pub through: u64,
+    /// Whether the stream has no further message at present. A page can be shorter than asked for without that.
+    pub is_end: bool,
+    /// Number of selected messages after the page, if they are [counted](ReadStream::counts).
+    pub pending: u64,
+    /// Selected messages up to `through` that are missing, because they were removed.
+    pub removed: Option<Removal>,
+    /// To be kept with the position, and [sent](ReadStream::lineage) with the next read. `None` if the home runs an earlier
+    /// release.
+    pub lineage: Option<Lineage>,
+    /// Number of the last message in the state that the page shows. `None` if the home runs an earlier release.
+    last: Option<u64>,
+}
+
+impl Page {
+    /// The number of the last message, if the read has begun after a higher one. That may be of another stream.
+    pub fn beyond_end(&self) -> Option<u64> {
+        self.last.filter(|last| *last < self.through)
+    }
+}
+
+impl Streams {
+    /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new.
+    ///
+    /// All nodes can use it then. Messages that are published on its topics from then on are added to it.
+    ///
+    /// # Errors
+    /// [`SetStreamError`]; nothing has changed.
+    pub async fn set(&self, name: &StreamName, settings: StreamSettings) -> Result<bool, SetStreamError> {
+        Ok(self.set_with(name, settings, SetOptions::default()).await?.is_new)
+    }
+
+    /// Like [`set`](Self::set), but a new stream is created on the node `home`, even if that has not joined its mesh. One
+    /// that exists stays where it is.
+    ///
+    /// # Errors
+    /// [`SetStreamError`]; nothing has changed.
+    pub async fn set_on(
+        &self,
+        home: &NodeId,
+        name: &StreamName,
+        settings: StreamSettings,
+    ) -> Result<bool, SetStreamError> {
+        let (home, keeps) = (Some(home.clone()), Keeps::default());
+        Ok(self.set_with(name, settings, SetOptions { home, keeps }).await?.is_new)
+    }
+
+    /// Creates a stream, or changes those of its settings that are not [kept](SetOptions::keeps).
+    ///
+    /// # Errors
+    /// [`SetStreamError`]; nothing has changed.
+    pub async fn set_with(
+        &self,
+        name: &StreamName,
+        settings: StreamSettings,
+        SetOptions { home, keeps }: SetOptions,
+    ) -> Result<SetOutcome, SetStreamError> {
+        let (settings, keeps) = (with_names(settings), Some(keeps));
+        let wanted = Wanted { settings, keeps };
+        match home {
+            Some(home) if home != *self.0.own() && self.get(name).is_none() => {
+                if !self.0.can_be_home(&home) {
+                    return Err(SetStreamError::NoSuchNode { node: home });
+                }
+                let question = |wanted| Question::Create(name.clone(), wanted);
+                self.0.set_at(&home, name, wanted, question).await
+            }
+            home => self.0.set(name, wanted, home.as_ref() == Some(self.0.own())).await,
+        }
+    }
+
+    /// Makes another node the home of a stream, with its messages, numbers and work groups. The stream is served while it is
+    /// copied there; then requests wait until the new home has read it once. Returns when that is done.
+    ///
+    /// If the future is dropped, the stream may still move.
+    ///
+    /// # Errors
+    /// [`MoveError`]
+    pub async fn move_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
+        self.0.move_to(name, home, false).await
+    }
+
+    /// Makes another node the home of a stream whose home is lost for good. It continues from the
+    /// [copies](StreamSettings::copies), with every append and purge that was answered; more than half of the
+    /// [holders](StreamInfo::holders) must be running. Make sure that the old home is off: until it hears of the new one,
+    /// its clients read what it has.
+    ///
+    /// # Errors
+    /// [`MoveError`]
+    pub async fn move_lost_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
+        self.0.move_to(name, home, true).await
+    }
+
+    /// Fails if an empty [list](Self::list) says nothing about the mesh, because this node has not joined it. Waits for a
+    /// join that is under way, up to ten seconds.
+    ///
+    /// # Errors
+    /// [`StreamError::NotJoined`]
+    pub async fn check_list(&self) -> Result<(), StreamError> {
+        match self.0.with_table(|table| table.definitions.present().next().is_none()) {
+            true => self.0.await_join().await,
+            false => Ok(()),
+        }
+    }
+
+    /// All streams of the mesh that this node knows, by name.
+    pub fn list(&self) -> Vec<StreamInfo> {
+        self.0.list()
+    }
+
+    /// Names a message by its number in a stream, to answer a job.
+    pub fn message_id(&self, name: &StreamName, number: u64) -> Option<MessageId> {
+        let (id, settings) = self.0.find_by_name(name)?;
+        Some(MessageId {
+            instance: settings.instance,
+            node: id.writer(),
+            epoch: Place::FIRST.epoch,
+            seq: number,
+        })
+    }
+
+    /// A receiver that is notified when a stream was created, changed or deleted.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.0.changes()
+    }
+
+    /// A member of the mesh whose version knows no streams, if there is one.
+    pub fn earlier_member(&self) -> Option<NodeId> {
+        let surroundings = self.0.surroundings();
+        let mesh = surroundings.mesh.as_ref()?;
+        let others = living(surroundings.members()).into_iter().map(|(node, _)| node);
+        let mut others = others.filter(|node| node != self.0.own());
+        // One without a link may be of any version.
+        others.find(|node| {
+            mesh.features(node)
+                .is_some_and(|features| !features.has(Feature::Questions))
+        })
+    }
+
+    /// Finds a stream. Asks other nodes if this one does not know it yet, because it was just created.
+    ///
+    /// # Errors
+    /// [`StreamError`]. A node that has just started waits for its first join, up to ten seconds.
+    pub async fn find(&self, name: &StreamName) -> Result<StreamInfo, StreamError> {
+        let found = self.0.find(name).await?;
+        info(&found).ok_or_else(|| StreamError::Unknown { name: name.clone() })
+    }
+
+    /// A stream with its settings, if this node knows one with this name.
+    pub fn get(&self, name: &StreamName) -> Option<StreamInfo> {
+        self.0.get(name)
+    }
+
+    /// Name of the stream that has a topic, if there is one.
+    pub fn stream_of(&self, instance: Instance, topic: &Topic) -> Option<StreamName> {
+        self.0.stream_of(instance, &canonical_topic(instance, topic))
+    }
+
+    /// What a stream has at present.
+    ///
+    /// # Errors
+    /// [`StreamError`]
+    pub async fn figures(&self, name: &StreamName) -> Result<StreamFigures, StreamError> {
+        let stream = self.0.find(name).await?;
+        if let Some(open) = self.0.here(&stream).await? {
+            return Ok(open.figures());
+        }
+        let figures: Result<_, Refused> = self.0.ask_home(&stream.home, &Question::FiguresOf(stream.id)).await?;
+        figures.map_err(|refused| refused.of_stream(name, &stream.home))
+    }
+
+    /// What the streams have that this node keeps, as far as they are open.
+    pub fn kept_here(&self) -> Vec<(StreamName, StreamFigures)> {
+        let open = self.0.all_open().into_iter();
+        open.map(|stream| (stream.name(), stream.figures())).collect()
+    }
+
+    /// What all streams have at present. Each home is asked once.
+    pub async fn all_figures(&self) -> BTreeMap<StreamName, Result<StreamFigures, StreamError>> {
+        let mut homes: BTreeMap<NodeId, Vec<StreamName>> = BTreeMap::new();
+        for stream in self.list() {
+            homes.entry(stream.home).or_default().push(stream.name);
+        }
+        let mut asked = JoinSet::new();
+        for (home, names) in homes {
+            let this = self.clone();
+            asked.spawn(async move { this.figures_of(&home, &names.iter().collect::<Vec<_>>()).await });
+        }
+        asked.join_all().await.into_iter().flatten().collect()
+    }
+
+    async fn figures_of(
+        &self,
+        home: &NodeId,
+        names: &[&StreamName],
+    ) -> BTreeMap<StreamName, Result<StreamFigures, StreamError>> {
+        let all = self.0.ask_home(home, &Question::Figures).await;
+        let name_of = |id: StreamId| self.0.by_id(id).map(|stream| stream.name);
+        let of_all = |all: Vec<(StreamId, Result<StreamFigures, Refused>)>| {
+            let all = all
+                .into_iter()
+                .filter_map(|(id, figures)| Some((name_of(id)?, figures)));
+            all.map(|(name, figures)| {
+                let figures = figures.map_err(|refused| refused.of_stream(&name, home));
+                (name, figures)
+            })
+            .collect()
+        };
+        match all {
+            Ok(all) => of_all(all),
+            Err(err) => {
+                let refused = Refused::from(err);
+                let failed = names.iter().map(|name| {
+                    let err = refused.clone().of_stream(name, home);
+                    ((*name).clone(), Err(err))
+                });
+                failed.collect()
+            }
+        }
+    }
+
+    /// The topics of a stream that match a pattern, or all, each with its number of messages.
+    ///
+    /// # Errors
+    /// [`StreamError`]
+    pub async fn topics(&self, name: &StreamName, pattern: Option<Pattern>) -> Result<Vec<(Topic, u64)>, StreamError> {
+        let stream = self.0.find(name).await?;
+        match self.0.here(&stream).await? {
+            Some(open) => open.topics_of(pattern).await,
+            None => {
+                let question = Question::Topics(stream.id, pattern);
+                let topics: Result<_, Refused> = self.0.ask_home(&stream.home, &question).await?;
+                topics.map_err(|refused| refused.of_stream(name, &stream.home))
+            }
+        }
+    }
+
+    /// Deletes a stream with all its messages. Its readers end. Returns whether there was one. If its home is no longer a
+    /// member of the mesh, it deletes the messages when it returns.
+    ///
+    /// # Errors
+    /// [`StreamError`]; the stream is still there.
+    pub async fn delete(&self, name: &StreamName) -> Result<bool, StreamError> {
+        if self.0.logs_of_processes().iter().any(|log| log.name == *name) {
+            return Err(self.0.belongs_to_process(name));
+        }
+        self.0.delete(name).await
+    }
+
+    /// Appends messages, all or none, and returns their numbers once they survive a crash and a power failure of the home,
+    /// and its loss if the stream has copies. They are published on their topics then. If 64 MiB wait, it waits for space.
+    ///
+    /// If the future is dropped, the messages may still be appended.
+    ///
+    /// # Errors
+    /// [`AppendError`]; unless stated otherwise there, nothing was appended.
+    pub async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
+        self.0.append(name, append).await
+    }
+
+    /// Waits until a published message is in a stream, if the stream has its topic. Returns false if that takes more than
+    /// some seconds, because the home of the stream is away or the message was lost with its node.
+    ///
+    /// # Errors
+    /// [`StreamError`]
+    pub async fn captured(&self, name: &StreamName, message: &MessageId) -> Result<bool, StreamError> {
+        let stream = self.0.find(name).await?;
+        match self.0.here(&stream).await? {
+            Some(open) => Ok(open.exchange.captured(message).await),
+            None => {
+                let question = Question::Captured(stream.id, message.clone());
+                self.0.ask_home(&stream.home, &question).await
+            }
+        }
+    }
+
+    /// Reads the next messages of a stream, as it is at one moment. Does not wait for new ones.
+    ///
+    /// # Errors
+    /// [`StreamError`]
+    pub async fn read(&self, name: &StreamName, read: &ReadStream) -> Result<Page, StreamError> {
+        let (place, instance) = self.0.place(name).await?;
+        place.page(&read.with_names(instance)).await
+    }
+
+    /// Reads a stream, and then waits for new messages. With [`last_per_topic`](ReadStream::last_per_topic), further
+    /// messages on a topic follow once the newest of each topic were read. The home keeps nothing for a reader, so it
+    /// can be continued at any node after the last number.
+    ///
+    /// # Errors
+    /// [`StreamError`]
+    pub async fn follow(&self, name: &StreamName, read: ReadStream) -> Result<StreamReader, StreamError> {
+        let (place, instance) = self.0.place(name).await?;
+        Ok(StreamReader::new(place, read.with_names(instance)))
+    }
+
+    /// Removes messages for good: those that match `pattern`, or all, up to the number `through`, or all at present.
+    /// Returns how many there were. They are no longer read, also after a restart. Their files are deleted once nothing
+    /// else is in them.
+    ///
+    /// # Errors
+    /// [`PurgeError`]; unless stated otherwise there, nothing was removed.
+    pub async fn purge(
+        &self,
+        name: &StreamName,
+        pattern: Option<Pattern>,
+        through: Option<u64>,
+    ) -> Result<u64, PurgeError> {
+        if pattern.as_ref().is_some_and(|pattern| pattern.queue().is_some()) {
+            return Err(PurgeError::QueueGroup);
+        }
+        let purge = Purge {
+            pattern,
+            from: None,
+            through: through.unwrap_or(u64::MAX),
+        };
+        self.remove(name, purge).await
+    }
+
+    /// Removes a single message for good. Returns whether it was there.
+    ///
+    /// # Errors
+    /// [`PurgeError`]; unless stated otherwise there, nothing was removed.
+    pub async fn remove_message(&self, name: &StreamName, number: u64) -> Result<bool, PurgeError> {
+        let purge = Purge {
+            pattern: None,
+            from: Some(number),
+            through: number,
+        };
+        Ok(self.remove(name, purge).await? > 0)
+    }
+
+    async fn remove(&self, name: &StreamName, purge: Purge) -> Result<u64, PurgeError> {
+        let stream = self.0.find(name).await?;
+        let question = Question::Purge(stream.id, purge);
+        let purged: Result<u64, Refused> = self.0.ask_home(&stream.home, &question).await?;
+        purged.map_err(|refused| refused.of_purge(name, &stream.home))
+    }
+}
+
+/// The settings with the names that topics have inside the mesh.
+fn with_names(mut settings: StreamSettings) -> StreamSettings {
+    let named = settings.patterns.iter();
+    let named = named.flat_map(|pattern| patterns_of_names(settings.instance, pattern));
+    settings.patterns = named.collect();
+    settings
+}

@@ -1,0 +1,125 @@
+//! Gives an open stream its next definition. The writer does that between two appends, so that the settings on disk and
+//! those by which messages were removed never differ.
+
+use std::io;
+use std::sync::Arc;
+
+use crate::rules::{Definition, Purge, Usage};
+use bellwether_message::{Pattern, Topic};
+use tokio::sync::oneshot;
+
+use super::queue::Request;
+use super::removing::ROWS_AT_ONCE;
+use super::stream::Stream;
+use super::writer::Writer;
+use super::{SetStreamError, StreamError};
+
+impl Stream {
+    /// Stores the next definition, and follows it. Returns false, and does nothing, if the stream was changed since or
+    /// is ending.
+    pub(super) async fn change(self: &Arc<Self>, definition: Definition) -> Result<bool, SetStreamError> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(Request::Change(Box::new(definition), answer));
+        answered.await.unwrap_or(Ok(false))
+    }
+
+    /// Purges the messages that the limit for each topic has replaced: a higher limit would show them again.
+    fn purge_replaced(&self, limit: u64) -> Result<(), SetStreamError> {
+        let purges = self.replaced_messages(limit).map_err(|err| self.storage_error(err))?;
+        let topics = purges.iter().filter_map(|purge| Some(purge.pattern.as_ref()?.as_str()));
+        if !self.moment().removed.has_space_for(topics) {
+            let name = self.name();
+            return Err(SetStreamError::MoreOnEachTopic { name, limit });
+        }
+        let stored = self.remove(purges, Usage::default());
+        Ok(stored.map_err(|err| self.storage_error(err))?)
+    }
+
+    /// A purge for each topic that has had more messages than the limit.
+    fn replaced_messages(&self, limit: u64) -> io::Result<Vec<Purge>> {
+        let (removed, mut purges) = (self.moment().removed, Vec::new());
+        for (topic, version) in self.topics_above(limit)? {
+            let row = self.topics.find_version(&topic, version, limit + 1)?;
+            let row = row.filter(|row| row.number > removed.through_of(&topic));
+            purges.extend(row.zip(Topic::new(&topic).ok()).map(|(row, topic)| Purge {
+                pattern: Some(Pattern::from(topic)),
+                from: None,
+                through: row.number,
+            }));
+        }
+        Ok(purges)
+    }
+
+    /// Counts the messages that a lower limit for each topic removes.
+    fn count_above(&self, limit: u64) -> io::Result<Usage> {
+        let (moment, mut usage) = (self.moment(), Usage::default());
+        for (topic, through) in self.topics_above(limit)? {
+            let mut after = 0;
+            'topic: loop {
+                let rows = self.topics.rows(&topic, after, ROWS_AT_ONCE)?;
+                let Some(last) = rows.last() else { break };
+                after = last.number;
+                for row in rows.into_iter().filter(|row| !moment.removed.has(&topic, row.number)) {
+                    if row.version > through {
+                        break 'topic;
+                    }
+                    if moment.has(&topic, row.number, row.version)? {
+                        usage.add(row.bytes.into());
+                    }
+                }
+            }
+        }
+        Ok(usage)
+    }
+
+    /// The topics that have had more messages than a limit, each with the last version that exceeds it.
+    fn topics_above(&self, limit: u64) -> io::Result<Vec<(Box<str>, u64)>> {
+        let mut topics = Vec::new();
+        self.topics.for_each_topic("", |topic, newest| {
+            if newest.version > limit {
+                topics.push((topic.into(), newest.version - limit));
+            }
+        })?;
+        // The order of a hash table would make two runs of a simulation differ.
+        topics.sort_unstable();
+        Ok(topics)
+    }
+}
+
+impl Writer {
+    /// Serves [`Stream::change`].
+    pub(super) fn change(&mut self, stream: &Arc<Stream>, mut definition: Definition) -> Result<bool, SetStreamError> {
+        let home = stream.home.upgrade().ok_or(StreamError::Stopping)?;
+        let Some(settings) = definition.settings.clone() else {
+            definition.ended_at = Some(stream.copying.written.borrow().last);
+            let is_stored = home.store_now(definition)?;
+            self.is_deleted |= is_stored;
+            return Ok(is_stored);
+        };
+        let storage = |err| stream.storage_error(err);
+        // A higher limit must not bring back what the present one has removed.
+        stream.note_removed().map_err(storage)?;
+        let had = stream.settings().max_messages_per_topic.unwrap_or(u64::MAX);
+        let limit = settings.max_messages_per_topic.unwrap_or(u64::MAX);
+        if limit > had {
+            stream.purge_replaced(had)?;
+        }
+        let replaced = match limit < had {
+            true => stream.count_above(limit).map_err(storage)?,
+            false => Usage::default(),
+        };
+        let name = definition.name.clone();
+        if !home.store_now(definition)? {
+            return Ok(false);
+        }
+        stream.with_state(|state| {
+            state.usage = state.usage.without(replaced);
+            state.set_settings(&name, settings);
+        });
+        self.remove_expired(stream);
+        stream.exchange.settings.send_replace(stream.node.broker.timestamp());
+        stream.node.on_stored();
+        self.apply_limits(stream);
+        Ok(true)
+    }
+}

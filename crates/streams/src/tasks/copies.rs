@@ -1,0 +1,197 @@
+//! Copies of a stream on other nodes, and how a stream gets another home.
+//!
+//! The home writes a group of messages, [sends](sending) it to the holders, and only when half of them have synced it
+//! are its messages read and answered. Until then it writes nothing more. A [holder](holding) has the log, the purges and
+//! the progress of the exchange in the formats of the home, so to [become the home](moving) it only opens them.
+//!
+//! ```text
+//! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ groups, see `bellwether_store::StreamCopy`
+//! ```
+//!
+//! A [survey](CopyQuestion::Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
+//! a home that was replaced can change a copy.
+
+mod following;
+mod held;
+mod holding;
+mod moving;
+mod restoring;
+mod sending;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::GroupStates;
+use crate::rules::{Definition, LogOutline, Purge, StreamId};
+use bellwether_mesh::{Feature, Lane, Mesh, living};
+use bellwether_message::NodeId;
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+pub(super) use self::holding::Holdings;
+pub(super) use self::sending::Copying;
+use super::exchange::Progress;
+use super::home::Home;
+use super::questions::{frame, split_head};
+
+/// Subject of the questions.
+const SUBJECT: &str = "stream_copy";
+/// Groups are sent together up to this size in bytes, and one group more.
+const SENT_BYTES: usize = 2 * 1024 * 1024;
+/// A node that is linked but does not answer within this time counts as away: its disk may hang.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum CopyQuestion {
+    /// The home in this definition begins a session. Returns [`Surveyed`].
+    Survey(Definition),
+    /// Changes a copy in this session. Groups follow.
+    Update(StreamId, u64, Update),
+    /// Returns what the copy has beside its log, as an [`Update`].
+    State(StreamId, u64),
+    /// Returns the groups of the copy from a number on, and whether they are the last ones.
+    Fetch(StreamId, u64, u64),
+    /// Returns whether the node has a copy that has caught up. Changes nothing.
+    IsWhole(StreamId),
+    /// A node that is not listed has this log. The home returns the number up to which it is right, and whether the node
+    /// is to keep it.
+    Compare(StreamId, NodeId, LogOutline),
+}
+
+/// What a holder has.
+#[derive(Debug, Serialize, Deserialize)]
+struct Surveyed {
+    session: u64,
+    log: LogOutline,
+    /// Whether the copy has caught up since it was begun.
+    is_whole: bool,
+}
+
+/// Changes to a copy. Whatever is absent stays as it is.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Update {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    definition: Option<Definition>,
+    /// In the first update of a session: the log ends at this number, and `purges` replace all earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cut: Option<u64>,
+    /// With `cut`: the copy lacks its beginning, and is begun again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    empties: bool,
+    /// The home has no files with messages before this number.
+    first: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    purges: Vec<Purge>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    progress: Option<Progress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    groups: Option<GroupStates>,
+    /// Whether the copy has caught up with this update.
+    is_whole: bool,
+    /// The holder becomes the home in this term, and has everything for that with this update.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    home_in: Option<u64>,
+}
+
+/// Why a question about a copy has failed.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+enum CopyError {
+    /// The other node knows a later definition.
+    #[error("the stream has another home now, or is deleted")]
+    Outdated(Box<Definition>),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl CopyError {
+    fn failed(why: impl ToString) -> Self {
+        Self::Failed(why.to_string())
+    }
+}
+
+impl From<io::Error> for CopyError {
+    fn from(err: io::Error) -> Self {
+        Self::Failed(bellwether_text::with_causes(&err))
+    }
+}
+
+impl Home {
+    /// Asks another node about a copy, once. Also returns the groups of the answer.
+    async fn ask_about_copy<T: DeserializeOwned>(
+        self: &Arc<Self>,
+        node: &NodeId,
+        question: &CopyQuestion,
+        groups: &[u8],
+    ) -> Result<(T, Bytes), CopyError> {
+        let mesh = self.surroundings().mesh.as_ref();
+        let mesh = mesh.ok_or_else(|| CopyError::failed("this node is in no mesh"))?;
+        let mut question = frame(question, &[]);
+        question.extend_from_slice(groups);
+        let answer = timeout(ANSWER_WITHIN, mesh.ask(node, Lane::Urgent, SUBJECT, &question)).await;
+        let answer = answer.map_err(|_| CopyError::failed("the node does not answer"))?;
+        let answer = Bytes::from(answer.map_err(CopyError::failed)?);
+        let (head, groups) = split_head::<Result<T, CopyError>>(&answer)
+            .ok_or_else(|| CopyError::failed("the answer of the node is not understood"))?;
+        if let Err(CopyError::Outdated(later)) = &head {
+            self.learn([Definition::clone(later)]);
+        }
+        Ok((head?, answer.slice_ref(groups)))
+    }
+
+    /// Answers the questions of other nodes about copies.
+    pub(super) fn answer_about_copies(self: &Arc<Self>, mesh: &Mesh) {
+        fn framed(answer: Result<impl Serialize, CopyError>) -> Vec<u8> {
+            frame(&answer, &[])
+        }
+        let this = Arc::downgrade(self);
+        mesh.answer(SUBJECT, move |question| {
+            let (this, question) = (this.upgrade(), Bytes::from(question));
+            async move {
+                let (this, (head, groups)) = (this?, split_head(&question)?);
+                let groups = question.slice_ref(groups);
+                Some(match head {
+                    CopyQuestion::Survey(stream) => framed(this.on_survey(stream).await),
+                    CopyQuestion::Update(id, session, update) => {
+                        framed(this.update_copy(id, session, update, groups).await)
+                    }
+                    CopyQuestion::State(id, session) => framed(this.state_of_copy(id, session).await),
+                    CopyQuestion::Fetch(id, session, from) => match this.read_copy(id, session, from).await {
+                        Ok((is_end, groups)) => [framed(Ok(is_end)), groups].concat(),
+                        Err(err) => framed(Err::<bool, _>(err)),
+                    },
+                    CopyQuestion::IsWhole(id) => framed(this.has_whole_copy(id).await),
+                    CopyQuestion::Compare(id, node, log) => framed(this.on_compare(id, &node, &log)),
+                })
+            }
+        });
+    }
+
+    /// The other members that can keep a copy of a stream, in the order in which they are asked to.
+    pub(super) fn candidates(&self, stream: StreamId) -> Vec<NodeId> {
+        let Some(mesh) = &self.surroundings().mesh else {
+            return Vec::new();
+        };
+        let mut ranked = mesh.ranked_in_zone(&stream.to_string());
+        ranked.retain(|node| node != self.own() && is_able(mesh, node));
+        ranked
+    }
+
+    /// Whether a node is a running member, of any zone, whose version can be given a stream.
+    pub(super) fn can_be_home(&self, node: &NodeId) -> bool {
+        self.surroundings()
+            .mesh
+            .as_ref()
+            .is_some_and(|mesh| living(mesh.members()).iter().any(|(member, _)| member == node) && is_able(mesh, node))
+    }
+}
+
+/// Whether the version of a node has copies of streams. One without a link may be of any version.
+fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
+    mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies))
+}

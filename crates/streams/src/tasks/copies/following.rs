@@ -1,0 +1,99 @@
+//! The task that opens, ends and deletes what a node has of streams, as their definitions change.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::rules::Definition;
+use bellwether_mesh::Mesh;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::sending::changed;
+use crate::tasks::StreamError;
+use crate::tasks::home::Home;
+use crate::tasks::stream::Stream;
+
+/// Shortest and longest pause before a stream is opened again, or a copy offered again to its home.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// Number of streams that are restored or given up at once.
+const AT_ONCE: usize = 8;
+
+impl Home {
+    /// Makes what this node has agree with the definitions, forever: opens the streams that it has become the home of, ends
+    /// those that have another one, and deletes copies that are no longer needed.
+    pub(in crate::tasks) async fn follow_definitions(self: Arc<Self>) {
+        let mut changes = self.changed.subscribe();
+        let mut members = self.surroundings().mesh.as_ref().map(Mesh::watch_members);
+        let (mut pause, mut logged) = (PAUSES.0, BTreeSet::new());
+        loop {
+            changes.mark_unchanged();
+            for stream in self.all_open().iter().filter(|stream| self.is_outdated_here(stream)) {
+                self.reopen(stream);
+            }
+            let (mut steps, mut is_done) = (JoinSet::new(), true);
+            let mut left = self.unsettled().into_iter();
+            loop {
+                for stream in left.by_ref().take(AT_ONCE - steps.len()) {
+                    steps.spawn(self.clone().settle(stream));
+                }
+                let Some(step) = steps.join_next().await else { break };
+                let Ok((stream, settled)) = step else { continue };
+                is_done &= matches!(settled, Ok(true));
+                match settled {
+                    Err(err) if logged.insert(stream.id) => {
+                        tracing::error!(stream = %stream.name, err = &err as &dyn std::error::Error, "cannot open a stream");
+                    }
+                    Err(_) => {}
+                    Ok(_) => drop(logged.remove(&stream.id)),
+                }
+            }
+            pause = tokio::select! {
+                _ = changes.changed() => PAUSES.0,
+                () = self.holdings.added.notified() => PAUSES.0,
+                () = changed(&mut members), if !is_done => PAUSES.0,
+                () = sleep(pause), if !is_done => PAUSES.1.min(pause * 2),
+            };
+        }
+    }
+
+    /// Ends a stream. It is opened again if this node is still its home.
+    pub(super) fn reopen(self: &Arc<Self>, stream: &Arc<Stream>) {
+        if stream.stop() {
+            let (this, stream) = (self.clone(), stream.clone());
+            self.surroundings().supervisor.spawn("end of a stream", async move {
+                stream.ended().await;
+                this.forget_open(&stream);
+            });
+        }
+    }
+
+    /// The streams of this node that are not open, and those whose files it may no longer need.
+    fn unsettled(&self) -> Vec<Definition> {
+        let own = self.own_streams().into_iter().filter(|id| self.opened(*id).is_none());
+        let copies = self.holdings.all().into_iter().filter(|id| {
+            self.with_table(|table| {
+                table.definitions.by_id(*id).is_some_and(|known| {
+                    known.settings.is_none() || (known.home != *self.own() && !known.holders.contains(self.own()))
+                })
+            })
+        });
+        own.chain(copies).filter_map(|id| self.by_id(id)).collect()
+    }
+
+    /// Returns whether nothing more has to be done for the stream.
+    async fn settle(self: Arc<Self>, stream: Definition) -> (Definition, Result<bool, StreamError>) {
+        let settled = if stream.settings.is_none() {
+            self.end(&stream).await;
+            Ok(true)
+        } else if stream.home == *self.own() {
+            match self.open(&stream).await {
+                Err(StreamError::HomeAway { .. } | StreamError::Unknown { .. } | StreamError::Stopping) => Ok(false),
+                opened => opened.map(|_| true),
+            }
+        } else {
+            Ok(self.give_up_copy(stream.clone()).await.unwrap_or(false))
+        };
+        (stream, settled)
+    }
+}

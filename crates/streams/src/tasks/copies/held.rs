@@ -1,0 +1,224 @@
+//! The files of a stream at a node that is not its home, or not yet.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use crate::rules::{Definition, LogOutline, Removed, StreamId};
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, StreamCopy, StreamLog, StreamScan};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{GroupStates, SENT_BYTES, Update};
+use crate::tasks::exchange::Progress;
+use crate::tasks::home::{Surroundings, random};
+use crate::tasks::opening::TOPICS;
+use crate::tasks::removing::{Snapshot, StoredPurge};
+
+/// What the files of a stream are to this node, in `streams/NODE/copies/ID-N.journal`. The node that has created the stream
+/// has no such record until it hands the stream over.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CopyState {
+    /// Of several records, the one with the highest number counts.
+    number: u64,
+    /// In this term, the files are those of the home. Otherwise they are a copy.
+    pub(super) home_in: Option<u64>,
+    /// Whether the copy has caught up since it was begun. One that was begun again on an empty disk must not be taken for
+    /// all there is.
+    pub(super) is_whole: bool,
+    pub(super) groups: GroupStates,
+}
+
+impl CopyState {
+    /// Reads the state, if there is one. May block.
+    pub(super) fn read(node: &Surroundings, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
+        let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
+        let folder = StateFolder::stream_copies(&node.folder);
+        let (journal, records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
+        Ok((journal, records.into_iter().max_by_key(|state| state.number)))
+    }
+
+    /// Whether this node has the files of a stream as its home in the present term. May block.
+    pub(super) fn is_home(node: &Surroundings, stream: &Definition) -> io::Result<bool> {
+        let state = Self::read(node, stream.id)?.1;
+        Ok(has_folder(node, stream.id)? && state.map_or(Some(1), |state| state.home_in) == Some(stream.term))
+    }
+
+    /// Whether this node has a copy of a stream that has caught up. May block.
+    pub(super) fn is_whole(node: &Surroundings, id: StreamId) -> io::Result<bool> {
+        Ok(has_folder(node, id)? && Self::read(node, id)?.1.is_some_and(|state| state.is_whole))
+    }
+
+    /// Stores the state with a change. May block.
+    pub(super) fn change(node: &Surroundings, id: StreamId, change: impl FnOnce(&mut Self)) -> io::Result<()> {
+        let (mut journal, state) = Self::read(node, id)?;
+        let mut state = state.unwrap_or_default();
+        change(&mut state);
+        state.write(&mut journal)
+    }
+
+    fn write(&mut self, journal: &mut Journal) -> io::Result<()> {
+        self.number += 1;
+        let record = serde_json::to_vec(self)?;
+        // A damaged record must not make a home take its own files for a copy, so it is there twice.
+        journal.store([&record, &record])
+    }
+}
+
+fn has_folder(node: &Surroundings, id: StreamId) -> io::Result<bool> {
+    match node.disk.list(&node.folder_of(id)) {
+        Err(err) if err.kind() == ErrorKind::NotFound => Ok(false),
+        listed => listed.map(|_| true),
+    }
+}
+
+/// The open files of a copy. All methods may block. After an error, it has to be opened again.
+#[derive(Debug)]
+pub(super) struct Held {
+    node: Arc<Surroundings>,
+    id: StreamId,
+    log: StreamCopy,
+    pub(super) removed: Removed,
+    purges: Journal,
+    progress: Option<Progress>,
+    exchange: Journal,
+    /// `None` if the files are those of the first home.
+    state: Option<CopyState>,
+    states: Journal,
+    /// Continues where the last read has ended.
+    scan: Option<StreamScan>,
+}
+
+impl Held {
+    /// Opens the files, or begins an empty copy.
+    pub(super) fn open(node: &Arc<Surroundings>, id: StreamId) -> io::Result<Self> {
+        let (mut states, mut state) = CopyState::read(node, id)?;
+        // First, or the folder would be taken for that of the first home.
+        if !has_folder(node, id)? {
+            let number = state.as_ref().map_or(0, |state| state.number);
+            let empty = CopyState {
+                number,
+                ..CopyState::default()
+            };
+            state.insert(empty).write(&mut states)?;
+        }
+        let (purges, removed, _) = StoredPurge::read_all(node, id)?;
+        let (exchange, progress) = Progress::read(node, id)?;
+        Ok(Self {
+            log: StreamCopy::open(node.disk.clone(), node.folder_of(id), id.writer(), random(id.0))?,
+            node: node.clone(),
+            id,
+            removed,
+            purges,
+            progress,
+            exchange,
+            state,
+            states,
+            scan: None,
+        })
+    }
+
+    pub(super) fn log(&self) -> StreamLog {
+        self.log.log()
+    }
+
+    pub(super) fn outline(&self) -> LogOutline {
+        LogOutline {
+            epochs: self.log().epochs(),
+            last: self.log.last(),
+        }
+    }
+
+    pub(super) fn last(&self) -> u64 {
+        self.log.last()
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.is_whole)
+    }
+
+    /// Everything beside the log.
+    pub(super) fn state(&self) -> Update {
+        Update {
+            first: self.log().first_in_files().unwrap_or(u64::MAX),
+            purges: self.removed.purges().collect(),
+            progress: self.progress.clone(),
+            groups: self.state.as_ref().map(|state| state.groups.clone()),
+            ..Update::default()
+        }
+    }
+
+    /// The groups from a number on, and whether they are the last ones.
+    pub(super) fn read(&mut self, from: u64) -> io::Result<(bool, Vec<u8>)> {
+        let scan = self.scan.take().filter(|scan| scan.next_number() == from);
+        let mut scan = scan.unwrap_or_else(|| StreamScan::new(self.log(), from));
+        let mut groups = Vec::new();
+        let is_end = scan.copy_next(&mut groups, SENT_BYTES, u64::MAX)?;
+        self.scan = (!is_end).then_some(scan);
+        Ok((is_end, groups))
+    }
+
+    /// Applies an update. When it returns, its messages and purges survive a power failure.
+    pub(super) fn apply(&mut self, update: Update, groups: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
+        if let Some(last) = update.cut {
+            self.cut(last)?;
+            if update.empties {
+                self.empty()?;
+            }
+            self.removed = Removed::default();
+            self.purges.want_rewrite();
+            self.exchange.want_rewrite();
+        }
+        if let Some(progress) = update.progress {
+            progress.write(&mut self.exchange)?;
+            self.progress = Some(progress);
+        }
+        if !update.purges.is_empty() || update.cut.is_some() || update.home_in.is_some() {
+            // The ids of captured messages go with their files. Without them, the position has to be on disk.
+            self.exchange.sync()?;
+            update.purges.iter().for_each(|purge| self.removed.add(purge.clone()));
+            // Without a snapshot, the next home counts the messages.
+            StoredPurge::write(&mut self.purges, Snapshot::default(), |is_all| match is_all {
+                true => self.removed.purges().collect(),
+                false => update.purges,
+            })?;
+        }
+        self.log.delete_before(update.first.min(self.removed.through() + 1))?;
+        self.log.append(groups, max_bytes)?;
+        if update.groups.is_none() && update.home_in.is_none() && update.is_whole == self.is_whole() {
+            return Ok(());
+        }
+        self.change_state(|state| {
+            state.is_whole |= update.is_whole;
+            state.home_in = update.home_in;
+            if let Some(groups) = update.groups {
+                state.groups = groups;
+            }
+        })
+    }
+
+    /// Makes the files a copy that ends at the number `last`, or earlier.
+    pub(super) fn cut(&mut self, last: u64) -> io::Result<()> {
+        self.change_state(|state| state.home_in = None)?;
+        // An index would not follow the changes. The next home makes one.
+        self.node.remove_folder(&self.node.folder_of(self.id).join(TOPICS))?;
+        self.log.cut(last)
+    }
+
+    /// Deletes the log, the newest file first: a crash leaves a copy that can be continued.
+    pub(super) fn empty(&mut self) -> io::Result<()> {
+        self.change_state(|state| (state.home_in, state.is_whole) = (None, false))?;
+        self.log.cut(0)
+    }
+
+    /// Changes the state, and stores it if it differs.
+    fn change_state(&mut self, change: impl FnOnce(&mut CopyState)) -> io::Result<()> {
+        let mut changed = self.state.clone().unwrap_or_default();
+        change(&mut changed);
+        match self.state.as_ref() == Some(&changed) {
+            true => Ok(()),
+            false => self.state.insert(changed).write(&mut self.states),
+        }
+    }
+}

@@ -1,0 +1,323 @@
+//! A node that keeps copies of streams: what it does for their homes, and how it gets rid of a copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use crate::rules::{Definition, Removed, StreamId, StreamSettings};
+use bellwether_lock::Mutex;
+use bellwether_mesh::on_disk;
+use bellwether_store::{StreamLog, StreamScan};
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::held::{CopyState, Held};
+use super::{CopyError, CopyQuestion, GroupStates, Surveyed, Update};
+use crate::tasks::StreamError;
+use crate::tasks::home::{Home, new_id, random};
+
+/// The streams of which a node has files that it has not opened as their home.
+#[derive(Debug, Default)]
+pub(crate) struct Holdings {
+    /// An entry stays until its stream is deleted, so that there is one lock for its files.
+    slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
+    with_files: Mutex<BTreeSet<StreamId>>,
+    /// Notified when there are files of one more stream.
+    pub(super) added: Notify,
+}
+
+/// Locked by a thread that may wait for the disk.
+#[derive(Debug, Default)]
+struct Slot {
+    /// `None` before the first use, and after an error.
+    held: Option<Held>,
+    /// The present session, and the definition with which it has begun.
+    session: Option<(u64, Definition)>,
+    /// Whether messages are being saved that the home does not have. No session begins meanwhile.
+    is_branching: bool,
+}
+
+impl Holdings {
+    /// Notes that there are files of a stream.
+    pub(in crate::tasks) fn add(&self, id: StreamId) {
+        if self.with_files.lock().insert(id) {
+            self.added.notify_one();
+        }
+    }
+
+    pub(super) fn all(&self) -> Vec<StreamId> {
+        self.with_files.lock().iter().copied().collect()
+    }
+
+    /// Closes the files of a copy, and ends its session. Runs `then` before anything can open them again. May block.
+    pub(in crate::tasks) fn close<T>(&self, id: StreamId, then: impl FnOnce() -> T) -> T {
+        let slot = self.slot(id);
+        let mut slot = slot.lock();
+        (slot.held, slot.session) = (None, None);
+        then()
+    }
+
+    /// Forgets a deleted stream.
+    pub(in crate::tasks) fn forget(&self, id: StreamId) {
+        self.slots.lock().remove(&id);
+        self.with_files.lock().remove(&id);
+    }
+
+    fn slot(&self, id: StreamId) -> Arc<Mutex<Slot>> {
+        self.slots.lock().entry(id).or_default().clone()
+    }
+}
+
+impl Home {
+    /// Answers the home of a stream that begins a session.
+    pub(super) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+        self.accept_definition(&stream).await?;
+        self.begin_session(stream).await
+    }
+
+    /// Stores a definition of the home. From then on, also after a restart, no earlier home gets an answer.
+    async fn accept_definition(self: &Arc<Self>, stream: &Definition) -> Result<(), CopyError> {
+        self.learn([stream.clone()]);
+        let known = self.present_term(stream)?;
+        let this = self.clone();
+        on_disk(&*self.surroundings().disk, move || this.store_all(vec![known])).await?;
+        Ok(())
+    }
+
+    /// The definition that this node knows, if it is of the same term.
+    fn present_term(&self, stream: &Definition) -> Result<Definition, CopyError> {
+        let known = self
+            .by_id(stream.id)
+            .ok_or_else(|| CopyError::failed("unknown stream"))?;
+        match known.has_term_of(stream) && known.settings.is_some() {
+            true => Ok(known),
+            false => Err(CopyError::Outdated(Box::new(known))),
+        }
+    }
+
+    /// Begins a session with the copy on this node, for the home in `stream`.
+    pub(super) async fn begin_session(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+        let this = self.clone();
+        on_disk(&*self.surroundings().disk, move || {
+            let slot = this.holdings.slot(stream.id);
+            let mut slot = slot.lock();
+            this.present_term(&stream)?;
+            if slot.is_branching || (stream.home != *this.own() && this.has_files_open(stream.id)) {
+                return Err(CopyError::failed(
+                    "the node is still busy with its own files of the stream",
+                ));
+            }
+            this.holdings.add(stream.id);
+            let held = match slot.held.take() {
+                Some(held) => held,
+                None => Held::open(this.surroundings(), stream.id)?,
+            };
+            let surveyed = Surveyed {
+                session: random(stream.id.0),
+                log: held.outline(),
+                is_whole: held.is_whole(),
+            };
+            (slot.held, slot.session) = (Some(held), Some((surveyed.session, stream)));
+            Ok(surveyed)
+        })
+        .await
+    }
+
+    /// Uses the copy of a stream on a thread that may wait for the disk, unless the session is over. An error ends it.
+    async fn in_session<T: Send + 'static>(
+        self: &Arc<Self>,
+        (id, session): (StreamId, u64),
+        work: impl FnOnce(&mut Held, &mut bool, &Definition) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, CopyError> {
+        let this = self.clone();
+        on_disk(&*self.surroundings().disk, move || {
+            let slot = this.holdings.slot(id);
+            let slot = &mut *slot.lock();
+            let begun = slot.session.as_ref().filter(|(present, _)| *present == session);
+            let Some(((_, stream), held)) = begun.zip(slot.held.as_mut()) else {
+                return Err(CopyError::failed("the session is over"));
+            };
+            let done = work(held, &mut slot.is_branching, &this.present_term(stream)?);
+            Ok(done.inspect_err(|_| (slot.held, slot.session) = (None, None))?)
+        })
+        .await
+    }
+
+    /// Changes the copy of a stream. Messages that it loses by that are saved first. Returns its last number.
+    pub(super) async fn update_copy(
+        self: &Arc<Self>,
+        id: StreamId,
+        session: u64,
+        mut update: Update,
+        groups: Bytes,
+    ) -> Result<u64, CopyError> {
+        if let Some(stream) = update.definition.take() {
+            self.accept_definition(&stream).await?;
+        }
+        if let Some(last) = update.cut {
+            self.branch_after(id, session, last).await?;
+        }
+        self.in_session((id, session), move |held, _, stream| {
+            let max_bytes = stream.settings.as_ref().and_then(|settings| settings.max_bytes);
+            held.apply(update, groups, max_bytes).map(|()| held.last())
+        })
+        .await
+    }
+
+    pub(super) async fn has_whole_copy(&self, id: StreamId) -> Result<bool, CopyError> {
+        let node = self.surroundings().clone();
+        Ok(on_disk(&*self.surroundings().disk, move || CopyState::is_whole(&node, id)).await?)
+    }
+
+    pub(super) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<Update, CopyError> {
+        self.in_session((id, session), |held, _, _| Ok(held.state())).await
+    }
+
+    pub(super) async fn read_copy(
+        self: &Arc<Self>,
+        id: StreamId,
+        session: u64,
+        from: u64,
+    ) -> Result<(bool, Vec<u8>), CopyError> {
+        self.in_session((id, session), move |held, _, _| held.read(from)).await
+    }
+
+    /// The progress of the work groups of a stream, as it came from the previous home. May block.
+    pub fn copied_groups(&self, id: StreamId) -> GroupStates {
+        match CopyState::read(self.surroundings(), id) {
+            Ok((_, state)) => state.unwrap_or_default().groups,
+            Err(err) => {
+                tracing::error!(%err, "cannot read what the work groups of a stream have done: its messages are worked on again");
+                GroupStates::new()
+            }
+        }
+    }
+
+    /// Deletes the copy of a stream that does not list this node, unless its home is filling it. Returns whether it is gone.
+    pub(super) async fn give_up_copy(self: &Arc<Self>, stream: Definition) -> Result<bool, CopyError> {
+        let (id, home) = (stream.id, stream.home.clone());
+        let compare = |log| CopyQuestion::Compare(id, self.own().clone(), log);
+        // First without a session, which would end that of the home.
+        let ((_, is_needed), _): ((u64, bool), _) =
+            self.ask_about_copy(&home, &compare(Default::default()), &[]).await?;
+        if is_needed {
+            return Ok(false);
+        }
+        let Surveyed { session, log, .. } = self.begin_session(stream).await?;
+        let ((agreed, is_needed), _) = self.ask_about_copy(&home, &compare(log), &[]).await?;
+        if is_needed {
+            return Ok(false);
+        }
+        self.branch_after(id, session, agreed).await?;
+        self.in_session((id, session), |held, _, _| held.empty()).await?;
+        let this = self.clone();
+        on_disk(&*self.surroundings().disk, move || {
+            let slot = this.holdings.slot(id);
+            let mut slot = slot.lock();
+            // Otherwise the home has begun to fill it again.
+            let is_unused = slot.session.take_if(|(present, _)| *present == session).is_some();
+            if is_unused {
+                slot.held = None;
+                this.remove_files(id)?;
+                this.holdings.with_files.lock().remove(&id);
+            }
+            Ok(is_unused)
+        })
+        .await
+    }
+
+    /// Saves the messages of a copy after the number `last` in a stream of their own, and removes them from the copy.
+    async fn branch_after(self: &Arc<Self>, id: StreamId, session: u64, last: u64) -> Result<(), CopyError> {
+        let this = self.clone();
+        let branching = async move {
+            let found = this.in_session((id, session), move |held, is_branching, stream| {
+                let has_more = held.last() > last;
+                let begins = has_more && !std::mem::replace(is_branching, true);
+                Ok(begins.then(|| (stream.clone(), held.log(), held.removed.clone())))
+            });
+            let Some((stream, log, removed)) = found.await? else {
+                return Ok(());
+            };
+            let saved = this.clone().save_branch(stream, (log, removed), last).await;
+            let slot = this.holdings.slot(id);
+            on_disk(&*this.surroundings().disk, move || {
+                let slot = &mut *slot.lock();
+                slot.is_branching = false;
+                saved.map_err(|err| CopyError::failed(bellwether_text::with_causes(&err)))?;
+                let cut = slot.held.as_mut().map_or(Ok(()), |held| held.cut(last));
+                Ok(cut.inspect_err(|_| (slot.held, slot.session) = (None, None))?)
+            })
+            .await
+        };
+        // Otherwise the next session would save them again.
+        let completed = self.complete(async { Ok::<_, StreamError>(branching.await) });
+        completed.await.map_err(CopyError::failed)?
+    }
+
+    /// Boxed, because it opens a stream, and may be called while another one is opened.
+    fn save_branch(
+        self: Arc<Self>,
+        stream: Definition,
+        (log, removed): (StreamLog, Removed),
+        last: u64,
+    ) -> Pin<Box<dyn Future<Output = Result<(), StreamError>> + Send>> {
+        Box::pin(async move {
+            let (mut scan, mut branch, mut saved) = (StreamScan::new(log, last + 1), None, 0);
+            loop {
+                let part;
+                (scan, part) = on_disk(&*self.surroundings().disk, move || {
+                    let part = scan.next_part();
+                    (scan, part)
+                })
+                .await;
+                let name = stream.name.clone();
+                let Some(part) = part.map_err(|source| StreamError::Storage { name, source })? else {
+                    break;
+                };
+                let mut messages: Vec<_> = part.messages.into_iter().map(|(message, _)| message).collect();
+                messages.retain(|message| !removed.has(message.topic(), message.seq()));
+                if messages.is_empty() {
+                    continue;
+                }
+                let branch = match &branch {
+                    Some(branch) => branch,
+                    None => branch.insert(self.open(&self.create_branch(&stream).await?).await?),
+                };
+                if !branch.add_from_other_stream(&messages).await {
+                    return Err(branch.gone());
+                }
+                saved += messages.len();
+            }
+            if let Some(branch) = branch {
+                let (name, branch) = (&stream.name, branch.name());
+                tracing::error!(stream = %name, %branch, messages = saved, "the stream has gone on without messages that this node has: they are in a stream of their own");
+                let message = format!("{saved} messages of the stream {name} that its new home lacks are in {branch}");
+                self.host().raise_alert("stream_branched", &branch, &message);
+            }
+            Ok(())
+        })
+    }
+
+    async fn create_branch(self: &Arc<Self>, stream: &Definition) -> Result<Definition, StreamError> {
+        let refused = |words: String| StreamError::Refused {
+            home: self.own().clone(),
+            words,
+        };
+        let name = self.with_table(|table| table.definitions.free_name(&stream.name, self.own()));
+        let (name, settings) = name
+            .zip(stream.settings.as_ref())
+            .ok_or_else(|| self.gone(stream.id, &stream.name))?;
+        let (id, now) = (new_id(&name), self.surroundings().broker.timestamp());
+        let settings = StreamSettings::new(settings.instance, settings.patterns.clone());
+        let branch = Definition {
+            is_branch: true,
+            ..Definition::new(name, id, self.own().clone(), now).changed(Some(settings))
+        };
+        match self.store(branch.clone()).await {
+            Ok(true) => Ok(branch),
+            Ok(false) => Err(refused(format!("`{}` was created at the same time", branch.name))),
+            Err(err) => Err(refused(err.to_string())),
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! A stream gets another home: its home hands it over, or a node takes over from one that is lost.
+//!
+//! The definition decides who the home is. A home that hands a stream over stores the next definition once its successor
+//! has everything. A node that takes over stores it first, and then [restores](super::restoring) the stream from the
+//! copies, like a home that has lost its disk: the holders that it asks answer the old home no more.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::rules::{Definition, StreamId, StreamName, majority};
+use bellwether_mesh::{living, on_disk};
+use bellwether_message::NodeId;
+use tokio::time::sleep;
+
+use super::held::CopyState;
+use super::restoring::{storage, too_few};
+use super::sending::Session;
+use super::{CopyError, CopyQuestion};
+use crate::tasks::home::Home;
+use crate::tasks::questions::{AWAY_WITHIN, Question};
+use crate::tasks::refused::Refused;
+use crate::tasks::stream::Stream;
+use crate::tasks::{MoveError, StreamFigures};
+
+/// Pause before the definitions are written again after an error.
+const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+impl Home {
+    /// Gives a stream another home, and waits until it can be used there.
+    pub(in crate::tasks) async fn move_to(
+        self: &Arc<Self>,
+        name: &StreamName,
+        to: &NodeId,
+        is_lost: bool,
+    ) -> Result<(), MoveError> {
+        let stream = self.find(name).await?;
+        if to != self.own() && !self.can_be_home(to) {
+            return Err(MoveError::NoSuchNode { node: to.clone() });
+        }
+        let (asked, question) = match is_lost {
+            true => (to, Question::TakeOver(stream.id)),
+            false => (&stream.home, Question::HandOver(stream.id, to.clone())),
+        };
+        let moved: Result<Definition, Refused> = self.ask_home(asked, &question).await?;
+        self.learn([moved.map_err(|refused| refused.of_move(name, asked))?]);
+        let opened: Result<StreamFigures, Refused> = self.ask_home(to, &Question::FiguresOf(stream.id)).await?;
+        Ok(opened.map(drop).map_err(|refused| refused.of_stream(name, to))?)
+    }
+
+    /// Hands a stream of this node over to another one. It is served until that one has nearly everything.
+    pub(in crate::tasks) async fn hand_over(
+        self: &Arc<Self>,
+        id: StreamId,
+        to: NodeId,
+    ) -> Result<Definition, MoveError> {
+        let (this, stream) = (self.clone(), self.open_own(id).await?);
+        if to == *self.own() {
+            return Ok(stream.copying.definition.borrow().clone());
+        }
+        self.complete(async move {
+            let copying = &stream.copying;
+            let other = copying.successor.lock().get_or_insert(to.clone()).clone();
+            if other != to {
+                return Err(MoveError::Failed(format!("it is being moved to `{other}`")));
+            }
+            copying.wake.notify_one();
+            let moved = match this.wait_for_successor(&stream, &to).await {
+                // Of several callers, one goes on. The others ask again.
+                Ok(()) if !stream.stop() => return Err(stream.gone().into()),
+                Ok(()) => this.finish_hand_over(&stream, &to).await,
+                Err(err) => {
+                    *copying.successor.lock() = None;
+                    copying.wake.notify_one();
+                    return Err(err);
+                }
+            };
+            // Unless it has moved, it is opened again.
+            this.forget_open(&stream);
+            moved.map_err(|err| MoveError::Failed(format!("`{to}` did not get its last messages: {err}")))
+        })
+        .await
+    }
+
+    async fn wait_for_successor(&self, stream: &Stream, to: &NodeId) -> Result<(), MoveError> {
+        let mut rounds = stream.copying.targets.subscribe();
+        let mut stored = stream.stored.subscribe();
+        loop {
+            let (is_current, away) = {
+                let holders = stream.copying.holders.lock();
+                (holders.is_current(to), holders.away_for(to, stream.node.uptime()))
+            };
+            if is_current {
+                return Ok(());
+            }
+            let is_given_up = stream.copying.successor.lock().as_ref() != Some(to);
+            if is_given_up || away.is_some_and(|away| away >= AWAY_WITHIN) {
+                let why = format!(
+                    "`{to}` takes no copy of it: see the log of `{}` for the reason",
+                    self.own()
+                );
+                return Err(MoveError::Failed(why));
+            }
+            tokio::select! {
+                _ = rounds.changed() => {}
+                _ = stored.wait_for(|stored| stored.has_ended) => return Err(stream.gone().into()),
+            }
+        }
+    }
+
+    /// Sends the rest of a stream that is ending, and stores the definition that names its new home.
+    async fn finish_hand_over(self: &Arc<Self>, stream: &Arc<Stream>, to: &NodeId) -> Result<Definition, CopyError> {
+        stream.ended().await;
+        let (id, term) = (stream.id, stream.copying.definition.borrow().term);
+        let mut session = Session::begin(self, stream, to).await?;
+        let written = loop {
+            if let Some(written) = session.send_next(true, Some(term + 1)).await? {
+                break written;
+            }
+        };
+        let (node, groups) = (stream.node.clone(), self.group_states(id, term));
+        let keep_as_copy = move || {
+            CopyState::change(&node, id, |state| {
+                (state.home_in, state.is_whole) = (Some(term), true);
+                state.groups = groups.unwrap_or_default();
+            })
+        };
+        on_disk(&*stream.node.disk, keep_as_copy).await?;
+        let known = stream.copying.definition.borrow().clone();
+        let mut holders = known.holders.clone();
+        holders.retain(|node| node != to && stream.copying.holders.lock().has(node, written));
+        holders.push(self.own().clone());
+        holders.truncate(known.copies());
+        let moved = known.moved(to.clone(), holders, written.last);
+        match self.store(moved.clone()).await {
+            Ok(true) => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
+            Ok(false) => return Err(CopyError::failed("the stream was changed at the same time")),
+            Err(err) => {
+                // The disk may have the definition. Until it is certain that it has not, nothing more may be appended here.
+                while !self.is_stopping() {
+                    let this = self.clone();
+                    match on_disk(&*stream.node.disk, move || this.store_all(Vec::new())).await {
+                        Ok(()) => break,
+                        Err(_) => sleep(WRITE_AGAIN_AFTER).await,
+                    }
+                }
+                return Err(CopyError::failed(err));
+            }
+        }
+        Ok(moved)
+    }
+
+    /// Gives the holders of a stream that has ended how far its topics and work groups have come. The node may not return.
+    pub(in crate::tasks) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
+        let holders = stream.copying.definition.borrow().holders.clone();
+        for node in &holders {
+            if stream.copying.holders.lock().is_current(node)
+                && let Ok(mut session) = Session::begin(&self, &stream, node).await
+            {
+                // Otherwise the last second is done again.
+                let _ = session.send_next(true, None).await;
+            }
+        }
+    }
+
+    /// Makes this node the home of a stream whose home is lost. The stream is restored when it is opened.
+    pub(in crate::tasks) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
+        loop {
+            // The next term replaces all changes of this one, so none may be missed: they name the holders.
+            let stream = self.latest(id).await?;
+            if stream.home == *self.own() {
+                return Ok(stream);
+            }
+            if living(self.surroundings().members())
+                .iter()
+                .any(|(node, _)| *node == stream.home)
+            {
+                return Err(MoveError::HomeIsRunning { home: stream.home });
+            }
+            // Once the term has begun, the old home could no longer go on with what it has.
+            let mut present = 0;
+            for node in &stream.holders {
+                let is_whole = match node == self.own() {
+                    true => self.has_whole_copy(id).await,
+                    false => self
+                        .ask_about_copy(node, &CopyQuestion::IsWhole(id), &[])
+                        .await
+                        .map(|(is_whole, _)| is_whole),
+                };
+                present += usize::from(is_whole.unwrap_or(false));
+            }
+            if present < majority(stream.holders.len()) {
+                return Err(too_few(&stream, present).into());
+            }
+            let (this, node) = (self.clone(), self.surroundings());
+            // A move that was not completed may have left the files marked as those of the next home.
+            let unmark = move || {
+                let node = this.surroundings();
+                this.holdings
+                    .close(id, || CopyState::change(node, id, |state| state.home_in = None))
+            };
+            on_disk(&*node.disk, unmark)
+                .await
+                .map_err(|source| storage(&stream, source))?;
+            let moved = stream.moved(self.own().clone(), stream.holders.clone(), u64::MAX);
+            let stored = self.store(moved.clone()).await;
+            if stored.map_err(|err| MoveError::Failed(err.to_string()))? {
+                tracing::warn!(stream = %moved.name, lost = %stream.home, "this node takes over a stream from its lost home");
+                return Ok(moved);
+            }
+        }
+    }
+}

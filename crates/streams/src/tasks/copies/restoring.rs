@@ -1,0 +1,239 @@
+//! Before a home opens a stream, it compares its files with the copies, and fetches what it lacks.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::rules::{Definition, Removed, StreamId, majority};
+use bellwether_mesh::on_disk;
+use bellwether_message::NodeId;
+use bellwether_message::planted::{Planted, is_planted};
+use bytes::Bytes;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::held::CopyState;
+use super::{CopyError, CopyQuestion, Surveyed, Update};
+use crate::tasks::StreamError;
+use crate::tasks::home::Home;
+use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
+
+/// Longest wait for a holder to say what it has.
+const SURVEY_WITHIN: Duration = Duration::from_secs(5);
+
+/// What a holder has for a node that restores a stream.
+struct Offer {
+    node: NodeId,
+    surveyed: Surveyed,
+    state: Update,
+    removed: Removed,
+}
+
+impl Offer {
+    /// Number of its last message, which may be removed.
+    fn last(&self) -> u64 {
+        self.surveyed.log.last.max(self.removed.through())
+    }
+}
+
+impl Home {
+    /// Makes sure that the files of a stream of this node have everything, before they are opened. Returns its definition
+    /// then.
+    pub(in crate::tasks) async fn make_complete(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
+        let stream = self.own_definition(id)?;
+        let (this, known) = (self.clone(), stream.clone());
+        let look = move || {
+            this.holdings
+                .close(id, || CopyState::is_home(this.surroundings(), &known))
+        };
+        let is_home = on_disk(&*self.surroundings().disk, look).await;
+        let mut removed = Removed::default();
+        if is_home.map_err(|source| storage(&stream, source))? {
+            if stream.holders.is_empty() {
+                return Ok(stream);
+            }
+            let own = self.offer(self.own().clone(), &stream).await;
+            self.close_copy(id).await;
+            let own = own.map_err(|err| storage(&stream, io::Error::other(err.to_string())))?;
+            // This also tells a home that was replaced while it was away.
+            let offers = self.offers(&stream).await;
+            let has_more = |offer: &Offer| {
+                let log = &offer.surveyed.log;
+                log.last > own.surveyed.log.agreed_with(log).max(own.removed.through())
+                    || !own.removed.covers(&offer.removed)
+            };
+            if !offers.iter().any(has_more) {
+                return self.own_definition(id).and_then(|now| same_term(now, &stream));
+            }
+            removed = own.removed;
+        }
+        self.latest(id).await?;
+        let stream = self.own_definition(id)?;
+        if stream.holders.is_empty() {
+            let (name, home) = (stream.name, stream.home);
+            return Err(StreamError::Lost { name, home });
+        }
+        let mut offers = self.offers(&stream).await;
+        if is_planted(Planted::NumbersFromOneAgain) {
+            offers
+                .iter_mut()
+                .for_each(|offer| offer.surveyed.log = Default::default());
+        }
+        if offers.len() < majority(stream.holders.len()) {
+            // They may have named a later home.
+            self.own_definition(id)?;
+            return Err(too_few(&stream, offers.len()));
+        }
+        let restored = self.restore(&stream, offers, removed).await;
+        restored.map_err(|err| match self.own_definition(id) {
+            Ok(_) => storage(
+                &stream,
+                io::Error::other(format!("its copies cannot be fetched: {err}")),
+            ),
+            Err(err) => err,
+        })
+    }
+
+    /// What the holders of a stream have, as far as they answer and their copies are whole. A node that has just started
+    /// waits a moment for its links.
+    async fn offers(self: &Arc<Self>, stream: &Definition) -> Vec<Offer> {
+        let mut asked = JoinSet::new();
+        for node in stream.holders.clone() {
+            let (this, stream) = (self.clone(), stream.clone());
+            asked.spawn(async move {
+                loop {
+                    match timeout(SURVEY_WITHIN, this.offer(node.clone(), &stream)).await {
+                        Ok(Ok(offer)) => return offer.surveyed.is_whole.then_some(offer),
+                        Ok(Err(CopyError::Failed(_))) if this.surroundings().uptime() < AWAY_WITHIN => {
+                            sleep(RETRY_AFTER).await;
+                        }
+                        _ => return None,
+                    }
+                }
+            });
+        }
+        asked.join_all().await.into_iter().flatten().collect()
+    }
+
+    /// Begins a session with a node, which may be this one, and asks what it has.
+    async fn offer(self: &Arc<Self>, node: NodeId, stream: &Definition) -> Result<Offer, CopyError> {
+        let surveyed: Surveyed = match node == *self.own() {
+            true => self.begin_session(stream.clone()).await?,
+            false => {
+                self.ask_about_copy(&node, &CopyQuestion::Survey(stream.clone()), &[])
+                    .await?
+                    .0
+            }
+        };
+        let mut state: Update = match node == *self.own() {
+            true => self.state_of_copy(stream.id, surveyed.session).await?,
+            false => {
+                self.ask_about_copy(&node, &CopyQuestion::State(stream.id, surveyed.session), &[])
+                    .await?
+                    .0
+            }
+        };
+        let mut removed = Removed::default();
+        state.purges.drain(..).for_each(|purge| removed.add(purge));
+        Ok(Offer {
+            node,
+            surveyed,
+            state,
+            removed,
+        })
+    }
+
+    async fn close_copy(self: &Arc<Self>, id: StreamId) {
+        let this = self.clone();
+        on_disk(&*self.surroundings().disk, move || this.holdings.close(id, || ())).await;
+    }
+
+    /// Completes the files of this node from the longest copy, with the purges of all, and begins the next term.
+    async fn restore(
+        self: &Arc<Self>,
+        stream: &Definition,
+        mut offers: Vec<Offer>,
+        mut removed: Removed,
+    ) -> Result<Definition, CopyError> {
+        let id = stream.id;
+        offers.sort_by_key(|offer| (offer.surveyed.log.last, offer.node == *self.own()));
+        let purges = offers.iter().flat_map(|offer| offer.removed.purges());
+        purges.for_each(|purge| removed.add(purge));
+        let progress = offers.iter().filter_map(|offer| offer.state.progress.clone());
+        let progress = progress.max_by_key(|progress| progress.order());
+        let last = offers.iter().map(Offer::last).max().unwrap_or_default();
+        let longest = &offers
+            .last()
+            .ok_or_else(|| CopyError::failed("there is no copy"))?
+            .surveyed
+            .log;
+        let is_complete = |offer: &&Offer| {
+            let is_equal = offer.surveyed.log.agreed_with(longest) == offer.surveyed.log.last && offer.last() >= last;
+            offer.node != *self.own() && is_equal && offer.removed.covers(&removed)
+        };
+        let holders = offers
+            .iter()
+            .filter(is_complete)
+            .map(|offer| offer.node.clone())
+            .collect();
+        let source = offers.swap_remove(offers.len() - 1);
+
+        let own = self.begin_session(stream.clone()).await?;
+        let (first, agreed) = (source.state.first, own.log.agreed_with(&source.surveyed.log));
+        // Files with removed messages are deleted, not saved in a branch.
+        let is_removed = agreed < own.log.last && own.log.last <= removed.through();
+        let beginning = Update {
+            cut: Some(if is_removed { own.log.last } else { agreed }),
+            empties: is_removed || own.log.lacks_beginning_of(&source.surveyed.log, removed.through()),
+            first,
+            purges: removed.purges().collect(),
+            progress,
+            groups: source.state.groups,
+            ..Update::default()
+        };
+        let mut next = self.update_copy(id, own.session, beginning, Bytes::new()).await? + 1;
+        while next <= source.surveyed.log.last {
+            let question = CopyQuestion::Fetch(id, source.surveyed.session, next);
+            let (is_end, groups) = self.ask_about_copy(&source.node, &question, &[]).await?;
+            next = self.update_copy(id, own.session, Update::default(), groups).await? + 1;
+            if is_end {
+                break;
+            }
+        }
+        let end = Update {
+            is_whole: true,
+            home_in: Some(stream.term + 1),
+            ..Update::default()
+        };
+        self.update_copy(id, own.session, end, Bytes::new()).await?;
+        self.close_copy(id).await;
+        let restored = stream.moved(self.own().clone(), holders, last);
+        match self.store(restored.clone()).await.map_err(CopyError::failed)? {
+            true => {
+                tracing::warn!(stream = %stream.name, from = %source.node, last, "a stream was restored from its copies")
+            }
+            false => return Err(CopyError::failed("the stream was changed at the same time")),
+        }
+        Ok(restored)
+    }
+}
+
+fn same_term(present: Definition, before: &Definition) -> Result<Definition, StreamError> {
+    match present.has_term_of(before) {
+        true => Ok(present),
+        false => Err(StreamError::HomeAway { home: present.home }),
+    }
+}
+
+pub(super) fn too_few(stream: &Definition, present: usize) -> StreamError {
+    StreamError::CopiesAway {
+        name: stream.name.clone(),
+        holders: stream.holders.clone(),
+        present,
+    }
+}
+
+pub(super) fn storage(stream: &Definition, source: io::Error) -> StreamError {
+    let name = stream.name.clone();
+    StreamError::Storage { name, source }
+}

@@ -1,0 +1,107 @@
+//! A stream as it was at one moment, so that a read sees one state while the writer goes on.
+//!
+//! The index only gets further rows. So the last number and what was removed then tell what the stream had.
+
+use std::io;
+use std::sync::Arc;
+
+use crate::rules::{Ages, Newest, Removed, StreamSettings, Usage};
+use bellwether_store::Row;
+
+use super::stream::Stream;
+
+/// The state of a stream at one moment. Cheap to take; while one is held, a removal copies the list of purges.
+#[derive(Debug)]
+pub(super) struct Moment<'a> {
+    pub(super) stream: &'a Stream,
+    /// Later messages are not seen, and replace nothing.
+    pub(super) last: u64,
+    pub(super) usage: Usage,
+    pub(super) removed: Arc<Removed>,
+    pub(super) settings: Arc<StreamSettings>,
+    pub(super) ages: Ages,
+}
+
+impl Stream {
+    /// The state that readers see now.
+    pub(super) fn moment(&self) -> Moment<'_> {
+        self.with_state(|state| {
+            let (last, usage) = state.readable();
+            Moment {
+                stream: self,
+                last,
+                usage,
+                removed: state.removed.clone(),
+                settings: state.settings.clone(),
+                ages: state.ages,
+            }
+        })
+    }
+
+    /// [`Moment::newest`], for the writer.
+    pub(super) fn newest(&self, topic: &str) -> io::Result<Newest> {
+        self.moment().newest(topic)
+    }
+
+    /// [`Moment::has`], for the writer.
+    pub(super) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
+        self.moment().has(topic, number, version)
+    }
+}
+
+impl Moment<'_> {
+    /// The newest message of a topic. Its version is that of the last one, also if that was removed alone.
+    pub(super) fn newest(&self, topic: &str) -> io::Result<Newest> {
+        let through = self.removed.through_of(topic);
+        let Some(last) = self.last_row(topic)?.filter(|row| row.number > through) else {
+            return Ok(Newest::default());
+        };
+        Ok(Newest {
+            number: self.newest_kept(topic, last)?.map_or(0, |row| row.number),
+            version: last.version,
+        })
+    }
+
+    /// The last message of a topic, which may be removed.
+    pub(super) fn last_row(&self, topic: &str) -> io::Result<Option<Row>> {
+        match self.stream.topics.newest(topic)? {
+            Some(row) => self.row_then(topic, row),
+            None => Ok(None),
+        }
+    }
+
+    /// The last message that a topic had at this moment. `newest` is the last one that the index has by now.
+    pub(super) fn row_then(&self, topic: &str, newest: Row) -> io::Result<Option<Row>> {
+        match newest.number <= self.last {
+            true => Ok(Some(newest)),
+            false => self.stream.topics.newest_before(topic, self.last + 1),
+        }
+    }
+
+    /// The newest message of a topic that is not removed. `last` is the last one of the topic.
+    pub(super) fn newest_kept(&self, topic: &str, last: Row) -> io::Result<Option<Row>> {
+        let limit = self.settings.max_messages_per_topic.unwrap_or(u64::MAX);
+        let through = self.removed.through_of(topic);
+        let is_kept = |row: &Row| row.number > through && last.version.saturating_sub(row.version) < limit;
+        let mut row = Some(last);
+        while let Some(candidate) = row.filter(is_kept) {
+            row = match self.removed.single().first_of(candidate.number) {
+                Some(first) => self.stream.topics.newest_before(topic, first)?,
+                None => return Ok(row),
+            };
+        }
+        Ok(None)
+    }
+
+    /// Whether a message is neither purged nor replaced by newer ones on its topic.
+    pub(super) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
+        if self.removed.has(topic, number) {
+            return Ok(false);
+        }
+        let Some(limit) = self.settings.max_messages_per_topic else {
+            return Ok(true);
+        };
+        let newest = self.last_row(topic)?.map_or(0, |row| row.version);
+        Ok(newest < version.saturating_add(limit))
+    }
+}

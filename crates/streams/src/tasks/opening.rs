@@ -1,0 +1,174 @@
+//! Opens the files of a stream, and finds out what a crash has left.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
+
+use super::exchange::Exchange;
+use super::home::{Home, random};
+use super::reading::version_of;
+use super::removing::{Snapshot, StoredPurge};
+use super::request_key;
+use super::stream::{State, Stream};
+use super::writer::{Uncopied, Writer};
+
+/// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
+const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
+/// Folder of the index, in that of the log.
+pub(super) const TOPICS: &str = "topics";
+
+impl Home {
+    /// Opens a stream. After a crash, reads the messages whose rows were not written. If the index is missing, these are
+    /// all.
+    ///
+    /// # Errors
+    /// Any error of the file system, and files of a later program.
+    pub(super) fn open_files(self: &Arc<Self>, definition: &Definition) -> io::Result<Arc<Stream>> {
+        let (node, id) = (self.surroundings().clone(), definition.id);
+        // Only streams that are not deleted are opened.
+        let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
+        let instance = settings.instance;
+        let (journal, mut removed, after_purge) = StoredPurge::read_all(&node, id)?;
+
+        removed.add(Purge {
+            pattern: None,
+            from: None,
+            through: settings.additions.begins_after,
+        });
+
+        let folder = node.folder_of(id);
+        let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
+        let epoch = definition.next_epoch(node.broker.source().epoch, newest);
+        let origin = StreamOrigin {
+            cluster: self.cluster().to_owned(),
+            instance,
+            writer: id.writer(),
+            epoch,
+        };
+        let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
+        // If all messages were purged, there are no files.
+        let last = last.max(removed.through());
+        let exchange = Exchange::open(&node, id, last)?;
+        let folder = folder.join(TOPICS);
+        node.disk.create_folder(&folder)?;
+        let topics = StreamTopics::open(node.disk.clone(), folder)?;
+
+        let written = topics.written();
+        let written = written.filter(|(first, to, _)| *first <= removed.through() + 1 && *to <= last);
+        let indexed = written.and_then(|(_, _, state)| serde_json::from_slice::<Snapshot>(&state).ok());
+        let newest = after_purge.filter(|then| indexed.is_none_or(|indexed| then.purges > indexed.purges));
+        // What the end of the log had may be lost, with messages that count there.
+        let known = newest
+            .or(indexed)
+            .filter(|known| known.last <= last)
+            .unwrap_or_default();
+        let rows_until = match indexed {
+            Some(indexed) if known != Snapshot::default() => indexed.last,
+            _ => {
+                if is_planted(Planted::PurgeUndoneByIndex) {
+                    removed = Default::default();
+                }
+                topics.clear(removed.through() + 1)?;
+                removed.through()
+            }
+        };
+        removed.add(Purge {
+            pattern: None,
+            from: None,
+            through: known.removed,
+        });
+        let state = State::new(&definition.name, settings, removed, known);
+        let keys = recent_keys(&log)?;
+        let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
+        let stream = Stream::new(
+            definition,
+            (log, topics),
+            self,
+            (journal, exchange),
+            state,
+            writer,
+            (epoch, last + 1),
+        );
+        let stream = Arc::new(stream);
+        stream.catch_up(rows_until, known.last)?;
+        stream.with_state(|state| state.last = last);
+        stream.apply_limits();
+        stream.stored.send_modify(|stored| stored.last = last);
+        let (purges, change) = (stream.with_state(|state| state.purges), definition.change);
+        stream.copying.written.send_replace(Written { last, purges, change });
+        // The last messages may have been on their way to the copies when the node ended.
+        stream.writer.lock().uncopied = stream.await_copies().then_some(Uncopied::Other);
+        Ok(stream)
+    }
+}
+
+impl Stream {
+    /// Adds the messages after `rows_until` to the index. Those up to `counted` are counted already.
+    fn catch_up(self: &Arc<Self>, rows_until: u64, counted: u64) -> io::Result<()> {
+        let mut scan = StreamScan::new(self.log.clone(), rows_until + 1);
+        while let Some(part) = scan.next_part()? {
+            for (message, place) in part.messages {
+                let row = place.row(message.seq(), version_of(&message));
+                match row.number <= counted {
+                    true => self.with_state(|state| {
+                        self.topics.add(message.topic(), row);
+                        state.last = row.number;
+                    }),
+                    false => self.add(message.topic(), row)?,
+                }
+            }
+            self.write_rows()?;
+        }
+        Ok(())
+    }
+}
+
+/// The idempotency keys of the last appends. They are remembered for two minutes from now on: how long the node was stopped
+/// is not known for certain, since its clock may have been set.
+fn recent_keys(log: &StreamLog) -> io::Result<AppendedKeys> {
+    let mut keys = AppendedKeys::default();
+    let recent = log.recent_from(KEY_WINDOW, RECALLED_BYTES);
+    let recent = recent.filter(|_| !is_planted(Planted::RetryAppendedTwice));
+    // The messages of an append follow each other and have its key. Its first topic is one of these.
+    let (mut key, mut appends) = (None::<String>, BTreeMap::<String, Appended>::new());
+    let mut scan = recent.map(|(from, _)| StreamScan::new(log.clone(), from));
+    while let Some(scan) = &mut scan
+        && let Some(part) = scan.next_part()?
+    {
+        for (message, _) in part.messages {
+            let (head, number) = (message.head(), message.seq());
+            let present = head.headers().idempotency_key().map(str::to_owned);
+            let follows = appends.values().all(|append| append.last + 1 == number);
+            if present != key || !follows {
+                std::mem::take(&mut appends)
+                    .iter()
+                    .for_each(|(key, appended)| keys.add(key, *appended, Duration::ZERO));
+            }
+            if let Some(present) = &present {
+                let appended = Appended {
+                    first: number,
+                    last: number,
+                    version: version_of(&message),
+                    is_repeated: false,
+                };
+                appends.entry(request_key(message.topic(), present)).or_insert(appended);
+                for append in appends.values_mut() {
+                    (append.last, append.version) = (appended.last, appended.version);
+                }
+            }
+            key = present;
+        }
+    }
+    appends
+        .iter()
+        .for_each(|(key, appended)| keys.add(key, *appended, Duration::ZERO));
+    if recent.is_none_or(|(_, is_cut)| !is_cut) {
+        keys.set_earlier_known();
+    }
+    Ok(keys)
+}

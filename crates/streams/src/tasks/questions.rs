@@ -1,0 +1,483 @@
+//! Requests for streams of other nodes: each is a [question](Mesh::ask) to the home of the stream.
+//!
+//! ```text
+//! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ messages
+//! message          = length of the header (u16 LE) ‖ header ‖ length of the body (u32 LE) ‖ body
+//! ```
+//!
+//! A [`StreamHeader`] stands before the first message, and where it differs from the one before. Signatures are not
+//! verified again: only members of the mesh have a link.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::rules::{
+    Appended, Definition, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings,
+};
+use bellwether_mesh::{Feature, Lane, Mesh, NoAnswer};
+use bellwether_message::{
+    BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::home::Home;
+use super::refused::Refused;
+use super::{Page, ReadStream, SetOutcome, StreamError, StreamFigures, StreamMessage};
+
+/// Subject of the questions.
+const SUBJECT: &str = "stream";
+/// How long a request waits for a home that is away. A restart takes about a second.
+pub(super) const AWAY_WITHIN: Duration = Duration::from_secs(3);
+/// Pause before a request is sent again.
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// Longest wait for a node that only has to look something up.
+const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
+
+/// What a node asks the home of a stream.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Question {
+    /// Whether a node may create a stream of this name. Returns the home, if another one has it or is about to.
+    Reserve(StreamName, StreamId, NodeId),
+    /// Returns the definition of a stream, if the node knows one with this name.
+    Find(StreamName),
+    /// Creates a stream or, if the last field is true, only changes one. Returns a [`SetAnswer`].
+    Set(StreamName, Wanted, bool),
+    /// Returns the definition of the deleted stream, if it was there.
+    Delete(StreamId),
+    /// Returns a list with the figures of all streams of the node.
+    Figures,
+    /// Returns the number of messages that were removed.
+    Purge(StreamId, Purge),
+    /// Returns a list with the outcome of each append. Their messages follow, in the same order.
+    Append(StreamId, Vec<AppendHead>),
+    /// Returns a [`PageHead`], with the messages of the page.
+    Read(StreamId, ReadStream),
+    /// Returns the topics that match a pattern, each with its number of messages.
+    Topics(StreamId, Option<Pattern>),
+    /// Waits until a published message is in the stream. Returns false if that takes too long.
+    Captured(StreamId, MessageId),
+    /// Waits until one of these streams has another last message than known. Returns a list of those that have.
+    News(Vec<(StreamId, u64)>),
+    /// Returns the definition of a stream, also of a deleted one, if the node knows it.
+    Known(StreamId),
+    /// Creates a stream at this node, unless there is one. Answered like [`Set`](Self::Set).
+    Create(StreamName, Wanted),
+    /// Hands a stream over to another node. Returns its definition then.
+    HandOver(StreamId, NodeId),
+    /// Makes the node that is asked the home, in place of a lost one. Returns the definition then.
+    TakeOver(StreamId),
+    /// Returns the figures of one stream, once it is open.
+    FiguresOf(StreamId),
+    /// Has a bucket end its values at their own ages from now on. Returns its definition then.
+    AllowAges(StreamId),
+    /// Returns whether the node is or was the home of a stream with this name.
+    WasHome(StreamName),
+    /// Returns a list of the deleted streams with this name, each with its last number if that is known.
+    Deleted(StreamName),
+}
+
+impl Question {
+    /// The stream whose home is asked, wherever that is.
+    fn stream(&self) -> Option<StreamId> {
+        match self {
+            Self::Delete(id)
+            | Self::Purge(id, _)
+            | Self::Read(id, _)
+            | Self::Topics(id, _)
+            | Self::Captured(id, _)
+            | Self::HandOver(id, _)
+            | Self::AllowAges(id)
+            | Self::FiguresOf(id) => Some(*id),
+            _ => None,
+        }
+    }
+}
+
+/// The settings that a stream is to have.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Wanted {
+    #[serde(flatten)]
+    pub(super) settings: StreamSettings,
+    /// Earlier releases neither send nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) keeps: Option<Keeps>,
+}
+
+/// Whether a stream is new, its definition, and its settings before. Earlier releases neither send nor accept the third
+/// field, so it is only for a node that has sent [`Wanted::keeps`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SetAnswer(
+    pub(super) bool,
+    pub(super) Option<Definition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")] pub(super) Option<StreamSettings>,
+);
+
+/// An append without its messages.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AppendHead {
+    /// The condition of each message.
+    pub(super) expect: Vec<Expect>,
+    pub(super) key: Option<String>,
+    /// How long ago the request was first sent, if it may have arrived before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) first_sent_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) expect_last: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) expect_last_key: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) expect_newest: Option<(Vec<Pattern>, u64)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) max_age_ms: Option<u64>,
+}
+
+/// A page without its messages.
+#[derive(Debug, Serialize, Deserialize)]
+struct PageHead {
+    through: u64,
+    is_end: bool,
+    pending: u64,
+    #[serde(default)]
+    last: Option<u64>,
+    #[serde(default)]
+    lineage: Option<Lineage>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    removed: Option<Removal>,
+}
+
+impl Home {
+    /// Asks the home of a stream, which may be this node. While it is away, waits for its return, or for another home. The
+    /// question may arrive twice.
+    pub(super) async fn ask_home<T: DeserializeOwned>(
+        self: &Arc<Self>,
+        home: &NodeId,
+        question: &Question,
+    ) -> Result<T, StreamError> {
+        Ok(self.ask_with_messages(home, question).await?.0)
+    }
+
+    /// Asks the home of a stream, and also returns the messages of the answer.
+    async fn ask_with_messages<T: DeserializeOwned>(
+        self: &Arc<Self>,
+        home: &NodeId,
+        question: &Question,
+    ) -> Result<(T, Vec<Envelope>), StreamError> {
+        let (framed, mut lost_at) = (frame(question, &[]), None);
+        loop {
+            let present = question.stream().and_then(|id| self.home_of(id));
+            let home = present.as_ref().unwrap_or(home);
+            match self.send(home, &framed).await {
+                Ok(answer) => return unframe(&answer).ok_or_else(|| outdated(home)),
+                Err(_) if self.is_stopping() => return Err(StreamError::Stopping),
+                // A node refuses questions until its streams are there, and while one moves.
+                Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
+                Err(NoAnswer::Refused) if self.lacks(home, Feature::StreamCopies) => return Err(outdated(home)),
+                Err(_) => return Err(StreamError::HomeAway { home: home.clone() }),
+            }
+        }
+    }
+
+    /// Whether a node is known to run a release without a feature.
+    pub(super) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
+        let features = self.surroundings().mesh.as_ref().and_then(|mesh| mesh.features(node));
+        features.is_some_and(|features| !features.has(feature))
+    }
+
+    /// Asks another node for something that it knows, without a second attempt.
+    pub(super) async fn ask_once<T: DeserializeOwned>(
+        self: &Arc<Self>,
+        node: &NodeId,
+        question: &Question,
+    ) -> Result<T, NoAnswer> {
+        let answer = timeout(LOOK_UP_WITHIN, self.send(node, &frame(question, &[]))).await;
+        let answer = answer.unwrap_or(Err(NoAnswer::Lost))?;
+        Ok(unframe(&answer).ok_or(NoAnswer::Refused)?.0)
+    }
+
+    /// Sends a question once, and waits as long as the link is up.
+    ///
+    /// Boxed, because an answer may have to ask, too.
+    pub(super) fn send<'a>(
+        self: &'a Arc<Self>,
+        node: &'a NodeId,
+        question: &'a [u8],
+    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, NoAnswer>> + Send + 'a>> {
+        Box::pin(async move {
+            if node == self.own() {
+                return self.answer(question).await.ok_or(NoAnswer::Refused);
+            }
+            let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
+            mesh.ask(node, Lane::Urgent, SUBJECT, question).await
+        })
+    }
+
+    /// Reads a page of a stream that another node keeps.
+    pub(super) async fn page_of(
+        self: &Arc<Self>,
+        (id, name): (StreamId, &StreamName),
+        home: &NodeId,
+        read: &ReadStream,
+    ) -> Result<Page, StreamError> {
+        // A home of an earlier release does not look at it.
+        if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
+            let name = name.clone();
+            return Err(StreamError::OtherLineage { name, agreed: 0 });
+        }
+        let question = Question::Read(id, read.clone());
+        let (head, messages) = self
+            .ask_with_messages::<Result<PageHead, Refused>>(home, &question)
+            .await?;
+        let PageHead {
+            through,
+            is_end,
+            pending,
+            last,
+            lineage,
+            removed,
+        } = head.map_err(|refused| refused.of_stream(name, home))?;
+        Ok(Page {
+            messages: messages.into_iter().map(StreamMessage::new).collect(),
+            through,
+            is_end,
+            pending,
+            last,
+            lineage,
+            removed,
+        })
+    }
+
+    /// Answers the questions of other nodes.
+    pub(super) fn answer_nodes(self: &Arc<Self>, mesh: &Mesh) {
+        let this = Arc::downgrade(self);
+        mesh.answer(SUBJECT, move |question| {
+            let this = this.upgrade();
+            async move { this?.answer(&question).await }
+        });
+    }
+
+    /// `None` refuses the question: the other node asks again, perhaps elsewhere.
+    async fn answer(self: &Arc<Self>, question: &[u8]) -> Option<Vec<u8>> {
+        let (question, messages) = unframe::<Question>(question)?;
+        let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
+            let before = set.before.filter(|_| keeps.is_some());
+            SetAnswer(set.is_new, self.known(name).ok().flatten(), before)
+        };
+        match question {
+            Question::Reserve(name, id, home) => Some(frame(&self.on_reserve(&name, id, home), &[])),
+            Question::Find(name) => Some(frame(&self.known(&name).ok().flatten(), &[])),
+            Question::Known(id) => Some(frame(&self.by_id(id), &[])),
+            Question::Set(name, wanted, is_known) => {
+                let (keeps, is_there) = (wanted.keeps, !is_known || matches!(self.known(&name), Ok(Some(_))));
+                let set = match is_there {
+                    true => self.set_here(&name, None, wanted).await.map_err(Refused::from),
+                    false => Err(Refused::Unknown),
+                };
+                Some(frame(&set.map(|set| answer_to_set(&name, keeps, set)), &[]))
+            }
+            Question::Create(name, wanted) => {
+                let keeps = wanted.keeps;
+                let set = self.set(&name, wanted, true).await;
+                outcome(set.map(|set| answer_to_set(&name, keeps, set)), &[])
+            }
+            Question::AllowAges(id) => outcome(self.allow_ages(id).await, &[]),
+            Question::WasHome(name) => {
+                let was_home = self.with_table(|table| table.definitions.was_home(self.own(), &name));
+                Some(frame(&was_home, &[]))
+            }
+            Question::Deleted(name) => Some(frame(&self.with_table(|table| table.definitions.deleted(&name)), &[])),
+            Question::Delete(id) => {
+                let deleted = self.delete_here(id, false).await;
+                outcome(deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
+            }
+            Question::Figures => Some(frame(&self.figures_here().await, &[])),
+            Question::Purge(id, purge) => {
+                outcome(async { self.purge(&self.open_own(id).await?, purge).await }.await, &[])
+            }
+            Question::Append(id, appends) => Some(frame(&self.append_for_node(id, appends, messages).await, &[])),
+            Question::Read(id, read) => {
+                let (page, mut messages) = (async { self.open_own(id).await?.page(&read).await }.await, Vec::new());
+                let head = page.map(|page| {
+                    messages.extend(page.messages.into_iter().map(|message| message.envelope));
+                    PageHead {
+                        through: page.through,
+                        is_end: page.is_end,
+                        pending: page.pending,
+                        last: page.last,
+                        lineage: page.lineage,
+                        removed: page.removed,
+                    }
+                });
+                outcome(head, &messages)
+            }
+            Question::Topics(id, pattern) => {
+                outcome(async { self.open_own(id).await?.topics_of(pattern).await }.await, &[])
+            }
+            Question::Captured(id, message) => match self.open_own(id).await {
+                Ok(stream) => Some(frame(&stream.exchange.captured(&message).await, &[])),
+                Err(StreamError::HomeAway { .. }) => None,
+                Err(_) => Some(frame(&false, &[])),
+            },
+            Question::News(known) => Some(frame(&self.wait_for_news(known).await, &[])),
+            Question::HandOver(id, to) => outcome(self.hand_over(id, to).await, &[]),
+            Question::TakeOver(id) => outcome(self.take_over(id).await, &[]),
+            Question::FiguresOf(id) => outcome(self.open_own(id).await.map(|stream| stream.figures()), &[]),
+        }
+    }
+
+    /// What each stream of this node has.
+    pub(super) async fn figures_here(self: &Arc<Self>) -> Vec<(StreamId, Result<StreamFigures, Refused>)> {
+        let own = self.own_streams();
+        let mut all = Vec::with_capacity(own.len());
+        for id in own {
+            let figures = self.open_own(id).await.map(|stream| stream.figures());
+            all.push((id, figures.map_err(Refused::from)));
+        }
+        all
+    }
+}
+
+/// The answer with an outcome; `None` if this node is not the home of the stream at present.
+fn outcome(outcome: Result<impl Serialize, impl Into<Refused>>, messages: &[Envelope]) -> Option<Vec<u8>> {
+    match outcome.map_err(Into::into) {
+        Err(Refused::Stopping) => None,
+        outcome => Some(frame(&outcome, messages)),
+    }
+}
+
+pub(super) fn outdated(home: &NodeId) -> StreamError {
+    StreamError::Refused {
+        home: home.clone(),
+        words: "it runs an earlier release, which does not know this request: update it".to_owned(),
+    }
+}
+
+/// A question or an answer.
+pub(super) fn frame(head: &impl Serialize, messages: &[Envelope]) -> Vec<u8> {
+    // Heads are made of texts and numbers, which can always be encoded.
+    let head = serde_json::to_vec(head).unwrap_or_default();
+    let bytes: usize = messages.iter().map(|message| message.body().len() + 64).sum();
+    let mut framed = Vec::with_capacity(4 + head.len() + bytes);
+    framed.extend_from_slice(&(head.len() as u32).to_le_bytes());
+    framed.extend_from_slice(&head);
+    let mut before: Option<(&Arc<Source>, Option<KeyId>)> = None;
+    for message in messages {
+        let present = (message.source(), message.key());
+        let header = match before == Some(present) {
+            true => Vec::new(),
+            false => StreamHeader {
+                cluster: String::new(),
+                key: message.key().unwrap_or(KeyId::NONE),
+                source: Source::clone(message.source()),
+                instance: message.instance(),
+            }
+            .encode(),
+        };
+        before = Some(present);
+        framed.extend_from_slice(&(header.len() as u16).to_le_bytes());
+        framed.extend_from_slice(&header);
+        framed.extend_from_slice(&(message.body().len() as u32).to_le_bytes());
+        framed.extend_from_slice(message.body());
+    }
+    framed
+}
+
+/// The head of a question or an answer, and what follows it; `None` if it is malformed.
+pub(super) fn split_head<T: DeserializeOwned>(framed: &[u8]) -> Option<(T, &[u8])> {
+    let (length, rest) = framed.split_first_chunk()?;
+    let (head, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    Some((serde_json::from_slice(head).ok()?, rest))
+}
+
+/// Takes a question or an answer apart; `None` if it is malformed.
+pub(super) fn unframe<T: DeserializeOwned>(framed: &[u8]) -> Option<(T, Vec<Envelope>)> {
+    let (head, mut rest) = split_head(framed)?;
+    let (mut messages, mut open) = (Vec::new(), None::<(StoredReader, BatchBuilder)>);
+    while !rest.is_empty() {
+        let (header, behind) = take(
+            rest.split_first_chunk()
+                .map(|(length, rest)| (u16::from_le_bytes(*length), rest))?,
+        )?;
+        let (body, behind) = take(
+            behind
+                .split_first_chunk()
+                .map(|(length, rest)| (u32::from_le_bytes(*length), rest))?,
+        )?;
+        rest = behind;
+        if !header.is_empty() {
+            let reader = StoredReader::new(&StreamHeader::decode(header)?);
+            let batch = reader.batch();
+            if let Some((_, mut last)) = open.replace((reader, batch)) {
+                messages.extend(last.finish());
+            }
+        }
+        let (reader, batch) = open.as_mut()?;
+        if batch.is_full() || BatchBuilder::is_large(body) {
+            messages.extend(batch.finish());
+        }
+        reader.read(body, batch).ok()?;
+    }
+    messages.extend(open.and_then(|(_, mut last)| last.finish()));
+    let messages = messages.iter().flat_map(|batch| batch.envelopes());
+    Some((head, messages.collect()))
+}
+
+fn take((length, rest): (impl Into<u32>, &[u8])) -> Option<(&[u8], &[u8])> {
+    rest.split_at_checked(length.into() as usize)
+}
+
+/// The outcomes of appends, for their senders.
+pub(super) type Outcomes = Vec<Result<Appended, Refused>>;
+
+#[cfg(test)]
+mod tests {
+    use bellwether_message::{Draft, Epoch, Instance, Sealer, Timestamp, Topic};
+
+    use super::*;
+
+    #[test]
+    fn a_change_of_settings_has_the_form_that_earlier_releases_read() {
+        let earlier = r#"{"instance":"events","patterns":["a"],"max_age_ms":2000,"when_full":"refuse"}"#;
+        let mut wanted: Wanted = serde_json::from_str(earlier).unwrap();
+        assert_eq!(serde_json::to_string(&wanted).unwrap(), earlier);
+        wanted.keeps = Some(Keeps::default());
+        let sent = serde_json::to_string(&wanted).unwrap();
+        assert_eq!(serde_json::from_str::<StreamSettings>(&sent).unwrap(), wanted.settings);
+        let answer: SetAnswer = serde_json::from_str("[true,null]").unwrap();
+        assert_eq!(serde_json::to_string(&answer).unwrap(), "[true,null]");
+    }
+
+    #[test]
+    fn messages_of_several_sources_arrive_with_the_head() {
+        let seal = |node: &str, seq, size| {
+            let node = NodeId::new(node).unwrap();
+            let source = Arc::new(Source { node, epoch: Epoch(7) });
+            let draft = Draft::new(Topic::new("a:b").unwrap(), "e").text("x".repeat(size));
+            let sealer = Sealer::new("", None, source, Instance::Events);
+            sealer.seal_one(&draft, seq, Timestamp::from_millis(5)).unwrap()
+        };
+        let sent = [
+            seal("a", 1, 3),
+            seal("a", 9, 100_000),
+            seal("a", 12, 0),
+            seal("b", 2, 30_000),
+            seal("b", 3, 1),
+        ];
+        let framed = frame(&"head", &sent);
+        let (head, received) = unframe::<String>(&framed).unwrap();
+        assert_eq!(head, "head");
+        let ids = |messages: &[Envelope]| -> Vec<String> {
+            let text = |message: &Envelope| format!("{} {}", message.id(), message.payload().len());
+            messages.iter().map(text).collect()
+        };
+        assert_eq!(ids(&received), ids(&sent));
+        for length in 0..framed.len() {
+            if let Some((_, received)) = unframe::<String>(&framed[..length]) {
+                assert!(received.len() < sent.len(), "{length}");
+            }
+        }
+    }
+}

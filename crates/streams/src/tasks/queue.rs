@@ -1,0 +1,270 @@
+//! The requests that wait for a stream. While there are any, one thread serves them, so an idle stream has none. The senders
+//! limit their size ([`Home::space_for`](super::Home::space_for)).
+//!
+//! While something is written that too few copies have, the queue is held. If that takes too long, it is served again, and
+//! appends and purges are refused.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use crate::rules::{Appended, Definition, Purge, Written};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use super::stream::Stream;
+use super::{Append, AppendError, PurgeError, SetStreamError};
+
+/// Appends are stored together up to this size in bytes. One that is larger is stored alone.
+const GROUP_BYTES: usize = 512 * 1024;
+/// Longest wait for copies: a holder that fails is noticed and replaced in this time, unless the stream is large.
+const COPIED_WITHIN: Duration = Duration::from_secs(5);
+/// The same for a stream that is ending.
+const LAST_COPIED_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    waiting: VecDeque<Request>,
+    /// Whether a thread serves the queue.
+    is_served: bool,
+    /// Whether its last request is in it: further ones are not taken.
+    is_ending: bool,
+    awaited: Option<Awaited>,
+}
+
+/// What copies have to get before anything more is written.
+#[derive(Debug)]
+struct Awaited {
+    written: Written,
+    /// `None` once it is overdue.
+    since: Option<Instant>,
+}
+
+/// What the thread of a stream is asked for. A request that is dropped is answered by that.
+#[derive(Debug)]
+pub(super) enum Request {
+    Append(Waiting),
+    Purge(Purge, oneshot::Sender<Result<u64, PurgeError>>),
+    /// Stores the next definition and follows it, between two appends. Answered like [`Home::store`](super::Home::store).
+    Change(Box<Definition>, oneshot::Sender<Result<bool, SetStreamError>>),
+    /// Removes messages that have become too old.
+    Expire,
+    /// Enough copies have what was written last.
+    Copied,
+    /// They have not got it in time.
+    Overdue,
+    /// Marks the end of the log, and closes the stream.
+    Stop,
+}
+
+/// An append that waits to be stored.
+#[derive(Debug)]
+pub(super) struct Waiting {
+    pub(super) append: Append,
+    /// Size in bytes, a little too high.
+    pub(super) bytes: usize,
+    pub(super) answer: oneshot::Sender<Result<Appended, AppendError>>,
+    /// Its space in the queues of all streams. `None` if its sender limits what waits.
+    pub(super) _space: Option<OwnedSemaphorePermit>,
+    /// Set once one of several captured messages is refused. `None` for appends.
+    pub(super) is_refused: Option<Arc<AtomicBool>>,
+    /// The runtime of its sender, if that has a single thread. Another thread needs a system call to wake each task there,
+    /// so the answers are passed on together.
+    pub(super) runtime: Option<Handle>,
+}
+
+/// Receives the answer to an append.
+pub(super) type Answered = oneshot::Receiver<Result<Appended, AppendError>>;
+
+impl Waiting {
+    pub(super) fn new(append: Append, bytes: usize, space: Option<OwnedSemaphorePermit>) -> (Self, Answered) {
+        let (answer, answered) = oneshot::channel();
+        let waiting = Self {
+            append,
+            bytes,
+            answer,
+            _space: space,
+            is_refused: None,
+            runtime: None,
+        };
+        (waiting, answered)
+    }
+}
+
+impl Queue {
+    /// Whether the first request can be served now.
+    fn has_next(&self) -> bool {
+        let is_held = self.awaited.as_ref().is_some_and(|awaited| awaited.since.is_some());
+        !self.waiting.is_empty() && !is_held
+    }
+
+    /// Takes the requests that are served together: appends, or one of another kind.
+    fn take_next(&mut self) -> Vec<Request> {
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        while self.has_next() {
+            let Some(Request::Append(next)) = self.waiting.front() else {
+                taken.extend(self.waiting.pop_front_if(|_| bytes == 0));
+                break;
+            };
+            if bytes > 0 && bytes + next.bytes > GROUP_BYTES {
+                break;
+            }
+            bytes += next.bytes.max(1);
+            taken.extend(self.waiting.pop_front());
+        }
+        taken
+    }
+}
+
+impl Stream {
+    /// Adds a request to the queue. It is dropped if the stream is ending.
+    pub(super) fn ask(self: &Arc<Self>, request: Request) {
+        drop(self.try_ask(request));
+    }
+
+    /// Adds appends to the queue at once: the first one alone would take a sync of its own. They are dropped if the
+    /// stream is ending.
+    pub(super) fn ask_together(self: &Arc<Self>, mut appends: Vec<Waiting>) {
+        self.change_queue(|queue| {
+            if !queue.is_ending {
+                queue.waiting.extend(appends.drain(..).map(Request::Append));
+            }
+        });
+    }
+
+    /// Adds a request to the queue. Returns it if the stream is ending.
+    pub(super) fn try_ask(self: &Arc<Self>, request: Request) -> Option<Request> {
+        let is_last = matches!(request, Request::Stop);
+        let refused = self.change_queue(|queue| {
+            if queue.is_ending {
+                return Some(request);
+            }
+            queue.is_ending = is_last;
+            queue.waiting.push_back(request);
+            None
+        });
+        if is_last {
+            self.copying.wake.notify_one();
+        }
+        refused
+    }
+
+    /// Ends the stream after the requests that wait. Returns false if it is ending already.
+    pub(super) fn stop(self: &Arc<Self>) -> bool {
+        self.try_ask(Request::Stop).is_none()
+    }
+
+    pub(super) fn is_ending(&self) -> bool {
+        self.queue.lock().is_ending
+    }
+
+    /// Waits until a stream that is ending has written its files for the last time.
+    pub(super) async fn ended(&self) {
+        // It has the sender.
+        let _ = self.stored.subscribe().wait_for(|stored| stored.has_ended).await;
+        self.exchange.ended().await;
+    }
+
+    /// Holds the queue until enough copies have everything that is written. Returns false if the stream has none.
+    pub(super) fn await_copies(&self) -> bool {
+        // After the write: a holder that is added from now on gets it first.
+        if !self.copying.is_awaited() {
+            return false;
+        }
+        let (written, since) = (*self.copying.written.borrow(), Some(Instant::now()));
+        self.queue.lock().awaited = Some(Awaited { written, since });
+        self.copying.wake.notify_one();
+        true
+    }
+
+    /// Enough copies have everything up to `written`.
+    pub(super) fn on_copied(self: &Arc<Self>, written: Written) {
+        self.change_queue(|queue| {
+            if queue
+                .awaited
+                .take_if(|awaited| written.covers(awaited.written))
+                .is_some()
+            {
+                queue.waiting.push_front(Request::Copied);
+            }
+        });
+    }
+
+    /// Ends a wait for copies that has taken too long. Otherwise returns when that will be so.
+    pub(super) fn check_wait(self: &Arc<Self>) -> Option<Instant> {
+        self.change_queue(|queue| {
+            let within = if queue.is_ending {
+                LAST_COPIED_WITHIN
+            } else {
+                COPIED_WITHIN
+            };
+            let awaited = queue.awaited.as_mut()?;
+            let overdue_at = awaited.since? + within;
+            if overdue_at > Instant::now() {
+                return Some(overdue_at);
+            }
+            awaited.since = None;
+            queue.waiting.push_front(Request::Overdue);
+            None
+        })
+    }
+
+    /// Changes the queue, and starts a thread for it if it needs one.
+    fn change_queue<T>(self: &Arc<Self>, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let (changed, needs_thread) = {
+            let mut queue = self.queue.lock();
+            let changed = change(&mut queue);
+            (
+                changed,
+                queue.has_next() && !std::mem::replace(&mut queue.is_served, true),
+            )
+        };
+        if needs_thread {
+            let this = self.clone();
+            match self.node.disk.may_block() {
+                true => drop(spawn_blocking(move || this.serve())),
+                false => this.serve(),
+            }
+        }
+        changed
+    }
+
+    /// Serves the queue until it is empty or held.
+    fn serve(self: &Arc<Self>) {
+        let next = || {
+            let mut queue = self.queue.lock();
+            let requests = queue.take_next();
+            queue.is_served = !requests.is_empty();
+            queue.is_served.then_some(requests)
+        };
+        let run = AssertUnwindSafe(|| {
+            let mut writer = self.writer.lock();
+            while let Some(requests) = next() {
+                writer.serve(self, requests);
+            }
+        });
+        if catch_unwind(run).is_err() {
+            self.close();
+            self.node
+                .supervisor
+                .fail(format!("the stream `{}` panicked", self.name()));
+        }
+    }
+
+    /// Ends the readers, and drops all requests.
+    pub(super) fn close(&self) {
+        let waiting = {
+            let mut queue = self.queue.lock();
+            (queue.is_ending, queue.awaited) = (true, None);
+            std::mem::take(&mut queue.waiting)
+        };
+        drop(waiting);
+        self.stored.send_modify(|stored| stored.has_ended = true);
+        self.copying.wake.notify_one();
+        self.node.on_stored();
+    }
+}

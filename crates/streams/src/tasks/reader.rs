@@ -1,0 +1,262 @@
+//! Follows a stream, at its home or from another node.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::rules::{Definition, Lineage, Removal};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::home::Home;
+use super::questions::RETRY_AFTER;
+use super::reading::Found;
+use super::stream::{Stored, Stream};
+use super::{Page, ReadStream, StreamError, StreamMessage};
+
+/// Number of topics whose newest messages a reader finds at once: each time, it goes through all topics.
+const TOPICS_AT_ONCE: usize = 65_536;
+
+/// Where a stream is read.
+#[derive(Debug, Clone)]
+pub(super) enum Place {
+    Here(Arc<Stream>),
+    Elsewhere(Arc<Home>, Box<Definition>),
+}
+
+impl Place {
+    /// Reads a page.
+    pub(super) async fn page(&self, read: &ReadStream) -> Result<Page, StreamError> {
+        match self {
+            Self::Here(stream) => stream.page(read).await,
+            Self::Elsewhere(home, stream) => home.page_of((stream.id, &stream.name), &stream.home, read).await,
+        }
+    }
+
+    /// The streams of this node, and the definition by which the place was found. `None` once the node has ended.
+    fn origin(&self) -> Option<(Arc<Home>, Definition)> {
+        match self {
+            Self::Here(stream) => Some((stream.home.upgrade()?, stream.copying.definition.borrow().clone())),
+            Self::Elsewhere(home, stream) => Some((home.clone(), Definition::clone(stream))),
+        }
+    }
+
+    /// Notified of new messages.
+    fn watch(&self) -> watch::Receiver<Stored> {
+        match self {
+            Self::Here(stream) => stream.stored.subscribe(),
+            Self::Elsewhere(home, stream) => home.follow_elsewhere(stream),
+        }
+    }
+}
+
+/// What a reader finds in a stream.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum StreamItem {
+    /// The next message.
+    Message(StreamMessage),
+    /// Messages were removed before the reader came to them.
+    Removed(Removal),
+    /// The stream ends before the number after which the reader has begun, so that number may be of another stream.
+    /// Messages up to it are left out.
+    BeyondEnd {
+        /// Number of the last message.
+        last: u64,
+    },
+}
+
+/// Reads a stream and follows it. To continue later or at another node, read after the [last number](Self::through).
+#[derive(Debug)]
+pub struct StreamReader {
+    place: Place,
+    read: ReadStream,
+    ready: VecDeque<StreamItem>,
+    /// Newest messages of topics that are not read yet.
+    found: Found,
+    through: u64,
+    /// Whether the last page has come to the end.
+    is_at_end: bool,
+    stored: watch::Receiver<Stored>,
+    /// How far the stream was said to be when that was last looked at. `None` before the first page.
+    seen: Option<u64>,
+}
+
+impl StreamReader {
+    pub(super) fn new(place: Place, read: ReadStream) -> Self {
+        Self {
+            stored: place.watch(),
+            through: read.after,
+            place,
+            read,
+            ready: VecDeque::new(),
+            found: Found::default(),
+            is_at_end: false,
+            seen: None,
+        }
+    }
+
+    /// Waits for the next message, and passes over those that are removed: [`next_item`](Self::next_item) also tells of
+    /// these. `None` once the stream is deleted or this node stops. Cancel safe.
+    ///
+    /// # Errors
+    /// [`StreamError::Storage`], and [`StreamError::HomeAway`] if the home does not answer for some seconds; it can be
+    /// called again later. [`StreamError::OtherLineage`] if the stream was set back to a backup.
+    pub async fn next(&mut self) -> Result<Option<StreamMessage>, StreamError> {
+        while let Some(item) = self.next_item().await? {
+            if let StreamItem::Message(message) = item {
+                return Ok(Some(message));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits for the next message, or for a notice about messages that the reader does not get. `None` once the stream is
+    /// deleted or this node stops. Cancel safe.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_item(&mut self) -> Result<Option<StreamItem>, StreamError> {
+        loop {
+            if let Some(item) = self.ready.pop_front() {
+                if let StreamItem::Message(message) = &item {
+                    self.through = message.number;
+                }
+                return Ok(Some(item));
+            }
+            self.through = self.read.after;
+            let Some(stored) = self.present().await? else {
+                return Ok(None);
+            };
+            match self.watch_page(stored).await? {
+                Some(page) => {
+                    self.ready
+                        .extend(page.beyond_end().map(|last| StreamItem::BeyondEnd { last }));
+                    self.ready.extend(page.removed.map(StreamItem::Removed));
+                    self.ready.extend(page.messages.into_iter().map(StreamItem::Message));
+                }
+                // Ends with the stream.
+                None if self.stored.changed().await.is_err() => return Ok(None),
+                None => {}
+            }
+        }
+    }
+
+    /// Waits for the next page. At the end of the stream, returns an empty one once, and then waits for new messages.
+    /// `None` once the stream is deleted or this node stops.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub async fn next_page(&mut self) -> Result<Option<Page>, StreamError> {
+        loop {
+            let Some(stored) = self.present().await? else {
+                return Ok(None);
+            };
+            // Of a stream elsewhere, the news may not have arrived yet.
+            self.seen.take_if(|_| !self.is_at_end);
+            if let Some(page) = self.watch_page(stored).await? {
+                self.is_at_end = page.is_end;
+                return Ok(Some(page));
+            }
+            if self.stored.changed().await.is_err() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// How far the stream is, wherever its home is by now. `None` once it is deleted or this node stops.
+    async fn present(&mut self) -> Result<Option<Stored>, StreamError> {
+        loop {
+            let stored = *self.stored.borrow_and_update();
+            if !stored.has_ended && !stored.is_away {
+                return Ok(Some(stored));
+            }
+            let Some((home, before)) = self.place.origin() else {
+                return Ok(None);
+            };
+            let known = home.by_id(before.id).filter(|known| known.settings.is_some());
+            let Some(known) = known.filter(|_| !home.is_stopping()) else {
+                return Ok(None);
+            };
+            if known.home == before.home {
+                if stored.is_away {
+                    return Err(StreamError::HomeAway { home: known.home });
+                }
+                // Its next definition is on its way, or it is opened again.
+                sleep(RETRY_AFTER).await;
+            }
+            self.place = home.place_of(known).await?;
+            (self.stored, self.found) = (self.place.watch(), Found::default());
+        }
+    }
+
+    /// Reads on without waiting. `None` if nothing was appended since.
+    pub(super) async fn page(&mut self, max: usize) -> Result<Option<Page>, StreamError> {
+        let stored = *self.stored.borrow_and_update();
+        (self.read.max, self.seen) = (max, Some(stored.last));
+        self.page_of(stored).await
+    }
+
+    /// All messages up to this number were read.
+    pub(super) fn after(&self) -> u64 {
+        self.read.after
+    }
+
+    /// Reads on for a reader that follows the stream, not for a work group.
+    async fn watch_page(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
+        let page = self.page_of(stored).await?;
+        self.read.is_watching |= page.as_ref().is_some_and(|page| page.is_end);
+        Ok(page)
+    }
+
+    async fn page_of(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
+        // Otherwise only the home knows whether the position is still right.
+        let has_not_shrunk = self.seen.is_some_and(|seen| seen <= stored.last);
+        if stored.last <= self.read.after && has_not_shrunk {
+            self.seen = Some(stored.last);
+            return Ok(None);
+        }
+        let page = match &self.place {
+            Place::Here(stream) if self.read.last_per_topic => {
+                let found = std::mem::take(&mut self.found);
+                let page;
+                (page, self.found) = stream.page_of_newest(&self.read, found, TOPICS_AT_ONCE).await?;
+                page
+            }
+            place => place.page(&self.read).await?,
+        };
+        (self.read.after, self.seen) = (page.through, Some(stored.last));
+        if page.beyond_end().is_none() {
+            self.read.lineage = page.lineage;
+        }
+        if self.read.last_per_topic {
+            // First the newest of each topic, as they were at the first page, and then everything.
+            let last = page.last.or((stored.last > 0).then_some(stored.last));
+            if let Some(last) = last.filter(|_| self.read.until == u64::MAX) {
+                (self.read.until, self.read.is_as_of_until) = (last, true);
+            }
+            if page.is_end || page.through >= self.read.until {
+                (self.read.last_per_topic, self.read.is_as_of_until) = (false, false);
+                self.read.until = u64::MAX;
+            }
+        }
+        Ok(Some(page))
+    }
+
+    /// Waits for a change of the stream since the last page.
+    pub(super) async fn changed(&mut self) {
+        if self.stored.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Everything selected up to this number was returned.
+    pub fn through(&self) -> u64 {
+        self.through
+    }
+
+    /// The lineage of the messages that were returned, to be kept with the position. `None` if the home runs an earlier
+    /// release.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.read.lineage
+    }
+}

@@ -1,0 +1,355 @@
+//! One stream that this node keeps: what its readers share with the thread that appends.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+
+use crate::rules::{
+    Ages, Definition, Lineage, Protections, Purge, Removed, StreamId, StreamName, StreamSettings, Usage,
+};
+use bellwether_lock::Mutex;
+use bellwether_message::{Batch, Epoch, Timestamp};
+use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::copies::Copying;
+use super::exchange::Exchange;
+use super::home::{Home, Surroundings};
+use super::queue::Queue;
+use super::reading::Bookmarks;
+use super::removing::Snapshot;
+use super::writer::Writer;
+use super::{StreamError, StreamFigures, TooFewCopies};
+
+/// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
+pub(super) const WRITTEN_ROWS: usize = 65_536;
+/// Maximum number of rows that may be in memory while others are being written. Then appending waits for that.
+const MAX_UNWRITTEN: usize = 262_144;
+/// Size in bytes of the newest messages that are kept in memory for readers, until the stream is idle.
+const TAIL_BYTES: usize = 256 * 1024;
+
+/// A stream.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    pub(super) id: StreamId,
+    /// What readers get with their pages.
+    pub(super) lineage: Lineage,
+    /// The epochs of the log when it was opened, and the present one, each with its first number.
+    pub(super) epochs: Vec<(Epoch, u64)>,
+    pub(super) log: StreamLog,
+    pub(super) topics: StreamTopics,
+    pub(super) home: Weak<Home>,
+    pub(super) node: Arc<Surroundings>,
+    /// The purges on disk. `None` once the stream has ended.
+    pub(super) journal: Mutex<Option<Journal>>,
+    state: Mutex<State>,
+    pub(super) queue: Mutex<Queue>,
+    /// Locked by the thread that serves the queue.
+    pub(super) writer: Mutex<Writer>,
+    pub(super) stored: watch::Sender<Stored>,
+    /// When the next message expires.
+    pub(super) next_expiry: watch::Sender<Option<Timestamp>>,
+    pub(super) exchange: Exchange,
+    pub(super) copying: Copying,
+    pub(super) bookmarks: Mutex<Bookmarks>,
+    /// Whether its tasks are started.
+    pub(super) is_started: AtomicBool,
+}
+
+/// How far a stream is stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Stored {
+    /// Number of the last message that can be read.
+    pub(super) last: u64,
+    /// Whether nothing will follow here, because the stream is deleted or has moved, or the node stops.
+    pub(super) has_ended: bool,
+    /// Whether its home is another node that does not answer.
+    pub(super) is_away: bool,
+}
+
+/// What changes with each message. Locked for lines, never while a
+/// file is read.
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) settings: Arc<StreamSettings>,
+    /// Derived from the settings.
+    pub(super) protections: Protections,
+    /// Derived from the settings.
+    pub(super) ages: Ages,
+    /// Shared with the reads that are under way.
+    pub(super) removed: Arc<Removed>,
+    pub(super) usage: Usage,
+    /// Number of the last message.
+    pub(super) last: u64,
+    /// `last` and `usage` before the messages that are being added to the index: readers see all of these or none.
+    pub(super) before_batch: Option<(u64, Usage)>,
+    /// Files and rows of the index may be deleted up to this number.
+    pub(super) deleted: u64,
+    /// Number of purges that were stored.
+    pub(super) purges: u64,
+    /// The last ones of these, for the copies.
+    pub(super) recent_purges: VecDeque<Purge>,
+    /// The number up to which everything is removed, as it was stored last.
+    pub(super) noted: u64,
+    /// The newest messages.
+    pub(super) tail: VecDeque<Batch>,
+    pub(super) tail_bytes: usize,
+}
+
+impl Stream {
+    pub(super) fn new(
+        definition: &Definition,
+        (log, topics): (StreamLog, StreamTopics),
+        home: &Arc<Home>,
+        (journal, exchange): (Journal, Exchange),
+        state: State,
+        writer: Writer,
+        (epoch, first): (Epoch, u64),
+    ) -> Self {
+        let mut epochs = log.epochs();
+        epochs.push((epoch, first));
+        let stored = Stored {
+            last: state.last,
+            ..Stored::default()
+        };
+        Self {
+            id: definition.id,
+            lineage: Lineage {
+                stream: definition.id,
+                epoch,
+            },
+            epochs,
+            log,
+            topics,
+            home: Arc::downgrade(home),
+            node: home.surroundings().clone(),
+            journal: Mutex::new(Some(journal)),
+            state: Mutex::new(state),
+            queue: Mutex::default(),
+            writer: Mutex::new(writer),
+            stored: watch::Sender::new(stored),
+            next_expiry: watch::Sender::new(None),
+            exchange,
+            copying: Copying::new(definition.clone()),
+            bookmarks: Mutex::default(),
+            is_started: AtomicBool::new(false),
+        }
+    }
+
+    /// Changes if an older stream of the same name is found.
+    pub(super) fn name(&self) -> StreamName {
+        self.copying.definition.borrow().name.clone()
+    }
+
+    /// Takes a definition that this node has stored, if it follows the present one in the same term.
+    pub(super) fn on_definition(&self, next: &Definition) {
+        let applies = |known: &Definition| next.has_term_of(known) && next.change == known.change + 1;
+        if applies(&self.copying.definition.borrow()) && next.settings.is_some() {
+            self.copying.definition.send_replace(next.clone());
+            self.copying.written.send_modify(|written| written.change = next.change);
+        }
+    }
+
+    /// Waits until no other thread changes the files of the stream, and allows no further change: the next start may open
+    /// them.
+    pub(super) fn end_files(&self) {
+        self.topics.end();
+        self.log.close_files();
+        *self.journal.lock() = None;
+    }
+
+    /// Reads or changes the state.
+    pub(super) fn with_state<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        change(&mut self.state.lock())
+    }
+
+    pub(super) fn settings(&self) -> Arc<StreamSettings> {
+        self.with_state(|state| state.settings.clone())
+    }
+
+    pub(super) fn figures(&self) -> StreamFigures {
+        let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.missing());
+        let moment = self.moment();
+        StreamFigures {
+            messages: moment.usage.messages,
+            bytes: moment.usage.bytes,
+            first: moment.removed.through() + 1,
+            last: moment.last,
+            file_bytes,
+            missing_copies,
+        }
+    }
+
+    /// Adds a stored message, with its row of the index.
+    pub(super) fn add(&self, topic: &str, row: Row) -> io::Result<()> {
+        let limit = self.settings().max_messages_per_topic.unwrap_or(u64::MAX);
+        let replaced = match row.version.checked_sub(limit).filter(|version| *version > 0) {
+            Some(version) => self.topics.find_version(topic, version, limit)?,
+            None => None,
+        };
+        self.with_state(|state| {
+            if let Some(replaced) = replaced.filter(|replaced| !state.removed.has(topic, replaced.number)) {
+                state.usage.remove(replaced.bytes.into());
+            }
+            self.topics.add(topic, row);
+            if !state.removed.has(topic, row.number) {
+                state.usage.add(row.bytes.into());
+            }
+            state.last = row.number;
+        });
+        Ok(())
+    }
+
+    /// Writes new rows of the index once there are many, on another thread. If that falls behind, waits for it.
+    ///
+    /// # Errors
+    /// The index cannot be written, and there are too many rows in memory.
+    pub(super) fn write_rows(self: &Arc<Self>) -> io::Result<()> {
+        let (rows, is_writing) = self.topics.unwritten();
+        if rows >= MAX_UNWRITTEN {
+            self.topics.write()?;
+        } else if rows < WRITTEN_ROWS || is_writing {
+            return Ok(());
+        }
+        self.freeze();
+        let this = self.clone();
+        let write = move || {
+            // The stream may have ended meanwhile.
+            if let Err(err) = this.write_frozen()
+                && err.kind() != io::ErrorKind::Interrupted
+            {
+                tracing::warn!(stream = %this.name(), %err, "the index of a stream cannot be written, and stays in memory");
+            }
+        };
+        match self.node.disk.may_block() {
+            true => drop(spawn_blocking(write)),
+            false => write(),
+        }
+        Ok(())
+    }
+
+    /// Passes the new rows to the next write of the index.
+    pub(super) fn freeze(&self) {
+        self.with_state(|state| {
+            // Numbers can always be encoded.
+            let snapshot = serde_json::to_vec(&state.snapshot()).unwrap_or_default();
+            self.topics.freeze(state.last, snapshot)
+        });
+    }
+
+    pub(super) fn write_frozen(&self) -> io::Result<()> {
+        self.topics.write()?;
+        let removed = self.with_state(|state| state.note_deleted(state.removed.through()));
+        self.topics.merge(removed)
+    }
+
+    /// Removes what exceeds a limit.
+    pub(super) fn apply_limits(self: &Arc<Self>) {
+        self.writer.lock().apply_limits(self);
+    }
+
+    /// Why the stream has dropped a request.
+    pub(super) fn gone(&self) -> StreamError {
+        let home = self.home.upgrade();
+        home.map_or(StreamError::Stopping, |home| home.gone(self.id, &self.name()))
+    }
+
+    pub(super) fn too_few_copies(&self, may_be_stored: bool) -> TooFewCopies {
+        let needed = self.copying.definition.borrow().copies().div_ceil(2).max(1);
+        TooFewCopies {
+            name: self.name(),
+            current: self.copying.complete(),
+            needed,
+            may_be_stored,
+        }
+    }
+
+    /// A request is refused for this reason. It is sent as text, which nodes of all releases read.
+    pub(super) fn refusal(&self, why: impl ToString) -> StreamError {
+        StreamError::Refused {
+            home: self.node.broker.source().node.clone(),
+            words: why.to_string(),
+        }
+    }
+
+    pub(super) fn storage_error(&self, source: io::Error) -> StreamError {
+        StreamError::Storage {
+            name: self.name(),
+            source,
+        }
+    }
+}
+
+impl State {
+    /// Continues from a known state.
+    pub(super) fn new(name: &StreamName, settings: StreamSettings, removed: Removed, known: Snapshot) -> Self {
+        let protections = Protections::of(&settings);
+        Self {
+            protections,
+            ages: Ages::of(name, &settings, &protections),
+            settings: Arc::new(settings),
+            removed: Arc::new(removed),
+            before_batch: None,
+            deleted: 0,
+            usage: known.usage,
+            last: known.last,
+            purges: known.purges,
+            recent_purges: VecDeque::new(),
+            noted: known.removed,
+            tail: VecDeque::new(),
+            tail_bytes: 0,
+        }
+    }
+
+    pub(super) fn set_settings(&mut self, name: &StreamName, settings: StreamSettings) {
+        self.protections = Protections::of(&settings);
+        self.ages = Ages::of(name, &settings, &self.protections);
+        self.settings = Arc::new(settings);
+    }
+
+    /// The last number and the usage that readers see.
+    pub(super) fn readable(&self) -> (u64, Usage) {
+        self.before_batch.unwrap_or((self.last, self.usage))
+    }
+
+    /// Removes messages for all reads that begin from now on.
+    pub(super) fn remove(&mut self, purge: Purge) {
+        Arc::make_mut(&mut self.removed).add(purge);
+    }
+
+    /// Called before files or rows are deleted up to a number. Returns that number.
+    pub(super) fn note_deleted(&mut self, through: u64) -> u64 {
+        self.deleted = self.deleted.max(through);
+        through
+    }
+
+    pub(super) fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            last: self.last,
+            removed: self.removed.through(),
+            purges: self.purges,
+            usage: self.usage,
+        }
+    }
+
+    /// Keeps the newest messages for readers that follow.
+    pub(super) fn keep(&mut self, batches: Vec<Batch>) {
+        for batch in batches {
+            self.tail_bytes += batch.piece().bytes;
+            self.tail.push_back(batch);
+        }
+        while self.tail_bytes > TAIL_BYTES
+            && let Some(oldest) = self.tail.pop_front()
+        {
+            self.tail_bytes -= oldest.piece().bytes;
+        }
+    }
+
+    /// Frees the memory of an idle stream.
+    pub(super) fn drop_tail(&mut self) {
+        (self.tail, self.tail_bytes) = (VecDeque::new(), 0);
+        self.recent_purges = VecDeque::new();
+    }
+}
