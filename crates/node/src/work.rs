@@ -21,7 +21,6 @@
 
 mod absence;
 mod losses;
-mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +48,6 @@ pub use bellwether_work::{Job, SendAgainError, Worker};
 
 pub(crate) use self::absence::report_absent_workers;
 pub(crate) use self::losses::report_losses;
-use self::streams::HomeStreams;
 use crate::node::Node;
 use crate::processes::Desks;
 use crate::selection::select;
@@ -229,7 +227,8 @@ impl Node {
 /// What groups need to know about the messages of a node with these streams.
 pub(crate) fn messages(streams: &Arc<Home>, desks: &Arc<Desks>) -> Messages {
     Messages {
-        streams: Arc::new(HomeStreams(streams.clone(), desks.clone())),
+        streams: streams.clone(),
+        steps: desks.clone(),
         select: selection_of,
     }
 }

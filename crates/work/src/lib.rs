@@ -12,4 +12,4 @@
 pub mod rules;
 mod tasks;
 
-pub use self::tasks::{GroupStates, Groups, Job, Messages, SendAgainError, StreamFeed, StreamPart, Streams, Worker};
+pub use self::tasks::{Groups, Job, Messages, SendAgainError, Steps, Worker};

@@ -10,7 +10,6 @@ mod letters;
 mod origins;
 mod questions;
 mod source;
-mod streams;
 mod takers;
 mod tally;
 mod task;
@@ -23,9 +22,8 @@ use bellwether_mesh::{Member, MemberState};
 use bellwether_message::{MessageId, NodeId, Place};
 use tokio::time::{Instant, timeout, timeout_at};
 
-pub use self::groups::{Groups, Messages};
+pub use self::groups::{Groups, Messages, Steps};
 use self::origins::Request;
-pub use self::streams::{GroupStates, StreamFeed, StreamPart, Streams};
 pub use self::worker::{Job, Worker};
 use crate::rules::dispatcher::JobRef;
 use crate::rules::frame::Refusal;

@@ -5,9 +5,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bellwether_lock::Mutex;
 use bellwether_message::Envelope;
 use bellwether_streams::StreamId;
+use bellwether_work::Steps;
 use bellwether_work::rules::dispatcher::JobEnd;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot, watch};
@@ -98,9 +100,20 @@ impl Desks {
     }
 }
 
+#[async_trait]
+impl Steps for Desks {
+    fn on_ends(&self, log: StreamId, ends: Vec<(u64, JobEnd)>) {
+        self.of(log).on_ends(ends);
+    }
+
+    async fn keep_open_jobs(&self, log: StreamId, messages: &mut Vec<Envelope>) -> io::Result<()> {
+        self.of(log).keep_open_jobs(messages).await
+    }
+}
+
 impl Desk {
     /// Jobs have ended.
-    pub(crate) fn on_ends(&self, ends: Vec<(u64, JobEnd)>) {
+    fn on_ends(&self, ends: Vec<(u64, JobEnd)>) {
         let mut waiting = self.ends.lock();
         let space = MAX_ENDS.saturating_sub(waiting.len());
         waiting.extend(ends.into_iter().take(space));
@@ -112,7 +125,7 @@ impl Desk {
     ///
     /// # Errors
     /// The process does not know these messages yet.
-    pub(crate) async fn keep_open_jobs(&self, messages: &mut Vec<Envelope>) -> io::Result<()> {
+    async fn keep_open_jobs(&self, messages: &mut Vec<Envelope>) -> io::Result<()> {
         let Some(last) = messages
             .iter()
             .rfind(|message| is_job(message.topic()))

@@ -20,6 +20,14 @@ impl Home {
         })
     }
 
+    /// Whether a stream has the jobs of a process.
+    pub fn is_log_of_process(&self, id: StreamId) -> bool {
+        self.with_table(|table| {
+            let settings = table.definitions.by_id(id).and_then(|known| known.settings.as_ref());
+            settings.is_some_and(|settings| settings.process.is_some())
+        })
+    }
+
     /// Appends for a process, if the log still ends with the number `last`.
     pub async fn append_to_log(
         self: &Arc<Self>,

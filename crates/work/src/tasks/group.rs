@@ -13,7 +13,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, TopicWatch};
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
-use bellwether_streams::StreamId;
+use bellwether_streams::{Home, StreamFeed, StreamId};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -22,8 +22,8 @@ pub(super) use self::reading::Task;
 use self::takers::TakerLink;
 pub(super) use self::takers::ToTaker;
 use super::disk::Disk;
+use super::groups::Steps;
 use super::origins::Origins;
-use super::streams::{StreamFeed, Streams};
 use crate::rules::demand::OtherZones;
 use crate::rules::dispatcher::{Dispatcher, HandedOut, MessageOutcome, Start};
 use crate::rules::pool::Pool;
@@ -63,7 +63,8 @@ pub(super) struct Surroundings {
     /// Notified when a group is added or removed, gets its first worker or loses its last.
     pub(super) changes: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<Disk>,
-    pub(super) streams: Arc<dyn Streams>,
+    pub(super) streams: Arc<Home>,
+    pub(super) steps: Arc<dyn Steps>,
     pub(super) select: fn(&GroupSettings) -> Selection,
 }
 
@@ -168,7 +169,7 @@ impl Group {
     }
 
     /// The stream on which it works, if it works on one.
-    pub(super) fn stream(&self) -> Option<(&Arc<dyn Streams>, StreamId)> {
+    pub(super) fn stream(&self) -> Option<(&Arc<Home>, StreamId)> {
         Some((&self.node.streams, self.stream?))
     }
 
@@ -204,14 +205,14 @@ impl Group {
             let ends = state.dispatcher.take_ends();
             if let Some(stream) = self.stream.filter(|_| !ends.is_empty()) {
                 // Under the lock: whoever finds that a job has ended also finds how.
-                self.node.streams.on_ends(stream, ends);
+                self.node.steps.on_ends(stream, ends);
             }
             if let Some(stream) = self
                 .stream
                 .filter(|_| state.term.is_some() && now.elapsed >= state.reports_at)
             {
                 state.reports_at = now.elapsed + REPORT_INTERVAL;
-                self.node.streams.on_progress(stream);
+                self.node.streams.on_group_progress(stream);
             }
             (changed, state.wakes_task(), state.pool.has_workers() != had_workers)
         };
@@ -292,10 +293,10 @@ impl Group {
     }
 
     /// Reads its stream. `None` if it has none, or another node hands out the jobs.
-    pub(super) async fn feed(&self) -> io::Result<Option<Box<dyn StreamFeed>>> {
+    pub(super) async fn feed(&self) -> io::Result<Option<StreamFeed>> {
         let term = self.lock().term;
         match self.stream.zip(term) {
-            Some((stream, term)) => self.node.streams.feed(stream, term).await,
+            Some((stream, term)) => self.node.streams.feed(stream, term).await.map_err(io::Error::other),
             None => Ok(None),
         }
     }
@@ -363,7 +364,7 @@ impl Group {
             }
             begun.await;
         }
-        self.count_stream(feed.as_ref()).await;
+        self.count_stream(&feed).await;
         self.change(|state, _| state.dispatcher.drop_removed());
         Some(self.metrics())
     }
@@ -394,8 +395,16 @@ impl Group {
             .then(|| state.dispatcher.done(self.node.own().node.clone()))
     }
 
+    /// If its stream is the log of a process, leaves out the jobs that this no longer wants.
+    pub(super) async fn keep_open_jobs(&self, messages: &mut Vec<Envelope>) -> io::Result<()> {
+        match self.stream.filter(|id| self.node.streams.is_log_of_process(*id)) {
+            Some(log) => self.node.steps.keep_open_jobs(log, messages).await,
+            None => Ok(()),
+        }
+    }
+
     /// Counts the messages of its stream that are not read yet.
-    pub(super) async fn count_stream(&self, feed: &dyn StreamFeed) {
+    pub(super) async fn count_stream(&self, feed: &StreamFeed) {
         loop {
             let selection = self.selection();
             let next = self.lock().next;

@@ -4,15 +4,19 @@ mod changes;
 mod running;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::io;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Lane, Mesh, Supervisor, WorkStream};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Instance, Timestamp};
+use bellwether_message::{Envelope, Instance, Timestamp};
 use bellwether_store::states::StateFolder;
+use bellwether_streams::{Home, StreamId};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
@@ -21,9 +25,9 @@ use super::LOG_TARGET;
 use super::disk::Disk;
 use super::group::{Group, Surroundings};
 use super::origins::Origins;
-use super::streams::Streams;
 use super::{origins, takers};
 use crate::rules::definitions::Definitions;
+use crate::rules::dispatcher::JobEnd;
 use crate::rules::{GroupError, GroupName, GroupSettings, Selection};
 
 /// Interval at which a node that stops checks whether its groups are done.
@@ -37,9 +41,21 @@ pub struct Groups(pub(super) Arc<Inner>);
 #[derive(Debug)]
 pub struct Messages {
     /// The streams on which groups can work.
-    pub streams: Arc<dyn Streams>,
+    pub streams: Arc<Home>,
+    /// The processes whose steps are groups.
+    pub steps: Arc<dyn Steps>,
     /// Selects the messages of a group.
     pub select: fn(&GroupSettings) -> Selection,
+}
+
+/// What passes between a process and the groups of its steps. `log` is the stream with their jobs.
+#[async_trait]
+pub trait Steps: Debug + Send + Sync {
+    /// Jobs have ended. The group is locked meanwhile.
+    fn on_ends(&self, log: StreamId, ends: Vec<(u64, JobEnd)>);
+
+    /// Removes the jobs that the process no longer wants from messages that a group has read.
+    async fn keep_open_jobs(&self, log: StreamId, messages: &mut Vec<Envelope>) -> io::Result<()>;
 }
 
 #[derive(Debug)]
@@ -83,6 +99,7 @@ impl Groups {
             changes: Arc::new(watch::Sender::new(())),
             disk: Arc::new(disk),
             streams: messages.streams,
+            steps: messages.steps,
             select: messages.select,
         };
         let this = Self(Arc::new(Inner {
@@ -150,7 +167,7 @@ impl Groups {
         &self.0.node.broker
     }
 
-    pub(super) fn streams(&self) -> &Arc<dyn Streams> {
+    pub(super) fn streams(&self) -> &Arc<Home> {
         &self.0.node.streams
     }
 

@@ -4,13 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use bellwether_message::{Place, Timestamp};
-use bellwether_streams::Ranges;
+use bellwether_streams::{Ranges, StreamFeed, StreamPart};
 use tokio::time::{Instant, sleep_until};
 
 use super::LOG_TARGET;
 use super::feed::{OwnFeeds, Part};
 use super::group::Group;
-use super::streams::{StreamFeed, StreamPart};
 
 /// Maximum number of messages that are counted at once.
 const COUNTED_MESSAGES: usize = 256;
@@ -39,7 +38,7 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct GroupStream {
     next: Place,
-    feed: Option<Box<dyn StreamFeed>>,
+    feed: Option<StreamFeed>,
     /// Whether what was done before the start is removed.
     has_removed: bool,
     /// Messages that are done and could not be removed yet, and when to try again.
@@ -153,7 +152,7 @@ impl Source {
                 let began = Instant::now();
                 stream.is_uncounted = stream.count_at.is_some_and(|at| at > began);
                 if let (Some(feed), false) = (&stream.feed, stream.is_uncounted) {
-                    group.count_stream(feed.as_ref()).await;
+                    group.count_stream(feed).await;
                     // With a million topics it takes seconds, in which the group gets no messages.
                     let took = Some(began.elapsed()).filter(|took| *took > QUICK_COUNT);
                     stream.count_at = took.map(|took| Instant::now() + took * COUNT_PAUSE);
@@ -238,7 +237,7 @@ impl Source {
 }
 
 impl GroupStream {
-    async fn open(&mut self, group: &Group) -> io::Result<Option<&mut Box<dyn StreamFeed>>> {
+    async fn open(&mut self, group: &Group) -> io::Result<Option<&mut StreamFeed>> {
         if self.feed.as_ref().is_none_or(|feed| feed.has_ended()) {
             self.feed = group.feed().await?;
             if let Some(feed) = &self.feed {
@@ -271,9 +270,12 @@ impl GroupStream {
         }
         let newest_through = selection.newest_through.unwrap_or_default();
         let read = feed.read(next, max, &selection.patterns, newest_through).await;
-        let Some(part) = read? else {
+        let Some(mut part) = read.map_err(io::Error::other)? else {
             return Ok(None);
         };
+        if let StreamPart::Messages(messages, _) = &mut part {
+            group.keep_open_jobs(messages).await?;
+        }
         let part = match part {
             StreamPart::Removed(last) => Part::Deleted {
                 epoch: self.next.epoch,

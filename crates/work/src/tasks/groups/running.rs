@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bellwether_mesh::Mesh;
 use bellwether_message::{Instance, Place};
-use bellwether_streams::StreamId;
+use bellwether_streams::{GroupStates, StreamId};
 
 use super::{Groups, Table};
 use crate::rules::definitions::Started;
@@ -13,7 +13,7 @@ use crate::rules::dispatcher::Start;
 use crate::rules::record::{Record, Restored};
 use crate::rules::{GroupBegin, GroupName, GroupSettings, Selection};
 use crate::tasks::group::Group;
-use crate::tasks::{GroupStates, task};
+use crate::tasks::task;
 
 /// A group that this node serves.
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl Groups {
             }
             drop(state);
             let restored = term.and_then(|_| {
-                let states = states.entry(id).or_insert_with(|| streams.copied_states(id));
+                let states = states.entry(id).or_insert_with(|| streams.copied_groups(id));
                 copied(states, &group.name, started.change)
             });
             let start = self.start_of((group.instance, Some(id)), started, ChangeFrom::Mesh);
@@ -167,7 +167,7 @@ impl Groups {
         };
         // The stream may have come here before this node knew the group.
         if let (None, Some(stream)) = (&restored, settings.stream_id.filter(|_| term > Some(1))) {
-            restored = copied(&self.streams().copied_states(stream), name, started.change);
+            restored = copied(&self.streams().copied_groups(stream), name, started.change);
         }
         let start = self.start_of(feed, started, from);
         let group = Group::new(
