@@ -27,7 +27,7 @@ use crate::directory_lock::DirectoryLock;
 use crate::event_types::EventTypes;
 use crate::known_members::MembersFile;
 use crate::later::LaterMessages;
-use crate::processes::Desks;
+use crate::processes::Processes;
 use crate::publishing::Elsewhere;
 use crate::spans::Spans;
 use crate::storage::Feeds;
@@ -66,7 +66,7 @@ struct Inner {
     elsewhere: Arc<Elsewhere>,
     groups: Groups,
     streams: Arc<Home>,
-    desks: Arc<Desks>,
+    processes: Processes,
     witness: Witness,
 }
 
@@ -318,8 +318,9 @@ impl Node {
         &self.inner.groups
     }
 
-    pub(crate) fn desks(&self) -> &Arc<Desks> {
-        &self.inner.desks
+    /// The processes of the mesh.
+    pub fn processes(&self) -> Processes {
+        self.inner.processes.clone()
     }
 
     pub(crate) fn streams_state(&self) -> &Arc<Home> {

@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
+use bellwether_processes::Desks;
 use bellwether_streams::Home;
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
@@ -49,7 +50,6 @@ pub use bellwether_work::{Job, SendAgainError, Worker};
 pub(crate) use self::absence::report_absent_workers;
 pub(crate) use self::losses::report_losses;
 use crate::node::Node;
-use crate::processes::Desks;
 use crate::selection::select;
 use crate::streams::is_done_before;
 

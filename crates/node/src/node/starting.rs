@@ -11,6 +11,7 @@ use bellwether_config::{Config, ConfigError};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Mesh, MeshError, MeshSettings, Supervisor};
 use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallClock};
+use bellwether_processes::{self as processes, Desks};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, OsDisk};
@@ -26,7 +27,6 @@ use crate::event_types::EventTypes;
 use crate::host::Host;
 use crate::known_members::MembersFile;
 use crate::later::LaterMessages;
-use crate::processes::{self, Desks};
 use crate::publishing::Elsewhere;
 use crate::snapshot;
 use crate::spans::Spans;
@@ -163,6 +163,14 @@ impl Node {
         let messages = work::messages(&streams, &desks);
         let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
         streams.set_groups(groups.states());
+        let parts = processes::NodeParts {
+            broker: broker.clone(),
+            mesh: mesh.clone(),
+            supervisor: supervisor.clone(),
+            home: streams.clone(),
+            groups: groups.clone(),
+            desks,
+        };
         let (witness, requests) = Witness::new();
         let node = Self {
             inner: Arc::new(Inner {
@@ -184,7 +192,7 @@ impl Node {
                 elsewhere,
                 groups,
                 streams,
-                desks,
+                processes: parts.into_processes(),
                 witness,
             }),
         };
@@ -202,7 +210,7 @@ impl Node {
         let witnessing = witness::run(node.clone(), requests);
         node.supervisor().spawn_forever("publish heads of feeds", witnessing);
         node.supervisor()
-            .spawn_forever("processes", processes::run(node.clone()));
+            .spawn_forever("processes", processes::run(node.processes()));
         Ok(node)
     }
 }

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 const FOLDERS: [&str; 6] = [
     "mesh/src/records",
-    "node/src/processes/rules",
     "outside/src/rules",
+    "processes/src/rules",
     "reporting/src/rules",
     "streams/src/rules",
     "work/src/rules",

@@ -29,7 +29,7 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(1);
 
 /// The desks of the processes whose home is this node.
 #[derive(Debug, Default)]
-pub(crate) struct Desks(Mutex<BTreeMap<StreamId, Arc<Desk>>>);
+pub struct Desks(Mutex<BTreeMap<StreamId, Arc<Desk>>>);
 
 /// Where a process finds its input, and leaves its state.
 #[derive(Debug, Default)]

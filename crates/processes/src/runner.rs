@@ -21,9 +21,8 @@ use super::rules::log::{Batch, Logged, Position, content_of};
 use super::rules::run::OpenJob;
 use super::rules::runs::{Replay, Runs};
 use super::rules::settings::{Definition, Step, Task};
-use super::{ProcessError, STUCK_ALERT, definition_in};
-use crate::node::Node;
-use crate::streams::{ReadStream, StreamError};
+use super::{NodeParts, ProcessError, Processes, STUCK_ALERT, definition_in};
+use bellwether_streams::{ReadStream, StreamError};
 
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -42,7 +41,7 @@ const TAKEN_ENDS: usize = 1_000;
 
 /// A process on its home.
 pub(super) struct Runner {
-    node: Node,
+    processes: Processes,
     log: StreamId,
     name: StreamName,
     desk: Arc<Desk>,
@@ -108,9 +107,13 @@ impl<E: std::error::Error> From<E> for Problem {
 }
 
 impl Runner {
-    pub(super) fn new(node: Node, log: StreamId, name: StreamName, desk: Arc<Desk>) -> Self {
+    fn node(&self) -> &NodeParts {
+        &self.processes.0
+    }
+
+    pub(super) fn new(processes: Processes, log: StreamId, name: StreamName, desk: Arc<Desk>) -> Self {
         Self {
-            node,
+            processes,
             log,
             name,
             desk,
@@ -142,14 +145,14 @@ impl Runner {
     async fn serve(&mut self) -> Result<Infallible, Problem> {
         let mut state = self.load().await?;
         let (pages, mut read) = mpsc::channel(1);
-        let (node, desk, unread) = (self.node.clone(), self.desk.clone(), Mutex::new(None));
+        let (node, desk, unread) = (self.processes.0.clone(), self.desk.clone(), Mutex::new(None));
         let (stream, position) = (state.definition.settings.stream.clone(), state.runs.position.clone());
         let reading = read_events(&node, stream, position, pages, |problem| {
             *unread.lock() = problem;
             desk.has_input.notify_one();
         });
         let rounds = async {
-            let mut changes = node.streams().changes();
+            let mut changes = node.home.streams().changes();
             loop {
                 self.round(&mut state, &mut read).await?;
                 let mut figures = state.runs.figures();
@@ -176,8 +179,8 @@ impl Runner {
 
     /// Reads the runs that have not ended.
     async fn load(&mut self) -> Result<State, Problem> {
-        let (streams, definition) = (self.node.streams(), self.definition()?);
-        let position = self.node.processes().position(&self.name).await?;
+        let (streams, definition) = (self.node().home.streams(), self.definition()?);
+        let position = self.processes.position(&self.name).await?;
         let mut read = ReadStream::new([]).after(position.map_or(0, |position| position.from.saturating_sub(1)));
         let mut replay = Replay::default();
         loop {
@@ -207,7 +210,7 @@ impl Runner {
     }
 
     fn definition(&self) -> Result<Definition, ProcessError> {
-        let log = self.node.streams_state().settings_of(self.log);
+        let log = self.node().home.settings_of(self.log);
         let definition = log.and_then(|(name, settings)| definition_in(&name, &settings));
         definition.ok_or_else(|| ProcessError::Unknown {
             name: self.name.clone(),
@@ -215,7 +218,7 @@ impl Runner {
     }
 
     fn batch(&self, last: u64) -> Batch {
-        Batch::new(&self.name, last, self.node.broker().timestamp())
+        Batch::new(&self.name, last, self.node().broker.timestamp())
     }
 
     /// Takes the input that waits, as much as fits into one append.
@@ -282,7 +285,7 @@ impl Runner {
 
     fn take_back(&self, job: &OpenJob, keeps_doubtful: bool) -> Withdrawn {
         let group = job.task.group(&self.name);
-        self.node.groups_state().take_back(&group, job.number, keeps_doubtful)
+        self.node().groups.take_back(&group, job.number, keeps_doubtful)
     }
 
     /// Takes the ends that work groups have reported. With `is_check`, also looks for jobs that have ended without that.
@@ -295,8 +298,8 @@ impl Runner {
             state.check_at = Instant::now() + CHECK_INTERVAL;
             // An append that has failed may have been stored since.
             if self
-                .node
-                .streams_state()
+                .node()
+                .home
                 .last_number(self.log)
                 .is_some_and(|last| last > state.last)
             {
@@ -307,7 +310,7 @@ impl Runner {
                 jobs.entry(&job.task).or_default().push(job.number);
             }
             for (task, numbers) in jobs {
-                ended.extend(self.node.groups_state().ended_among(&task.group(&self.name), numbers));
+                ended.extend(self.node().groups.ended_among(&task.group(&self.name), numbers));
             }
         }
         // First, so that only jobs without a report count as lost.
@@ -326,7 +329,7 @@ impl Runner {
         };
         let ended = match runs.is_open(run) {
             true => None,
-            false => self.node.processes().read_run(&self.name, run, None).await?,
+            false => self.processes.read_run(&self.name, run, None).await?,
         };
         let ended = ended.map(|machine| {
             let content = content_of(&message, &machine.run);
@@ -340,7 +343,7 @@ impl Runner {
     async fn store(&self, state: &mut State, mut batch: Batch) -> Result<(), Problem> {
         state.runs.finish(&mut batch);
         let last = batch.next_number() - 1;
-        let home = self.node.streams_state();
+        let home = &self.node().home;
         home.append_to_log(&self.name, batch.drafts, batch.after).await?;
         state.last = last;
         self.desk.set_jobs(last, state.runs.take_changed_jobs());
@@ -356,16 +359,16 @@ impl Runner {
             return Ok(());
         }
         for task in &tasks {
-            if self.node.group(&task.group(&self.name)).is_none() {
+            if self.node().groups.settings_of(&task.group(&self.name)).is_none() {
                 let step = steps.iter().find(|step| step.name == task.step);
-                self.node.processes().set_group(&self.name, task, step)?;
+                self.processes.set_group(&self.name, task, step)?;
             }
         }
         if tasks != state.tasks {
             let needed: BTreeSet<_> = tasks.iter().map(|task| task.group(&self.name)).collect();
-            for (group, settings) in self.node.groups() {
+            for (group, settings) in self.node().groups.settings() {
                 if settings.is_step && settings.stream_id == Some(self.log) && !needed.contains(&group) {
-                    self.node.delete_group(&group);
+                    self.node().groups.delete(&group);
                 }
             }
         }
@@ -375,7 +378,7 @@ impl Runner {
 
     /// Keeps one alert open while runs are stuck.
     fn report(&mut self, state: &mut State) {
-        let (home, process, stuck) = (self.node.streams_state(), &self.name, state.runs.figures().stuck);
+        let (home, process, stuck) = (&self.processes.0.home, &self.name, state.runs.figures().stuck);
         if let Some(run) = state.runs.take_newly_stuck() {
             // Without its topic and the worker's words: who gets alerts may be denied these.
             let (number, step) = (run.run, run.step.as_deref().unwrap_or_default());
@@ -401,14 +404,14 @@ impl Runner {
             return;
         }
         state.trim_at = Instant::now() + TRIM_INTERVAL;
-        let time = self.node.broker().timestamp().before(state.definition.settings.keep.0);
+        let time = self.node().broker.timestamp().before(state.definition.settings.keep.0);
         if let Err(Problem(problem)) = self.remove_ended_before(time, state.runs.position.from).await {
             tracing::warn!(process = %self.name, problem, "old runs of a process cannot be removed: this is tried again");
         }
     }
 
     async fn remove_ended_before(&self, time: Timestamp, needed: u64) -> Result<(), Problem> {
-        let home = self.node.streams_state();
+        let home = &self.node().home;
         let last = home.last_before(self.log, time).await?;
         // An append ends with the position, which says where the runs begin that were open then.
         if let Some(Logged::Position(position)) = self.read(last).await?.as_ref().and_then(Logged::read) {
@@ -420,7 +423,7 @@ impl Runner {
     /// The message of the log with this number.
     async fn read(&self, number: u64) -> Result<Option<Envelope>, StreamError> {
         let read = ReadStream::new([]).after(number.saturating_sub(1)).max(1);
-        let page = self.node.streams().read(&self.name, &read).await?;
+        let page = self.node().home.streams().read(&self.name, &read).await?;
         let found = page.messages.into_iter().find(|message| message.number == number);
         Ok(found.map(|message| message.envelope))
     }
@@ -431,7 +434,7 @@ impl Runner {
             return state.closed_until;
         }
         let due = state.runs.next_due().map(|due| {
-            let left = due.since(self.node.broker().timestamp()).min(CHECK_INTERVAL);
+            let left = due.since(self.node().broker.timestamp()).min(CHECK_INTERVAL);
             (Instant::now() + left).max(state.overdue_from)
         });
         due.into_iter().chain([state.check_at]).min()
@@ -476,13 +479,13 @@ fn answer(runs: &Runs, (request, continued, reply): (Request, Option<Result<(), 
 
 /// Follows the stream with the events, for ever. `report` is told why that is not possible, and when it is again.
 async fn read_events(
-    node: &Node,
+    node: &NodeParts,
     name: StreamName,
     from: Position,
     pages: mpsc::Sender<Events>,
     report: impl Fn(Option<String>),
 ) -> Infallible {
-    let id_of_name = || node.streams_state().find_by_name(&name).map(|(id, _)| id);
+    let id_of_name = || node.home.find_by_name(&name).map(|(id, _)| id);
     let (mut source, mut read) = (from.source, ReadStream::new([]).after(from.after));
     read.lineage = from.lineage;
     let mut has_problem = false;
@@ -493,7 +496,7 @@ async fn read_events(
             if std::mem::replace(&mut source, id) != id {
                 (read.after, read.lineage) = (0, None);
             }
-            let mut reader = node.streams().follow(&name, read.clone()).await?;
+            let mut reader = node.home.streams().follow(&name, read.clone()).await?;
             while id_of_name() == Some(id)
                 && let Some(page) = reader.next_page().await?
             {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::run::{Continuation, Run, StepOutcome};
 use super::settings::{Step, Task};
-use crate::streams::{APPENDED_AS, ORIGIN, STREAM_VERSION};
+use bellwether_streams::{APPENDED_AS, ORIGIN, STREAM_VERSION};
 
 /// Header of each job: the number of its run.
 pub const PROCESS_RUN: &str = "process-run";

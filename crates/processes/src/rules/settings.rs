@@ -52,7 +52,7 @@ pub struct ProcessSettings {
     /// Runs that have ended are kept for at least this long. Default 30 days.
     #[serde(default = "default_keep")]
     pub keep: Period,
-    /// Number of other nodes that keep a [copy](crate::streams::StreamSettings::copies) of the runs. Default 0.
+    /// Number of other nodes that keep a [copy](bellwether_streams::StreamSettings::copies) of the runs. Default 0.
     #[serde(default)]
     pub copies: usize,
 }
