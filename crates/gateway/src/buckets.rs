@@ -8,8 +8,8 @@ use axum::response::{IntoResponse, Response};
 use bellwether::audit;
 use bellwether::messages::MessageJson;
 use bellwether::streams::{
-    Append, Appended, Bucket, BucketError, Expect, Keeps, MAX_MESSAGES_PER_TOPIC, Protected, Protections, ReadStream,
-    StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings,
+    Append, Appended, Bucket, BucketError, Expect, Keeps, KeyCondition, KeyOutcome, MAX_MESSAGES_PER_TOPIC, Protected,
+    Protections, ReadStream, StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings,
 };
 use bellwether::{ContentType, Draft, Pattern, Topic};
 use bellwether_delivery::{
@@ -38,8 +38,6 @@ const SETTINGS_BYTES: usize = 64 * 1024;
 const BUCKET: &str = "bucket";
 /// Maximum number of values in an answer. The next one continues after it.
 const MAX_PAGE: usize = 1_000;
-/// Stands for a condition that no value meets. A request that is repeated with its key still has the first answer.
-const NEVER: Expect = Expect::Number(u64::MAX);
 /// Values come from other programs: a browser must not run them as a part of this site.
 const INERT: [(HeaderName, HeaderValue); 3] = [
     (
@@ -336,9 +334,7 @@ fn has_value(message: &StreamMessage) -> bool {
 
 /// The newest message of a key, which may have removed its value.
 async fn newest(api: &Api, found: &Found, topic: &Topic) -> Result<Option<StreamMessage>, Refusal> {
-    let read = ReadStream::new([Pattern::from(topic.clone())]).last_per_topic().max(1);
-    let page = api.node.streams().read(&found.info.name, &read).await?;
-    Ok(page.messages.into_iter().next())
+    Ok(api.node.streams().bucket(&found.bucket).newest(topic).await?)
 }
 
 pub(crate) async fn get(
@@ -381,30 +377,20 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&
     })
 }
 
-/// What must be true of a key for a change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Condition {
-    None,
-    Revision(u64),
-    HasValue,
-    HasNoValue,
-}
-
-impl Condition {
-    fn of(headers: &HeaderMap) -> Result<Self, Refusal> {
-        let refused = |words: &str| Err(Refusal::new(Reason::BadField, words));
-        let matches = header_text(headers, &header::IF_MATCH)?;
-        match (matches, header_text(headers, &header::IF_NONE_MATCH)?) {
-            (None, None) => Ok(Self::None),
-            (None, Some("*")) => Ok(Self::HasNoValue),
-            (None, Some(_)) => refused("If-None-Match must be *: the key must have no value"),
-            (Some("*"), None) => Ok(Self::HasValue),
-            (Some(tag), None) => match weak(tag).trim_matches('"').parse() {
-                Ok(revision) => Ok(Self::Revision(revision)),
-                Err(_) => refused("If-Match must be the revision that the key has, such as \"17\", or * for any value"),
-            },
-            (Some(_), Some(_)) => refused("send If-Match or If-None-Match, not both"),
-        }
+/// What must be true of a key for a change, by the headers of the request.
+fn condition_of(headers: &HeaderMap) -> Result<KeyCondition, Refusal> {
+    let refused = |words: &str| Err(Refusal::new(Reason::BadField, words));
+    let matches = header_text(headers, &header::IF_MATCH)?;
+    match (matches, header_text(headers, &header::IF_NONE_MATCH)?) {
+        (None, None) => Ok(KeyCondition::Any),
+        (None, Some("*")) => Ok(KeyCondition::HasNoValue),
+        (None, Some(_)) => refused("If-None-Match must be *: the key must have no value"),
+        (Some("*"), None) => Ok(KeyCondition::HasValue),
+        (Some(tag), None) => match weak(tag).trim_matches('"').parse() {
+            Ok(revision) => Ok(KeyCondition::Revision(revision)),
+            Err(_) => refused("If-Match must be the revision that the key has, such as \"17\", or * for any value"),
+        },
+        (Some(_), Some(_)) => refused("send If-Match or If-None-Match, not both"),
     }
 }
 
@@ -429,7 +415,7 @@ struct Change {
     found: Found,
     key: String,
     draft: Draft,
-    condition: Condition,
+    condition: KeyCondition,
     assurance: Assurance,
     max_age: Option<Duration>,
 }
@@ -443,7 +429,7 @@ impl Change {
         headers: &HeaderMap,
     ) -> Result<Self, Refusal> {
         let (name, key) = path_parameters(path)?;
-        let condition = Condition::of(headers)?;
+        let condition = condition_of(headers)?;
         let max_age = query.max_age.map(|age| {
             let words = "`max_age` must be a number with a unit, such as 10s or 2m";
             quantity::duration(&age).ok_or_else(|| Refusal::new(Reason::BadQuery, words))
@@ -471,46 +457,29 @@ impl Change {
     }
 
     /// Appends the message, if the key is as expected. `None`: it has no value to remove.
-    async fn apply(&self, api: &Api, client: &Client, removes: bool) -> Result<Option<Appended>, Refusal> {
-        loop {
-            let mut may_have_changed = false;
-            let expect = match self.condition {
-                Condition::None if !removes => Expect::Any,
-                Condition::Revision(revision) => Expect::Number(revision),
-                condition => {
-                    let newest = newest(api, &self.found, &self.draft.topic).await?;
-                    let number = newest.as_ref().map_or(0, |newest| newest.number);
-                    let is_met = newest.as_ref().is_some_and(has_value) != (condition == Condition::HasNoValue);
-                    // Without a condition, a request that is repeated must have its first answer, too.
-                    if !is_met && condition == Condition::None && self.assurance.key.is_none() {
-                        return Ok(None);
-                    }
-                    may_have_changed = is_met;
-                    if is_met { Expect::Number(number) } else { NEVER }
-                }
-            };
-            let mut append = Append::new(self.draft.clone(), expect);
-            append.key.clone_from(&self.assurance.key);
-            (append.first_sent, append.max_age) = (self.assurance.first_attempt, self.max_age);
+    async fn apply(&self, api: &Api, client: &Client) -> Result<Option<Appended>, Refusal> {
+        let mut change = Append::new(self.draft.clone(), Expect::Any);
+        change.key.clone_from(&self.assurance.key);
+        (change.first_sent, change.max_age) = (self.assurance.first_attempt, self.max_age);
+        let store = |append| async move {
             match bellwether_delivery::append(&api.node, client.session(), &self.found.info, append).await {
-                // Another program has set or removed the value meanwhile.
-                Err(err) if err.reason() == Reason::WrongVersion && may_have_changed => {}
-                Err(err) if err.reason() == Reason::WrongVersion => {
-                    return match self.condition {
-                        Condition::None => Ok(None),
-                        _ => Err(self.wrong_revision()),
-                    };
-                }
-                appended => return appended.map(Some),
+                Err(err) if err.reason() == Reason::WrongVersion => Ok(None),
+                appended => appended.map(Some),
             }
+        };
+        let values = api.node.streams().bucket(&self.found.bucket);
+        match values.change_by(change, self.condition, store).await? {
+            KeyOutcome::Changed(appended) => Ok(Some(appended)),
+            KeyOutcome::NoValue => Ok(None),
+            KeyOutcome::Unmet => Err(self.wrong_revision()),
         }
     }
 
     fn wrong_revision(&self) -> Refusal {
         let key = &self.key;
         let words = match self.condition {
-            Condition::HasNoValue => format!("nothing has changed: the key `{key}` has a value"),
-            Condition::HasValue => format!("nothing has changed: the key `{key}` has no value"),
+            KeyCondition::HasNoValue => format!("nothing has changed: the key `{key}` has a value"),
+            KeyCondition::HasValue => format!("nothing has changed: the key `{key}` has no value"),
             _ => format!("nothing has changed: the key `{key}` has another revision; read it again"),
         };
         Refusal::new(Reason::WrongRevision, words)
@@ -528,7 +497,7 @@ pub(crate) async fn set(
     let value = read_within(body, api.max_payload_bytes(Bucket::INSTANCE)).await?;
     let content_type = content_type.unwrap_or_else(|| ContentType::detect(&value));
     change.draft = change.draft.payload(content_type, value);
-    let Some(appended) = change.apply(&api, &client, false).await? else {
+    let Some(appended) = change.apply(&api, &client).await? else {
         return Err(change.wrong_revision());
     };
     Ok(json(&answer(&change.key, None, Some(appended))))
@@ -556,7 +525,7 @@ pub(crate) async fn unset(
         .headers
         .push(BUCKET_OPERATION, operation)
         .map_err(|err| Refusal::new(Reason::BadField, err.to_string()))?;
-    let removed = change.apply(&api, &client, true).await?;
+    let removed = change.apply(&api, &client).await?;
     if purges {
         // The earlier values of a key that has none any more go, too.
         let newest = match removed {

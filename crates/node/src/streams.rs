@@ -29,15 +29,15 @@ use serde_json::json;
 
 #[doc(inline)]
 pub use bellwether_streams::{
-    APPENDED_AS, AdoptError, Append, AppendError, Appended, Bucket, BucketError, DefinitionError, Expect, Keeps, Limit,
-    Lineage, MAX_APPENDED, MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_NAME_BYTES, MAX_STREAM_PATTERNS, MAX_STREAMS,
-    MoveError, Newest, ORIGIN, Page, PurgeError, ReadStream, Removal, STREAM_VERSION, SetOptions, SetOutcome,
-    SetStreamError, SettingsError, StreamError, StreamFigures, StreamInfo, StreamItem, StreamMessage, StreamName,
-    StreamNameError, StreamReader, StreamSettings, Streams, TooFewCopies, TooManyPurges, UNCHECKED, WhenDone, WhenFull,
-    WrongVersion, is_of_stream,
+    APPENDED_AS, AdoptError, Append, AppendError, Appended, Bucket, BucketError, BucketValues, DefinitionError, Expect,
+    Keeps, KeyCondition, KeyError, Limit, Lineage, MAX_APPENDED, MAX_COPIES, MAX_MESSAGES_PER_TOPIC,
+    MAX_STREAM_NAME_BYTES, MAX_STREAM_PATTERNS, MAX_STREAMS, MoveError, Newest, ORIGIN, Page, PurgeError, ReadStream,
+    Removal, STREAM_VERSION, SetOptions, SetOutcome, SetStreamError, SettingsError, StreamError, StreamFigures,
+    StreamInfo, StreamItem, StreamMessage, StreamName, StreamNameError, StreamReader, StreamSettings, Streams,
+    TooFewCopies, TooManyPurges, UNCHECKED, WhenDone, WhenFull, WrongVersion, is_of_stream,
 };
 #[doc(hidden)]
-pub use bellwether_streams::{Additions, Level, Protected, Protections, Republish, Views};
+pub use bellwether_streams::{Additions, KeyOutcome, Level, Protected, Protections, Republish, Views, overlap};
 #[doc(hidden)]
 pub use bellwether_work::rules::is_done_before;
 

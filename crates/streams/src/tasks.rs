@@ -2,6 +2,7 @@
 
 mod adopting;
 mod appending;
+mod buckets;
 mod changing;
 mod copies;
 mod definitions;
@@ -40,6 +41,7 @@ use tokio::task::JoinSet;
 use crate::rules::{Appended, Expect, Keeps, Lineage, Removal, StreamName, StreamSettings};
 
 pub use self::adopting::Views;
+pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub use self::exchange::origin_of;
 pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};

@@ -4,7 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use bellwether::streams::{
-    Append, AppendError, Bucket, Expect, ReadStream, SetOptions, SetStreamError, StreamError, StreamMessage,
+    Append, AppendError, Bucket, Expect, KeyCondition, KeyError, ReadStream, SetOptions, SetStreamError, StreamError,
+    StreamMessage,
 };
 use bellwether::{Draft, Node, Timestamp};
 use bellwether_message::bucket::sets_value;
@@ -294,4 +295,35 @@ async fn a_program_that_sets_its_bucket_at_each_start_keeps_the_copies() {
         .unwrap();
     assert_eq!((set.settings.copies, set.settings.max_messages_per_topic), (1, Some(2)));
     assert_eq!(set.before.unwrap().max_messages_per_topic, Some(1));
+}
+
+#[tokio::test]
+async fn a_program_with_a_node_changes_keys_under_conditions() {
+    let lab = Lab::default();
+    let home = lab.start("a", &[]).await;
+    let other = lab.start("b", &[&home]).await;
+    wait_until_linked([&home, &other]).await;
+    create(&home, 1, Some(3600 * SECOND)).await;
+    let values = other.streams().bucket(&locks());
+    let is_unmet = |changed: Result<u64, KeyError>| matches!(changed, Err(KeyError::Unmet));
+
+    assert!(is_unmet(values.set("door", "x", KeyCondition::HasValue).await));
+    let first = values.set("door", "b", KeyCondition::HasNoValue).await.unwrap();
+    assert!(is_unmet(values.set("door", "x", KeyCondition::HasNoValue).await));
+    let second = values.set("door", "c", KeyCondition::Revision(first)).await.unwrap();
+    let value = home.streams().bucket(&locks()).get("door").await.unwrap().unwrap();
+    assert_eq!((value.number, text(&value)), (second, "c".to_owned()));
+
+    let stale = values.remove("door", KeyCondition::Revision(first)).await;
+    assert!(matches!(stale, Err(KeyError::Unmet)), "{stale:?}");
+    assert_eq!(
+        values.remove("door", KeyCondition::Any).await.unwrap(),
+        Some(second + 1)
+    );
+    assert_eq!(values.remove("door", KeyCondition::Any).await.unwrap(), None);
+    assert!(matches!(values.get("a..b").await, Err(KeyError::Key(_))));
+
+    let ending = values.clone().max_age(SECOND);
+    ending.set("door", "d", KeyCondition::HasNoValue).await.unwrap();
+    eventually("the value ends", async || values.get("door").await.unwrap().is_none()).await;
 }
