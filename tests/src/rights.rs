@@ -58,8 +58,10 @@ pub fn entries(protocol: Protocol) -> Vec<Entry> {
 impl Entry {
     /// Grants to try, each with whether it is enough: first all rights but a needed one, then only the needed ones.
     pub fn attempts(&self) -> Vec<(Grant, bool)> {
-        let needs = self.needs.split(", ").filter(|need| *need != "nothing");
-        let needs: Vec<Vec<&str>> = needs.map(|need| need.split(" or ").collect()).collect();
+        let needs = self.needs.split(" + ").filter(|need| *need != "no right");
+        let needs: Vec<Vec<&str>> = needs
+            .map(|need| need.trim_matches(['(', ')']).split(" or ").collect())
+            .collect();
         assert!(needs.iter().flatten().all(|right| RIGHTS.contains(right)), "{self:?}");
         let lacking = needs.iter().map(|need| (grant(|right| !need.contains(&right)), false));
         let choices = needs.iter().map(Vec::len).max().unwrap_or(1);

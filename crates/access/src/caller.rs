@@ -235,15 +235,9 @@ impl Caller {
         self.is_denied_by(|rules| rules.denies(instance, topic))
     }
 
-    /// Whether the caller may receive the copies of all messages of a stream with this pattern: no denial covers any.
-    ///
-    /// # Errors
-    /// [`Denied`] if it may not.
-    pub fn may_receive_copies(&self, instance: Instance, pattern: &Pattern) -> Result<(), Denied> {
-        match self.is_denied_by(|rules| rules.denies_part(instance, pattern)) {
-            true => Err(self.deny(Action::Subscribe, Some((instance, pattern.as_str())))),
-            false => Ok(()),
-        }
+    /// Whether a denial forbids the caller to receive some topic of a stream with this pattern.
+    pub fn is_denied_part(&self, instance: Instance, pattern: &Pattern) -> bool {
+        self.is_denied_by(|rules| rules.denies_part(instance, pattern))
     }
 
     fn is_denied_by(&self, denies: impl FnOnce(&Rules) -> bool) -> bool {

@@ -207,7 +207,9 @@ fn is_origin(text: &str) -> bool {
     let with_port = authority.rsplit_once(':').filter(|(_, port)| is_port(port));
     let host = with_port.map_or(authority, |(host, _)| host);
     let address = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    is_host_name(scheme) && address.map_or_else(|| is_host_name(host), |address| address.parse::<Ipv6Addr>().is_ok())
+    // A page that opens a WebSocket has its own origin, not that of the socket.
+    let is_of_pages = is_host_name(scheme) && !["ws", "wss", "file"].contains(&scheme);
+    is_of_pages && address.map_or_else(|| is_host_name(host), |address| address.parse::<Ipv6Addr>().is_ok())
 }
 
 fn is_host_name(text: &str) -> bool {

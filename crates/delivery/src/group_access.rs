@@ -8,6 +8,7 @@ use bellwether::{Envelope, Instance, Node, Pattern};
 use bellwether_access::{Caller, Coverage, Denied};
 use bellwether_config::endpoint::endpoint_of;
 
+use crate::denied_copies::DeniedTopics;
 use crate::refusal::{Reason, Refusal};
 
 /// Fails if there is no such group, or the client may not work on it.
@@ -59,7 +60,10 @@ pub(crate) fn check_access(
     may_affect_endpoint(caller, name)?;
     may_receive_all(caller, settings.instance, &settings.patterns)?;
     // Before it takes a job: each one that it may not receive would count as a failed delivery.
-    let mut stream = settings.stream.iter().filter(|_| caller.has_denials(settings.instance));
+    let mut stream = settings
+        .stream
+        .iter()
+        .filter(|_| settings.is_step && caller.has_denials(settings.instance));
     stream.try_for_each(|stream| may_receive_events_of(node, caller, stream))
 }
 
@@ -72,20 +76,14 @@ pub fn may_receive_events_of(node: &Node, caller: &Caller, log: &StreamName) -> 
     let Some(source) = process.and_then(|process| node.streams().get(&process.settings.stream)) else {
         return Ok(());
     };
-    for pattern in &source.settings.patterns {
-        caller
-            .may_receive_copies(source.settings.instance, pattern)
-            .map_err(|_| {
-                refuse_part(
-                    caller,
-                    format_args!(
-                        "in the stream `{}`, whose events the process `{log}` copies",
-                        source.name
-                    ),
-                )
-            })?;
+    if !DeniedTopics::of(node, caller, source.settings.instance).has_part_of(&source.settings.patterns) {
+        return Ok(());
     }
-    Ok(())
+    let (name, stream) = (caller.name().escape_debug(), source.name);
+    let words = format!(
+        "`{name}` is denied some events of the stream `{stream}`, so it gets no jobs or runs of the process `{log}`"
+    );
+    Err(Refusal::new(Reason::Denied, words))
 }
 
 /// Fails unless the client may receive everything on these topics: it sees the content, or how much there is. Dead

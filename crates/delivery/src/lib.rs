@@ -34,6 +34,7 @@ mod notice;
 mod ready_set;
 
 mod client_worker;
+mod denied_copies;
 mod group_access;
 mod job_json;
 
@@ -50,6 +51,7 @@ pub use self::client_subscription::{
 };
 pub use self::client_worker::{ClientWorker, MAX_CAPACITY, memory_warning};
 pub use self::connections::{Connections, DEFAULT_IDLE_CONNECTIONS};
+pub use self::denied_copies::DeniedTopics;
 pub use self::group_access::{
     check_has_own_settings, may_affect_endpoint, may_receive_all, may_receive_events_of, may_receive_stored, may_work,
 };

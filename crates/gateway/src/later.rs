@@ -41,7 +41,8 @@ list_routes! {
 /// Lists the messages, the next one first. A header shows if some are missing, and names the nodes that have them.
 pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     let publisher = (!client.has_look_permission()).then(|| client.name());
-    let all = api.node.mesh_later(publisher).await;
+    let mut all = api.node.mesh_later(publisher).await;
+    all.messages.retain(|message| may_see(&client, message));
     let mut response = json(&all.messages);
     if all.has_more || !all.missing.is_empty() {
         let missing: Vec<&str> = all.missing.iter().map(NodeId::as_str).collect();
@@ -68,6 +69,12 @@ pub(crate) async fn cancel(Call { api, client, .. }: Call, path: InPath) -> Resu
     Ok(json(&message))
 }
 
+/// A client sees its own messages, and with the right to look those on all topics that it is not denied.
+fn may_see(client: &Client, message: &LaterMessage) -> bool {
+    let is_denied = || client.caller().is_denied(message.instance, message.topic.as_str());
+    message.publisher == client.name() || (client.has_look_permission() && !is_denied())
+}
+
 async fn find(api: &Api, client: &Client, path: InPath) -> Result<LaterMessage, Refusal> {
     let id = path_parameters(path)?;
     let id: LaterId = id.parse().map_err(|err| {
@@ -77,7 +84,7 @@ async fn find(api: &Api, client: &Client, path: InPath) -> Result<LaterMessage, 
         )
     })?;
     let message = api.node.find_later(id).await?;
-    match client.has_look_permission() || message.publisher == client.name() {
+    match may_see(client, &message) {
         true => Ok(message),
         false => Err(CancelError::Unknown { id }.into()),
     }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use axum::response::Response;
 use bellwether::Instance;
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::{DeniedTopics, Reason, Refusal};
 use serde::{Deserialize, Serialize};
 
 use crate::request::{Call, parse_instance};
@@ -53,7 +53,9 @@ pub(crate) async fn topics(Call { api, client, query }: Call<TopicsQuery>) -> Re
     let mut rows: Vec<Row> = instances
         .filter(|instance| only.is_none_or(|only| only == *instance))
         .flat_map(|instance| {
+            let denied = DeniedTopics::of(&api.node, client.caller(), instance);
             let topics = api.node.busiest_topics(instance, limit).into_iter();
+            let topics = topics.filter(move |count| !denied.has(&count.topic));
             topics.map(move |count| Row {
                 instance,
                 topic: count.topic,
@@ -61,7 +63,6 @@ pub(crate) async fn topics(Call { api, client, query }: Call<TopicsQuery>) -> Re
             })
         })
         .collect();
-    rows.retain(|row| !client.caller().is_denied(row.instance, &row.topic));
     rows.sort_by_key(|row| Reverse(row.messages));
     rows.truncate(limit);
     Ok(json(&rows))

@@ -241,6 +241,7 @@ async fn a_denial_follows_an_event_into_jobs_records_dead_letters_and_further_pr
         r#"PUT /v1/streams/failures {"instance":"events","patterns":["dead_letters:mail"]}"#,
         r#"PUT /v1/processes/repair {"stream":"failures","start":"placed","steps":[{"name":"mend"}]}"#,
         r#"PUT /v1/groups/mail {"instance":"events","patterns":["orders:*"],"begin":"earliest"}"#,
+        "POST /v1/publish/events/orders:7?delay=1h x",
     ] {
         succeed(&mut administrator, request).await;
     }
@@ -284,6 +285,8 @@ async fn a_denial_follows_an_event_into_jobs_records_dead_letters_and_further_pr
         ("GET /v1/groups/checkout-charge/dead", 200),
         ("GET /v1/streams/checkout/messages", 403),
         ("GET /v1/streams/repair/messages?pattern=processes:repair:do:*", 403),
+        ("GET /v1/later", 200),
+        ("GET /v1/processes/repair/runs", 403),
         ("GET /v1/processes/checkout/runs", 403),
         ("GET /v1/processes/checkout/runs/1", 403),
         ("POST /v1/work/checkout-ship/take", 403),

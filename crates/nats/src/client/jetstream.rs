@@ -159,7 +159,7 @@ impl Client {
                     return Some(Outcome::Retry(Hold::Until(waiting)));
                 }
                 self.end_consumers_of_deleted();
-                if !matches!(request.kind, Kind::Next | Kind::DirectGet) {
+                if !matches!(request.kind, Kind::Next | Kind::DirectGet | Kind::MessageGet) {
                     self.show_request(message);
                 }
                 // A request without a subject for the response has no effect.

@@ -24,7 +24,8 @@ const CREATED_WITHIN: Duration = Duration::from_secs(60);
 /// Fails unless the client may publish on the subject of its request, as a NATS server requires.
 fn may_request(caller: &Caller, subject: &str) -> Result<(), ApiError> {
     let allowed = caller.may_publish(Instance::Events, &topic_of_request(subject));
-    allowed.map_err(|_| ApiError::denied("this needs the right to publish on the subject of the request"))
+    let why = "this needs the right to publish on the subject of the request, such as `events:$nats:$JS:API:*`";
+    allowed.map_err(|err| ApiError::denied(format!("{why}: {err}")))
 }
 
 /// Fails unless the client may remove messages of a stream by a request on this subject, or change or delete it.

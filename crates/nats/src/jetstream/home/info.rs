@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bellwether::Timestamp;
 use bellwether::streams::{ReadStream, StreamFigures, StreamInfo, StreamMessage, StreamName};
-use bellwether_delivery::may_receive_all;
+use bellwether_delivery::{DeniedTopics, may_receive_all};
 use bellwether_mesh::living;
 use serde_json::{Map, Value, json};
 
@@ -119,12 +119,10 @@ impl Call {
         let filter = SubjectPattern::parse(filter.as_bytes()).map_err(|err| ApiError::bad_request(err.to_string()))?;
         let topics = self.server.node.streams().topics(&info.name, None).await;
         let mut topics = topics.map_err(ApiError::of_stream)?;
-        // The stream may have had other subjects before.
-        topics.retain(|(topic, _)| {
-            self.session
-                .caller()
-                .may_receive(info.settings.instance, topic.as_str())
-        });
+        let (caller, instance) = (self.session.caller(), info.settings.instance);
+        let denied = DeniedTopics::of(&self.server.node, caller, instance);
+        // The stream may have had other subjects before, and may have copies.
+        topics.retain(|(topic, _)| caller.may_receive(instance, topic.as_str()) && !denied.has(topic.as_str()));
         let subjects = topics.iter().filter_map(|(topic, messages)| {
             let mut subject = Vec::new();
             let has_subject = write_subject(info.settings.instance, topic.as_str(), &mut subject);

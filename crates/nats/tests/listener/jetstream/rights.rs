@@ -219,6 +219,10 @@ async fn a_denial_follows_a_message_that_a_stream_republishes() {
     denied
         .expect_error("STREAM.MSG.GET.COPY", &json!({"seq": 2}), 403)
         .await;
+    for (mut wire, is_shown) in [(administrator, true), (denied, false)] {
+        let info = wire.ask("STREAM.INFO.COPY", &json!({"subjects_filter": ">"})).await;
+        assert_eq!(info.to_string().contains("copy.secret"), is_shown, "{info}");
+    }
 }
 
 #[tokio::test]
