@@ -170,7 +170,7 @@ pub struct Append {
     /// Number of the newest message on the topics that match these patterns; 0: there is none. Otherwise nothing is
     /// appended. Patterns with wildcards go through all topics that begin like them. Default: any.
     pub expect_newest: Option<(Vec<Pattern>, u64)>,
-    /// Only in a [bucket](Bucket): the values end after this time, by the clock of the home. From 1 s up to the `max_age` of
+    /// Only in a [bucket](crate::Bucket): the values end after this time, by the clock of the home. From 1 s up to the `max_age` of
     /// the bucket. Default: they have no age of their own.
     pub max_age: Option<Duration>,
     /// When a captured message was published.
