@@ -1,10 +1,10 @@
 //! Settings of a test in its environment: how long it runs, and whether it may be skipped.
 
-use std::env::var_os;
+use std::env::{split_paths, var_os};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// Variable with the path of an earlier release's program.
+/// Variable with the paths of the programs of earlier releases, separated by `:`, the newest last.
 const EARLIER: &str = "BELLWETHER_EARLIER";
 
 /// Whether to run the long versions of tests, as `scripts/soak` does.
@@ -19,12 +19,16 @@ pub fn skip(reason: impl fmt::Display) {
     println!("skipped: {reason}");
 }
 
-/// The program of an earlier release. Without it, prints that the test is skipped, which is allowed in CI, too.
-pub fn earlier_release() -> Option<PathBuf> {
-    let program = var_os(EARLIER).map(PathBuf::from);
-    match &program {
-        Some(file) => assert!(file.is_file(), "{EARLIER}: there is no file {}", file.display()),
-        None => println!("skipped: {EARLIER} does not name the program of an earlier release"),
+/// The program of the newest earlier release that suits a test. Without one, prints that the test is skipped, which is
+/// allowed in CI, too: it cannot run there.
+pub fn earlier_release(suits: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+    let programs: Vec<PathBuf> = var_os(EARLIER).iter().flat_map(split_paths).collect();
+    for file in &programs {
+        assert!(file.is_file(), "{EARLIER}: there is no file {}", file.display());
+    }
+    let program = programs.into_iter().rfind(|program| suits(program));
+    if program.is_none() {
+        println!("skipped: {EARLIER} names no program of an earlier release that this test needs");
     }
     program
 }

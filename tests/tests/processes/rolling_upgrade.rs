@@ -73,7 +73,7 @@ impl Reader {
 /// of each release joins by a node of the other.
 #[tokio::test]
 async fn a_mesh_is_upgraded_node_by_node_without_loss() {
-    let Some(earlier) = earlier_release() else {
+    let Some(earlier) = earlier_release(|_| true) else {
         return;
     };
     let lab = Lab::default();
