@@ -267,7 +267,7 @@ impl Processes {
             return Err(ProcessError::HasRuns { run: run.run });
         }
         let home = &self.0.home;
-        home.streams().delete(name).await?;
+        home.delete_log(name).await?;
         home.host()
             .end_alert(STUCK_ALERT, name, &format!("the process {name} is deleted"));
         Ok(())

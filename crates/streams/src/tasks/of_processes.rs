@@ -42,6 +42,11 @@ impl Home {
         self.append(name, append).await.map(drop)
     }
 
+    /// Deletes a log, which [`Streams::delete`](super::Streams::delete) refuses.
+    pub async fn delete_log(self: &Arc<Self>, name: &StreamName) -> Result<(), StreamError> {
+        self.delete(name).await.map(drop)
+    }
+
     /// A number up to which all messages of a log are older than `time`: the end of a file, or 0.
     pub async fn last_before(self: &Arc<Self>, id: StreamId, time: Timestamp) -> Result<u64, StreamError> {
         let stream = self.open_own(id).await?;
