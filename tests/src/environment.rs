@@ -4,8 +4,9 @@ use std::env::{split_paths, var_os};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Variable with the paths of the programs of earlier releases, separated by `:`, the newest last.
-const EARLIER: &str = "BELLWETHER_EARLIER";
+/// Variable with the paths of the programs of earlier releases, separated by `:`, the newest last. `scripts/test`
+/// sets it from `BELLWETHER_EARLIER`, a name that the program would refuse as an unknown setting.
+const EARLIER: &str = "EARLIER_RELEASES";
 
 /// Whether to run the long versions of tests, as `scripts/soak` does.
 pub fn is_soak() -> bool {
@@ -22,13 +23,14 @@ pub fn skip(reason: impl fmt::Display) {
 /// The program of the newest earlier release that suits a test. Without one, prints that the test is skipped, which is
 /// allowed in CI, too: it cannot run there.
 pub fn earlier_release(suits: impl Fn(&Path) -> bool) -> Option<PathBuf> {
-    let programs: Vec<PathBuf> = var_os(EARLIER).iter().flat_map(split_paths).collect();
+    let paths = var_os(EARLIER).filter(|paths| !paths.is_empty());
+    let programs: Vec<PathBuf> = paths.iter().flat_map(split_paths).collect();
     for file in &programs {
         assert!(file.is_file(), "{EARLIER}: there is no file {}", file.display());
     }
     let program = programs.into_iter().rfind(|program| suits(program));
     if program.is_none() {
-        println!("skipped: {EARLIER} names no program of an earlier release that this test needs");
+        println!("skipped: BELLWETHER_EARLIER names no program of an earlier release that this test needs");
     }
     program
 }
