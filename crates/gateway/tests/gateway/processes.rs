@@ -3,7 +3,7 @@
 use bellwether::Instance;
 use bellwether_access::Grant;
 use bellwether_tests::Client;
-use bellwether_tests::deadline::eventually;
+use bellwether_tests::deadline::{eventually, soon};
 use bellwether_tests::embedded::{next_json, subscribe};
 use bellwether_tests::json::AssertHas;
 use bellwether_tests::rights::all_rights;
@@ -263,12 +263,15 @@ async fn a_denial_follows_an_event_into_jobs_records_dead_letters_and_further_pr
         "checkout:do:charge",
         "checkout:runs:1",
         "repair:do:mend",
-        "dead_letters:checkout-charge",
+        "dead_letters:mail",
     ];
-    while !copies.is_empty() {
-        let line = all.next().await.unwrap();
-        copies.retain(|topic| !line.contains(topic));
-    }
+    soon("the copies", async {
+        while !copies.is_empty() {
+            let line = all.next().await.unwrap();
+            copies.retain(|topic| !line.contains(topic));
+        }
+    })
+    .await;
     server.publish(Instance::Events, "t", "the end");
     let denied = Grant {
         look: true,
@@ -282,7 +285,7 @@ async fn a_denial_follows_an_event_into_jobs_records_dead_letters_and_further_pr
     let mut client = server.client_with(&denied).await;
     for (request, status) in [
         ("GET /v1/topics?limit=1000", 200),
-        ("GET /v1/groups/checkout-charge/dead", 200),
+        ("GET /v1/groups/mail/dead", 200),
         ("GET /v1/streams/checkout/messages", 403),
         ("GET /v1/streams/repair/messages?pattern=processes:repair:do:*", 403),
         ("GET /v1/later", 200),
