@@ -9,7 +9,7 @@ use bellwether_tests::json::AssertHas;
 use bellwether_tests::rights::all_rights;
 use serde_json::{Value, json};
 
-use crate::access::{closed_server, grant, looking};
+use crate::access::{closed_server, grant, looking, named_token};
 use crate::server::TestServer;
 
 const ORDERS: &str = r#"PUT /v1/streams/orders {"instance":"events","patterns":["orders:*"]}"#;
@@ -282,7 +282,8 @@ async fn a_denial_follows_an_event_into_jobs_records_dead_letters_and_further_pr
     while let Some(line) = received.next().await.filter(|line| !line.contains("the end")) {
         assert!(!line.contains("confidential") && !line.contains("orders:7"), "{line}");
     }
-    let mut client = server.client_with(&denied).await;
+    // Another principal than the administrator, since each sees its own delayed messages.
+    let mut client = server.client().await.with_token(&named_token("denied", 2, denied));
     for (request, status) in [
         ("GET /v1/topics?limit=1000", 200),
         ("GET /v1/groups/mail/dead", 200),
