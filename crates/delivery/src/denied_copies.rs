@@ -8,7 +8,7 @@ use bellwether::work::DEAD_LETTERS;
 use bellwether::{Instance, Node, Pattern, Topic};
 use bellwether_access::Caller;
 
-/// The topics of an instance that a client is denied, and those that may have copies of their messages.
+/// The denied topics of a client in one instance, and the topics to which their messages may be copied.
 #[derive(Debug)]
 pub struct DeniedTopics<'a> {
     caller: &'a Caller,

@@ -46,7 +46,7 @@ pub fn is_of_processes(topic: &str) -> bool {
     topic.strip_prefix(PROCESSES).is_some_and(|rest| rest.starts_with(':'))
 }
 
-/// The headers, with those that name sources first: where space runs out, the last are left out.
+/// Orders headers so that the source topics come first: when space runs out, the last headers are dropped.
 pub fn sources_first(headers: HeadersView<'_>) -> impl Iterator<Item = (&str, &str)> {
     let names_source = |(name, _): &(&str, &str)| [PROCESS_TOPIC, COPIED_FROM].contains(name);
     let others = headers.iter().filter(move |header| !names_source(header));

@@ -69,7 +69,7 @@ pub struct NodeParts {
     pub home: Arc<Home>,
     /// Hand out the jobs.
     pub groups: Groups,
-    /// Those that the groups have got.
+    /// The same desks that `groups` was started with.
     pub desks: Arc<Desks>,
 }
 
@@ -78,7 +78,7 @@ impl NodeParts {
         &self.broker.source().node
     }
 
-    /// The processes of the mesh. Those of this node need [`run`].
+    /// The processes of the mesh. Pass them to [`run`] to start the processes whose home is this node.
     pub fn into_processes(self) -> Processes {
         Processes(Arc::new(self))
     }

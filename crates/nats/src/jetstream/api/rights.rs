@@ -1,5 +1,5 @@
 //! What a request that changes a stream or a consumer needs beyond the right to receive. The table of all operations is
-//! in the README of `bellwether-access`.
+//! in `crates/access/RIGHTS.md`.
 
 use std::time::Duration;
 
@@ -148,7 +148,7 @@ impl Call {
         };
         let mut own = self.server.definitions().streams_of(owner);
         if own.len() >= OWN_STREAMS {
-            // Those that were deleted by another protocol are still listed.
+            // A stream that was deleted over HTTP still has its owner record.
             let is_gone = |(name, since): &mut (String, Timestamp)| now.since(*since) > CREATED_WITHIN && !exists(name);
             for (gone, _) in own.extract_if(.., is_gone) {
                 self.server
