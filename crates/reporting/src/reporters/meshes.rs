@@ -89,6 +89,10 @@ pub(super) async fn run(node: ReportingNode) {
             identity.clone()
         };
         report(&node, &identity, &members, &mut raised);
+        if identity.id != written.id {
+            // Members may have changed their ids at the same time, so all are asked again.
+            members.clear();
+        }
         if identity.differs_on_disk(&written) {
             written = identity.clone();
             let file = file.clone();

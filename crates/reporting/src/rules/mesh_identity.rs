@@ -87,6 +87,8 @@ impl MeshIdentity {
                 let is_later = *other < id;
                 let is_part = match self.has_company {
                     false => *size > 1 || is_later || has_company(other),
+                    // A single node takes over this id. If both sides changed at once, they would swap their ids.
+                    true if !has_company(other) => false,
                     true => is_later && (now.since(id.founded) < YOUNG || self.have_merged(other)),
                 };
                 is_part.then(|| (*other).clone())
@@ -281,6 +283,22 @@ mod tests {
         lab.run(&["a b c d"], MINUTE * 5);
         let founders: Vec<String> = ["a", "b", "c", "d"].map(|node| lab.seen_by(node)).into();
         assert!(founders.iter().all(|seen| *seen == founders[0]), "{founders:?}");
+    }
+
+    #[test]
+    fn a_single_node_and_a_later_mesh_that_ask_at_the_same_time_do_not_swap_their_ids() {
+        let mut lab = Lab::new();
+        lab.start("a");
+        lab.run(&["a"], MINUTE);
+        lab.start("b c");
+        lab.run(&["a", "b c"], MINUTE * 5);
+        let answers = lab.nodes.clone();
+        for (own, (identity, _)) in &mut lab.nodes {
+            let others = answers.iter().filter(|(name, _)| *name != own);
+            let members = others.map(|(name, (told, _))| (name.clone(), told.clone())).collect();
+            identity.update(own, &members, HOUR, lab.now);
+        }
+        assert_eq!(["a", "b", "c"].map(|node| lab.seen_by(node)), ["b: "; 3]);
     }
 
     #[test]
