@@ -15,15 +15,13 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use bellwether::audit::Change;
 use bellwether::catalogue::level;
-use bellwether::status::Lane;
 use bellwether::subscription_health::Permit;
 use bellwether::subscription_health::circuit_breaker::{BreakerHandle, BreakerInfo};
 use bellwether::{Instance, Node};
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_mesh::{Lane, Subject};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use crate::api::Api;
 use crate::body::{parse_optional, read_within};
@@ -38,10 +36,9 @@ const OPTIONS_BYTES: usize = 4096;
 /// Longest time for which a breaker refuses calls: an hour, as in the configuration.
 const MAX_OPEN_MS: u64 = 3_600_000;
 
-/// Subject of the questions between nodes.
-const SUBJECT: &str = "circuit_breaker";
-/// Longest wait for other nodes.
-const WITHIN: Duration = Duration::from_secs(2);
+/// A request for the breaker of a service at another node. The answer is `None` if that node has no such breaker.
+const BREAKER: Subject<(String, Request), Option<Value>> =
+    Subject::new("circuit_breaker", Lane::Urgent).within(Duration::from_secs(2));
 
 list_routes! {
     /// Circuit breakers of this node
@@ -208,32 +205,22 @@ fn answer(node: &Node, service: &str, request: Request) -> Option<Value> {
 
 /// Asks all other nodes. Returns the first answer of one that has a breaker for the service.
 async fn ask_others(node: &Node, service: &str, request: Request) -> Option<Value> {
-    let mesh = node.mesh()?;
-    let question = serde_json::to_vec(&(service, request)).ok()?;
-    let mut asked = JoinSet::new();
-    for member in node
-        .members()
-        .into_iter()
-        .filter(|member| member.outbound && member.node != *node.id())
-    {
-        let (mesh, question) = (mesh.clone(), question.clone());
-        asked.spawn(timeout(WITHIN, async move {
-            mesh.ask(&member.node, Lane::Urgent, SUBJECT, &question).await.ok()
-        }));
-    }
+    let members = node.members().into_iter();
+    let others = members.filter(|member| member.outbound && member.node != *node.id());
+    let question = (service.to_owned(), request);
+    let asked = node
+        .mesh()?
+        .ask_all(&BREAKER, others.map(|member| member.node), &question);
     // All have to answer, since a report is for each breaker.
-    let mut answers = asked.join_all().await.into_iter().filter_map(Result::ok).flatten();
-    answers.find_map(|answer| serde_json::from_slice::<Option<Value>>(&answer).ok()?)
+    asked.join_all().await.into_iter().find_map(|(_, answer)| answer.ok()?)
 }
 
 /// Answers the questions of other nodes.
 pub(crate) fn answer_nodes(node: &Node) {
     let Some(mesh) = node.mesh() else { return };
     let node = node.clone();
-    mesh.answer(SUBJECT, move |question| {
-        let asked = serde_json::from_slice::<(String, Request)>(&question).ok();
-        let answer = asked.and_then(|(service, request)| serde_json::to_vec(&answer(&node, &service, request)).ok());
-        ready(answer)
+    mesh.answer(&BREAKER, move |(service, request)| {
+        ready(Some(answer(&node, &service, request)))
     });
 }
 

@@ -65,7 +65,7 @@ pub use self::mesh::{Mesh, MeshError, MeshSettings};
 pub use self::metrics::{GossipFigures, LaneFigures, LinkFigures};
 pub use self::own_address::host_network;
 pub use self::probe::{PathState, examine_path};
-pub use self::questions::NoAnswer;
+pub use self::questions::{NoAnswer, Raw, Subject, Wire};
 pub use self::resume_token::{ResumeToken, ResumeTokenError};
 pub use self::subscription::{
     CompleteSubscription, DeliveryObserver, FeedPosition, MessageSelection, Received, ReplayFrom, StreamPosition,

@@ -1,12 +1,15 @@
 //! Questions to another node, each on a stream of its own.
 //!
-//! A question has a subject. The part of the program that has registered for this subject at the other node answers it.
-//! Question and answer are bytes of the caller's own format.
+//! A question has a [`Subject`], which gives the types of question and answer. The part of the program that has registered
+//! for the subject at the other node answers it.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
+use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::NodeId;
@@ -14,6 +17,10 @@ use bellwether_protocol::control;
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use quinn::{ReadError, ReadToEndError, RecvStream, SendStream};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::control_stream;
 use crate::mesh::Mesh;
@@ -31,6 +38,83 @@ const MAX_BYTES: usize = 128 * 1024 * 1024;
 /// Priority of questions and answers, below every feed on the lane: they must not delay live messages.
 const PRIORITY: i32 = -3;
 
+/// A kind of question: `Q` is asked, and `A` is answered.
+#[derive(Debug)]
+pub struct Subject<Q, A> {
+    route: Route,
+    types: PhantomData<fn(Q) -> A>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Route {
+    /// Is sent to other nodes, so it never changes.
+    name: &'static str,
+    lane: Lane,
+    within: Option<Duration>,
+}
+
+impl<Q, A> Subject<Q, A> {
+    /// A subject whose answers are awaited as long as the link is up.
+    pub const fn new(name: &'static str, lane: Lane) -> Self {
+        let within = None;
+        Self {
+            route: Route { name, lane, within },
+            types: PhantomData,
+        }
+    }
+
+    /// Limits the wait for an answer. After this time, the answer is [lost](NoAnswer::Lost).
+    #[must_use]
+    pub const fn within(mut self, time: Duration) -> Self {
+        self.route.within = Some(time);
+        self
+    }
+}
+
+/// How a question or an answer is written. Types that serde knows are written as JSON.
+pub trait Wire: Sized {
+    /// The bytes that are sent.
+    fn to_bytes(&self) -> Cow<'_, [u8]>;
+
+    /// Like [`to_bytes`](Self::to_bytes), without a copy if the value has the bytes already.
+    fn into_bytes(self) -> Vec<u8> {
+        self.to_bytes().into_owned()
+    }
+
+    /// `None` if the bytes are malformed.
+    fn from_bytes(bytes: Vec<u8>) -> Option<Self>;
+}
+
+impl<T: Serialize + DeserializeOwned> Wire for T {
+    fn to_bytes(&self) -> Cow<'_, [u8]> {
+        // What cannot be encoded is sent empty, and is malformed for the other node.
+        serde_json::to_vec(self).unwrap_or_default().into()
+    }
+
+    fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
+        serde_json::from_slice(&bytes).ok()
+    }
+}
+
+/// A question or an answer in a format of the caller. Empty for a question that has only its subject.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Raw(pub Vec<u8>);
+
+impl Wire for Raw {
+    fn to_bytes(&self) -> Cow<'_, [u8]> {
+        Cow::Borrowed(&self.0)
+    }
+
+    fn into_bytes(self) -> Vec<u8> {
+        self.0
+    }
+
+    fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
+        Some(Self(bytes))
+    }
+}
+
+type Asking<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, NoAnswer>> + Send + 'a>>;
 /// An answer, or `None` if the question makes no sense.
 type Answering = Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send>>;
 type Answerer = Arc<dyn Fn(Vec<u8>) -> Answering + Send + Sync>;
@@ -61,26 +145,72 @@ pub enum NoAnswer {
     /// It runs an earlier version, or does not know the subject.
     #[error("the node cannot answer this: its version is too old, or a listener is switched off there")]
     Refused,
-    /// The link was lost. It may have received the question.
-    #[error("the link to the node was lost")]
+    /// The link was lost, or the answer was late or malformed. It may have received the question.
+    #[error("the node does not answer, or the link to it was lost")]
     Lost,
 }
 
 impl Mesh {
-    /// Answers the questions of other nodes on a subject from now on. An answer ends early if it is no longer awaited.
-    pub fn answer<F>(&self, subject: &'static str, answer: impl Fn(Vec<u8>) -> F + Send + Sync + 'static)
+    /// Answers the questions of other nodes on a subject from now on; `None` refuses a question. An answer ends early if
+    /// it is no longer awaited.
+    pub fn answer<Q: Wire, A: Wire, F>(&self, subject: &Subject<Q, A>, answer: impl Fn(Q) -> F + Send + Sync + 'static)
     where
-        F: Future<Output = Option<Vec<u8>>> + Send + 'static,
+        F: Future<Output = Option<A>> + Send + 'static,
     {
-        let answerer: Answerer = Arc::new(move |question| Box::pin(answer(question)));
-        self.shared.answerers.0.lock().insert(subject, answerer);
+        let answerer: Answerer = Arc::new(move |question| {
+            let answering = Q::from_bytes(question).map(&answer);
+            Box::pin(async move { answering?.await.map(A::into_bytes) })
+        });
+        self.shared.answerers.0.lock().insert(subject.route.name, answerer);
     }
 
-    /// Asks another node. Waits as long as the link is up.
+    /// Asks another node.
     ///
     /// # Errors
     /// [`NoAnswer`].
-    pub async fn ask(&self, node: &NodeId, lane: Lane, subject: &str, question: &[u8]) -> Result<Vec<u8>, NoAnswer> {
+    pub async fn ask<Q: Wire, A: Wire>(
+        &self,
+        subject: &Subject<Q, A>,
+        node: &NodeId,
+        question: &Q,
+    ) -> Result<A, NoAnswer> {
+        let answer = self.ask_in_time(subject.route, node, &question.to_bytes()).await?;
+        A::from_bytes(answer).ok_or(NoAnswer::Lost)
+    }
+
+    /// Asks other nodes at the same time. Each task returns a node with its answer.
+    pub fn ask_all<Q: Wire, A: Wire + Send + 'static>(
+        &self,
+        subject: &Subject<Q, A>,
+        nodes: impl IntoIterator<Item = NodeId>,
+        question: &Q,
+    ) -> JoinSet<(NodeId, Result<A, NoAnswer>)> {
+        let (route, question) = (subject.route, Arc::<[u8]>::from(question.to_bytes()));
+        let ask = |node: NodeId| {
+            let (mesh, question) = (self.clone(), question.clone());
+            async move {
+                let answer = mesh.ask_in_time(route, &node, &question).await;
+                (
+                    node,
+                    answer.and_then(|answer| A::from_bytes(answer).ok_or(NoAnswer::Lost)),
+                )
+            }
+        };
+        nodes.into_iter().map(ask).collect()
+    }
+
+    /// Boxed, so that it is compiled once, and not in each crate that asks.
+    fn ask_in_time<'a>(&'a self, route: Route, node: &'a NodeId, question: &'a [u8]) -> Asking<'a> {
+        Box::pin(async move {
+            let asking = self.ask_bytes(node, route.lane, route.name, question);
+            match route.within {
+                Some(time) => timeout(time, asking).await.unwrap_or(Err(NoAnswer::Lost)),
+                None => asking.await,
+            }
+        })
+    }
+
+    async fn ask_bytes(&self, node: &NodeId, lane: Lane, subject: &str, question: &[u8]) -> Result<Vec<u8>, NoAnswer> {
         if let Some(other) = self.shared.in_other_zone(node) {
             let (_, send, recv) = other.open(&self.shared, node, lane).await.ok_or(NoAnswer::NotLinked)?;
             return ask_on(send, recv, subject, question).await;
@@ -167,9 +297,6 @@ pub(crate) async fn answer(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::time::Duration;
-
     use bellwether_message::KeyRing;
 
     use super::*;
@@ -177,6 +304,9 @@ mod tests {
     use crate::mesh::MeshSettings;
     use crate::supervisor::Supervisor;
     use crate::testing::{broker, source};
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+    const LENGTH: Subject<Raw, usize> = Subject::new("length", Lane::Urgent).within(PATIENCE);
 
     #[tokio::test]
     async fn a_node_answers_what_it_knows() {
@@ -190,28 +320,30 @@ mod tests {
             started.await.unwrap()
         };
         let a = start("a", Vec::new()).await;
-        a.answer("length", async |question: Vec<u8>| {
-            (!question.is_empty()).then(|| question.len().to_string().into_bytes())
+        a.answer(&LENGTH, async |Raw(question)| {
+            (!question.is_empty()).then_some(question.len())
         });
+        let late = Subject::<(), ()>::new("late", Lane::Urgent).within(Duration::from_millis(10));
+        a.answer(&late, |()| std::future::pending());
         let b = start("b", vec![a.address().to_string()]).await;
         b.joined().await;
-        let to = |name: &str| NodeId::new(name).unwrap();
-        let ask = async |node: &str, subject: &str, question: &[u8]| {
-            let node = to(node);
-            let asked = b.ask(&node, Lane::Urgent, subject, question);
-            tokio::time::timeout(Duration::from_secs(60), asked)
-                .await
-                .expect("an answer within a minute")
-        };
-        let long = vec![0; 5_000_000];
-        assert_eq!(ask("a", "length", &long).await.unwrap(), b"5000000");
-        for (node, subject, question, expected) in [
-            ("a", "length", &b""[..], NoAnswer::Refused),
-            ("a", "width", &long, NoAnswer::Refused),
-            ("c", "length", b"1", NoAnswer::NotLinked),
-        ] {
-            assert_eq!(ask(node, subject, question).await, Err(expected), "{node} {subject}");
-        }
+        let [to_a, to_c] = ["a", "c"].map(|name| NodeId::new(name).unwrap());
+        let long = Raw(vec![0; 5_000_000]);
+        let mut answers = b.ask_all(&LENGTH, [to_a.clone(), to_c.clone()], &long).join_all().await;
+        answers.sort_by_key(|(node, _)| node.clone());
+        assert_eq!(
+            answers,
+            [(to_a.clone(), Ok(5_000_000)), (to_c, Err(NoAnswer::NotLinked))]
+        );
+
+        assert_eq!(b.ask(&LENGTH, &to_a, &Raw::default()).await, Err(NoAnswer::Refused));
+        let unknown = Subject::<Raw, usize>::new("width", Lane::Urgent).within(PATIENCE);
+        assert_eq!(b.ask(&unknown, &to_a, &long).await, Err(NoAnswer::Refused));
+        let malformed_question = Subject::<u8, ()>::new("late", Lane::Urgent).within(PATIENCE);
+        assert_eq!(b.ask(&malformed_question, &to_a, &1).await, Err(NoAnswer::Refused));
+        let malformed_answer = Subject::<u8, String>::new("length", Lane::Urgent).within(PATIENCE);
+        assert_eq!(b.ask(&malformed_answer, &to_a, &1).await, Err(NoAnswer::Lost));
+        assert_eq!(b.ask(&late, &to_a, &()).await, Err(NoAnswer::Lost));
         supervisor.stop().await;
     }
 }

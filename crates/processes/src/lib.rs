@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_broker::Broker;
-use bellwether_mesh::{Lane, Mesh, NoAnswer, Supervisor};
+use bellwether_mesh::{Lane, Mesh, NoAnswer, Subject, Supervisor};
 use bellwether_message::copy::PROCESSES;
 use bellwether_message::{Instance, NodeId, Topic};
 use bellwether_work::Groups;
@@ -46,8 +46,8 @@ use bellwether_work::rules::{GroupError, GroupName};
 pub const MAX_LISTED_RUNS: usize = 1_000;
 /// Type of the alert about runs that wait for a person.
 const STUCK_ALERT: &str = "process_stuck";
-/// Subject of the questions to the home: the id of the log and a [`Request`], as JSON. The answer is a [`Reply`].
-const SUBJECT: &str = "process";
+/// A request to the home of a process, with the id of its log.
+const PROCESS: Subject<(StreamId, Request), Reply> = Subject::new("process", Lane::Urgent);
 /// How long a request waits for a home that is away, and the pause before it is sent again.
 const AWAY_WITHIN: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -472,9 +472,7 @@ impl Processes {
                 .ok_or(NoAnswer::Refused);
         }
         let mesh = self.0.mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
-        let question = serde_json::to_vec(&(log, request)).map_err(|_| NoAnswer::Refused)?;
-        let answer = mesh.ask(home, Lane::Urgent, SUBJECT, &question).await?;
-        serde_json::from_slice(&answer).map_err(|_| NoAnswer::Lost)
+        mesh.ask(&PROCESS, home, &(log, request.clone())).await
     }
 }
 
@@ -494,12 +492,9 @@ pub async fn run(processes: Processes) {
     let (home, desks) = (&node.home, &node.desks);
     if let Some(mesh) = &node.mesh {
         let desks = desks.clone();
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&PROCESS, move |(log, request)| {
             let desks = desks.clone();
-            async move {
-                let (log, request) = serde_json::from_slice(&question).ok()?;
-                serde_json::to_vec(&reply(&desks, log, request).await?).ok()
-            }
+            async move { reply(&desks, log, request).await }
         });
     }
     // By their log and its term. A task ends with its guard.

@@ -47,7 +47,7 @@ pub use self::exchange::origin_of;
 pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
 use self::home::info;
 pub use self::home::{Home, Host, NodeParts};
-use self::questions::{Question, Wanted};
+use self::questions::{Captured, Create, Figures, FiguresOf, Topics, Wanted};
 pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
 
@@ -376,7 +376,7 @@ impl Streams {
                 if !self.0.can_be_home(&home) {
                     return Err(SetStreamError::NoSuchNode { node: home });
                 }
-                let question = |wanted| Question::Create(name.clone(), wanted);
+                let question = |wanted| Create(name.clone(), wanted);
                 self.0.set_at(&home, name, wanted, question).await
             }
             home => self.0.set(name, wanted, home.as_ref() == Some(self.0.own())).await,
@@ -479,7 +479,7 @@ impl Streams {
         if let Some(open) = self.0.here(&stream).await? {
             return Ok(open.figures());
         }
-        let figures: Result<_, Refused> = self.0.ask_home(&stream.home, &Question::FiguresOf(stream.id)).await?;
+        let figures = self.0.ask_home(&stream.home, FiguresOf(stream.id)).await?;
         figures.map_err(|refused| refused.of_stream(name, &stream.home))
     }
 
@@ -508,7 +508,7 @@ impl Streams {
         home: &NodeId,
         names: &[&StreamName],
     ) -> BTreeMap<StreamName, Result<StreamFigures, StreamError>> {
-        let all = self.0.ask_home(home, &Question::Figures).await;
+        let all = self.0.ask_home(home, Figures).await;
         let name_of = |id: StreamId| self.0.by_id(id).map(|stream| stream.name);
         let of_all = |all: Vec<(StreamId, Result<StreamFigures, Refused>)>| {
             let all = all
@@ -542,8 +542,7 @@ impl Streams {
         match self.0.here(&stream).await? {
             Some(open) => open.topics_of(pattern).await,
             None => {
-                let question = Question::Topics(stream.id, pattern);
-                let topics: Result<_, Refused> = self.0.ask_home(&stream.home, &question).await?;
+                let topics = self.0.ask_home(&stream.home, Topics(stream.id, pattern)).await?;
                 topics.map_err(|refused| refused.of_stream(name, &stream.home))
             }
         }
@@ -582,8 +581,9 @@ impl Streams {
         match self.0.here(&stream).await? {
             Some(open) => Ok(open.exchange.captured(message).await),
             None => {
-                let question = Question::Captured(stream.id, message.clone());
-                self.0.ask_home(&stream.home, &question).await
+                self.0
+                    .ask_home(&stream.home, Captured(stream.id, message.clone()))
+                    .await
             }
         }
     }
@@ -646,8 +646,10 @@ impl Streams {
 
     async fn remove(&self, name: &StreamName, purge: Purge) -> Result<u64, PurgeError> {
         let stream = self.0.find(name).await?;
-        let question = Question::Purge(stream.id, purge);
-        let purged: Result<u64, Refused> = self.0.ask_home(&stream.home, &question).await?;
+        let purged = self
+            .0
+            .ask_home(&stream.home, questions::Purge(stream.id, purge))
+            .await?;
         purged.map_err(|refused| refused.of_purge(name, &stream.home))
     }
 }

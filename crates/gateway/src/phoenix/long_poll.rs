@@ -25,10 +25,10 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bellwether::status::Lane;
 use bellwether::{Node, NodeId};
 use bellwether_delivery::{Handover, Reason, Refusal, Transport};
 use bellwether_lock::Mutex;
+use bellwether_mesh::{Lane, Raw, Subject};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
@@ -52,8 +52,9 @@ const SESSION_TOKEN: &str = "x-phoenix-longpoll-token";
 const PREFIX: &str = "poll_";
 /// Character in a session token before the name of the node that has the session.
 const NODE: char = '.';
-/// Subject of the requests that nodes pass on to each other: the token and, after a line feed, the lines of the client.
-const SUBJECT: &str = "phoenix_poll";
+/// A request that is passed on to another node: the token and, after a line feed, the lines of the client. The answer is
+/// the body for the client.
+const POLL: Subject<Raw, Raw> = Subject::new("phoenix_poll", Lane::Events);
 /// Headers of every answer.
 const JSON: [(HeaderName, &str); 2] = [
     (header::CONTENT_TYPE, "application/json"),
@@ -134,9 +135,9 @@ async fn exchange(opener: &Opener, token: &str, lines: Option<&[u8]>) -> Respons
                 Some(lines) => [token.as_bytes(), b"\n", lines].concat(),
                 None => token.as_bytes().to_vec(),
             };
-            let answered = mesh.ask(&holder, Lane::Events, SUBJECT, &question).await;
+            let answered = mesh.ask(&POLL, &holder, &Raw(question)).await;
             // The client opens another session, as it does when its node is gone.
-            answered.unwrap_or_else(|_| ended(Ended { code: None }))
+            answered.map_or_else(|_| ended(Ended { code: None }), |Raw(body)| body)
         }
         None => opener.poll_sessions.exchange(token, lines).await,
     };
@@ -216,12 +217,12 @@ impl PollSessions {
     pub(crate) fn answer_nodes(&self, node: &Node) {
         let Some(mesh) = node.mesh() else { return };
         let sessions = self.clone();
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&POLL, move |Raw(question)| {
             let sessions = sessions.clone();
             async move {
                 let mut parts = question.splitn(2, |byte| *byte == b'\n');
                 let token = std::str::from_utf8(parts.next()?).ok()?;
-                Some(sessions.exchange(token, parts.next()).await)
+                Some(Raw(sessions.exchange(token, parts.next()).await))
             }
         });
     }

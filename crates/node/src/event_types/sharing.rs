@@ -14,28 +14,28 @@ use bellwether_broker::Broker;
 use bellwether_lock::{Mutex, RwLock};
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
 use bellwether_mesh::records::register::Record;
-use bellwether_mesh::{Lane, MemberState, Mesh, Supervisor, living};
+use bellwether_mesh::{Lane, MemberState, Mesh, Subject, Supervisor, living};
 use bellwether_message::{Instance, NodeId, Source};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, Journal};
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::ahead::Verdicts;
 use super::records::{Author, Records};
 use super::{EventTypes, Schema, TypeError};
 
-/// Subject of the questions between nodes, and name of the journal and of the list of records in a message.
+/// Name of the journal and of the list of records in a message.
 const TYPES: &str = "types";
 /// Longest wait for the first join of this node before a change. Without others, this node knows all there is.
 const JOINED_WITHIN: Duration = Duration::from_secs(3);
-/// Longest wait for the answer of a member.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// Two nodes exchange their records about one type.
+const EXCHANGE: Subject<Question, Vec<Record>> = Subject::new("types", Lane::Urgent).within(Duration::from_secs(3));
 /// Upper bound for the size of a record without its schema, in bytes.
 const RECORD_BYTES: usize = 1024;
 
-/// The records of a node about one type, as JSON. The answer is the list of the other node's records.
+/// The records of a node about one type.
 #[derive(Debug, Serialize, Deserialize)]
 struct Question {
     name: String,
@@ -91,7 +91,7 @@ impl EventTypes {
         });
         if let Some(mesh) = mesh.cloned() {
             let answering = shared.clone();
-            mesh.answer(TYPES, move |question| answering.clone().answer(question));
+            mesh.answer(&EXCHANGE, move |question| answering.clone().answer(question));
             let sharing = Sharing(shared.clone());
             supervisor.spawn_forever("event types", async move { mesh.share(&sharing).await });
         }
@@ -153,35 +153,26 @@ impl Shared {
     async fn exchange(self: &Arc<Self>, name: &str) -> Vec<NodeId> {
         let Some(mesh) = &self.mesh else { return Vec::new() };
         let (name, records) = (name.to_owned(), self.records.read().about(name));
-        let question: Arc<[u8]> = serde_json::to_vec(&Question { name, records })
-            .unwrap_or_default()
-            .into();
         let mut members = mesh.members();
         members.retain(|member| member.state != MemberState::Own);
-        let mut asked = JoinSet::new();
-        for (node, _) in living(members) {
-            let (this, mesh, question) = (self.clone(), mesh.clone(), question.clone());
-            asked.spawn(async move {
-                let answer = timeout(ANSWER_WITHIN, mesh.ask(&node, Lane::Urgent, TYPES, &question)).await;
-                let answer = answer.ok().and_then(Result::ok);
-                let records = answer.and_then(|answer| serde_json::from_slice(&answer).ok());
-                records.map(|records| this.learn(records)).is_none().then_some(node)
-            });
-        }
+        let others = living(members).into_iter().map(|(node, _)| node);
+        let mut asked = mesh.ask_all(&EXCHANGE, others, &Question { name, records });
         let mut silent = Vec::new();
-        while let Some(outcome) = asked.join_next().await {
-            silent.extend(outcome.ok().flatten());
+        while let Some(Ok((node, answer))) = asked.join_next().await {
+            match answer {
+                Ok(records) => self.learn(records),
+                Err(_) => silent.push(node),
+            }
         }
         silent.sort_unstable();
         silent
     }
 
-    async fn answer(self: Arc<Self>, question: Vec<u8>) -> Option<Vec<u8>> {
-        let Question { name, records } = serde_json::from_slice(&question).ok()?;
+    async fn answer(self: Arc<Self>, Question { name, records }: Question) -> Option<Vec<Record>> {
         self.learn(records);
         // A node that has confirmed a type checks its messages after a crash, too.
         self.store().await.ok()?;
-        serde_json::to_vec(&self.records.read().about(&name)).ok()
+        Some(self.records.read().about(&name))
     }
 
     fn learn(self: &Arc<Self>, records: Vec<Record>) {

@@ -3,21 +3,18 @@
 use std::time::Duration;
 
 use bellwether_broker::MAX_LATER_MESSAGES;
-use bellwether_mesh::{Lane, Member, MemberState, Mesh, NoAnswer};
+use bellwether_mesh::{Lane, Member, MemberState, Mesh, NoAnswer, Subject};
 use bellwether_message::{LaterId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::{CancelError, LaterMessage, LaterMessages, Request, WaitingMessage};
 use crate::node::Node;
 
-/// Subject of the questions between nodes.
-const SUBJECT: &str = "later";
-/// Longest wait for another node. A node that exceeds it is listed as missing.
-const WITHIN: Duration = Duration::from_secs(5);
+/// A node that does not answer in time is listed as missing.
+const LATER: Subject<Question, LaterAnswer> = Subject::new("later", Lane::Urgent).within(Duration::from_secs(5));
 
-/// A question of another node, as JSON.
+/// A question of another node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Question {
@@ -54,12 +51,9 @@ impl LaterMessages {
     /// Answers the questions of other nodes.
     pub(crate) fn answer_nodes(&self, mesh: &Mesh, own: &NodeId) {
         let (this, own) = (self.clone(), own.clone());
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&LATER, move |question| {
             let (this, own) = (this.clone(), own.clone());
-            async move {
-                let question = serde_json::from_slice(&question).ok()?;
-                serde_json::to_vec(&this.answer(&own, question).await).ok()
-            }
+            async move { Some(this.answer(&own, question).await) }
         });
     }
 
@@ -147,7 +141,7 @@ impl Node {
         let Some((node, mesh)) = other.zip(self.mesh()) else {
             return self.cancel_later(id).await.map(drop);
         };
-        match ask(mesh, node, &question).await {
+        match mesh.ask(&LATER, node, &question).await {
             Ok(Ok(cancelled)) if cancelled.is_empty() => Err(CancelError::Unknown { id }),
             Ok(Ok(_)) => Ok(()),
             Ok(Err(reason)) => Err(CancelError::Elsewhere {
@@ -168,28 +162,11 @@ impl Node {
         question: &Question,
         is_asked: impl Fn(&Member) -> bool,
     ) -> JoinSet<(NodeId, Result<LaterAnswer, NoAnswer>)> {
-        let mut asked = JoinSet::new();
-        let Some(mesh) = self.mesh() else { return asked };
-        let others = self
-            .members()
-            .into_iter()
-            .filter(|member| member.state != MemberState::Own);
-        for Member { node, .. } in others.filter(is_asked) {
-            let (mesh, question) = (mesh.clone(), question.clone());
-            asked.spawn(async move {
-                let answer = ask(&mesh, &node, &question).await;
-                (node, answer)
-            });
-        }
-        asked
+        let Some(mesh) = self.mesh() else { return JoinSet::new() };
+        let members = self.members().into_iter();
+        let others = members.filter(|member| member.state != MemberState::Own && is_asked(member));
+        mesh.ask_all(&LATER, others.map(|member| member.node), question)
     }
-}
-
-async fn ask(mesh: &Mesh, node: &NodeId, question: &Question) -> Result<LaterAnswer, NoAnswer> {
-    let question = serde_json::to_vec(question).map_err(|_| NoAnswer::Refused)?;
-    let answer = timeout(WITHIN, mesh.ask(node, Lane::Urgent, SUBJECT, &question)).await;
-    let answer = answer.map_err(|_| NoAnswer::Lost)??;
-    serde_json::from_slice(&answer).map_err(|_| NoAnswer::Refused)
 }
 
 fn view(message: &LaterMessage, node: &NodeId) -> WaitingMessage {

@@ -14,12 +14,11 @@ use std::time::Duration;
 use bellwether_broker::{Broker, PublishError};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer};
-use bellwether_message::{Draft, Instance, LaterId, MessageId, NodeId, Timestamp};
+use bellwether_mesh::{Lane, Member, MemberState, Mesh, NoAnswer, Subject};
+use bellwether_message::{Draft, Instance, LaterId, MessageId, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::attempts::{Attempts, MessageKey, Publisher};
@@ -27,8 +26,9 @@ use super::Attempt;
 use crate::later::{AcceptedLater, LaterMessages};
 use crate::node::Node;
 
-/// Subject of the questions between nodes.
-const SUBJECT: &str = "published";
+/// A node asks what another node knows of each message.
+const PUBLISHED: Subject<(Publisher, Question), Vec<Knowledge>> =
+    Subject::new("published", Lane::Urgent).within(WITHIN);
 /// Longest wait for another node. Then the message is published or, if it may be a repetition, refused as
 /// [`PublishError::UnknownOutcome`].
 const WITHIN: Duration = Duration::from_secs(1);
@@ -207,27 +207,24 @@ async fn send_question(node: Node) {
         node: node.id().clone(),
         epoch: node.epoch(),
     };
-    let (Some(mesh), Ok(question)) = (node.mesh(), serde_json::to_vec(&(publisher, question))) else {
-        return;
-    };
-    let question = Arc::new(question);
-    let mut asked = JoinSet::new();
-    for member in node.members() {
-        if member.state != MemberState::Own {
-            let (mesh, question) = (mesh.clone(), question.clone());
-            asked.spawn(async move {
-                // For some seconds, the link to a node that is down still seems to be up. No publisher waits for that.
-                let answer = match member.state {
-                    MemberState::Down => None,
-                    _ => ask(&mesh, &member.node, &question).await,
-                };
-                let (node, epoch) = (member.node, member.epoch);
-                (Publisher { node, epoch }, answer)
-            });
-        }
-    }
+    let Some(mesh) = node.mesh() else { return };
+    let mut others = node.members();
+    others.retain(|member| member.state != MemberState::Own);
+    // For some seconds, the link to a node that is down still seems to be up. No publisher waits for that.
+    let running = others.iter().filter(|member| member.state != MemberState::Down);
+    let asked = mesh.ask_all(
+        &PUBLISHED,
+        running.map(|member| member.node.clone()),
+        &(publisher, question),
+    );
+    let mut answered: HashMap<_, _> = asked.join_all().await.into_iter().collect();
     let mut answers: Vec<Answers> = senders.iter().map(|_| Answers::new()).collect();
-    while let Some(Ok((member, answer))) = asked.join_next().await {
+    for Member { node, epoch, .. } in others {
+        let answer = match answered.remove(&node) {
+            Some(Err(NoAnswer::Refused)) => Some(Vec::new()),
+            answer => answer.and_then(Result::ok),
+        };
+        let member = Publisher { node, epoch };
         let mut answer = answer.map(Vec::into_iter);
         for answers in &mut answers {
             // A node of an earlier version knows nothing.
@@ -245,24 +242,13 @@ async fn send_question(node: Node) {
     }
 }
 
-/// Asks a node. Returns what it knows of each message; nothing if it is of an earlier version; `None` if it does not
-/// answer.
-async fn ask(mesh: &Mesh, node: &NodeId, question: &[u8]) -> Option<Vec<Knowledge>> {
-    match timeout(WITHIN, mesh.ask(node, Lane::Urgent, SUBJECT, question)).await {
-        Ok(Ok(answer)) => serde_json::from_slice(&answer).ok(),
-        Ok(Err(NoAnswer::Refused)) => Some(Vec::new()),
-        Ok(Err(_)) | Err(_) => None,
-    }
-}
-
 impl Elsewhere {
     /// Answers the questions of other nodes.
     pub(crate) fn answer_nodes(self: &Arc<Self>, mesh: &Mesh, broker: &Broker, later: &LaterMessages) {
         let (this, broker, later, started) = (self.clone(), broker.clone(), later.clone(), Instant::now());
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&PUBLISHED, move |(by, question)| {
             let (this, broker, later, uptime) = (this.clone(), broker.clone(), later.clone(), started.elapsed());
             async move {
-                let (by, question): (Publisher, Question) = serde_json::from_slice(&question).ok()?;
                 for message in &question.withdrawn {
                     this.attempts.lock().on_withdrawn(message, &by);
                 }
@@ -281,7 +267,7 @@ impl Elsewhere {
                         },
                     });
                 }
-                serde_json::to_vec(&answer).ok()
+                Some(answer)
             }
         });
     }

@@ -4,21 +4,19 @@
 use std::future::ready;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, MemberState};
+use bellwether_mesh::{Lane, MemberState, Raw, Subject};
 use bellwether_message::{NodeId, Severity};
 use serde_json::json;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::alerts::{Followed, OwnAlert};
 use crate::node::ReportingNode;
 
-/// Subject of the question for the time of another node.
-const SUBJECT: &str = "clock";
+/// Asks for the time of another node: milliseconds since 1970, as i64 LE. Nodes that answer late do not count.
+const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
 /// Interval between two comparisons.
 const PERIOD: Duration = Duration::from_secs(30);
-/// Longest wait for an answer. Nodes that exceed it do not count.
-const WITHIN: Duration = Duration::from_secs(2);
 /// Maximum number of other nodes that are asked. Further nodes are not.
 const MAX_ASKED: usize = 8;
 /// Differences in milliseconds above which the alert is a warning or an error, as in `bellwether doctor`.
@@ -39,9 +37,9 @@ pub(super) async fn run(node: ReportingNode) {
         return std::future::pending().await;
     };
     let broker = node.broker().clone();
-    mesh.answer(SUBJECT, move |_| {
+    mesh.answer(&CLOCK, move |_| {
         let now = broker.timestamp().as_millis();
-        ready(Some(now.to_le_bytes().to_vec()))
+        ready(Some(Raw(now.to_le_bytes().to_vec())))
     });
     mesh.joined().await;
     let mut ticks = node.interval(PERIOD);
@@ -91,8 +89,7 @@ async fn ask_others(node: &ReportingNode) -> Vec<Offset> {
 
 async fn ask(node: ReportingNode, other: NodeId) -> Option<Offset> {
     let (sent_at, sent) = (Instant::now(), node.now().as_millis());
-    let asked = node.mesh()?.ask(&other, Lane::Urgent, SUBJECT, &[]);
-    let answer = timeout(WITHIN, asked).await.ok()?.ok()?;
+    let Raw(answer) = node.mesh()?.ask(&CLOCK, &other, &Raw::default()).await.ok()?;
     let theirs = i64::from_le_bytes(answer.try_into().ok()?);
     // Half of the round trip is the best estimate of the time that the question took, and also its error. Times are
     // whole milliseconds.

@@ -9,26 +9,23 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, MemberState, NoAnswer};
+use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer, Raw, Subject};
 use bellwether_message::views::ForeignNode;
 use bellwether_message::{Epoch, NodeId, Severity};
 use bellwether_store::replace_file;
 use bellwether_store::states::MESH;
 use serde_json::json;
-use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use tokio::task::spawn_blocking;
 
 use crate::alerts::{Followed, OwnAlert};
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
 use crate::rules::mesh_identity::MeshIdentity;
 
-/// Subject of the question for what another node knows about its mesh.
-const SUBJECT: &str = "mesh";
+/// Asks what another node knows about its mesh.
+const IDENTITY: Subject<Raw, MeshIdentity> = Subject::new("mesh", Lane::Urgent).within(Duration::from_secs(5));
 /// Interval between two comparisons.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Longest wait for an answer.
-const WITHIN: Duration = Duration::from_secs(5);
 /// Maximum number of nodes that are asked at once. The others follow one period later.
 const MAX_ASKED: usize = 32;
 /// Maximum number of nodes that the message of the alert names.
@@ -72,9 +69,8 @@ pub(super) async fn run(node: ReportingNode) {
     let mut written = stored.clone();
     *node.state.mesh_identity.lock() = stored;
     let asked = node.clone();
-    mesh.answer(SUBJECT, move |_| {
-        let answer = serde_json::to_vec(&*asked.state.mesh_identity.lock());
-        ready(answer.ok())
+    mesh.answer(&IDENTITY, move |_| {
+        ready(Some(asked.state.mesh_identity.lock().clone()))
     });
     mesh.joined().await;
     let mut ticks = node.interval(PERIOD);
@@ -82,7 +78,7 @@ pub(super) async fn run(node: ReportingNode) {
     let mut raised = Followed::new();
     loop {
         ticks.tick().await;
-        ask_members(&node, &mut epochs, &mut members).await;
+        ask_members(&node, mesh, &mut epochs, &mut members).await;
         let identity = {
             let mut identity = node.state.mesh_identity.lock();
             identity.update(node.id(), &members, node.uptime(), node.now());
@@ -105,6 +101,7 @@ pub(super) async fn run(node: ReportingNode) {
 /// to the epochs of the living members.
 async fn ask_members(
     node: &ReportingNode,
+    mesh: &Mesh,
     epochs: &mut BTreeMap<NodeId, Epoch>,
     known: &mut BTreeMap<NodeId, MeshIdentity>,
 ) {
@@ -119,22 +116,13 @@ async fn ask_members(
     // Nodes that were never asked come first: those of other meshes are asked again each time.
     due.sort_by_key(|node| known.contains_key(node));
     due.truncate(MAX_ASKED);
-    let mut asked = JoinSet::new();
-    for member in due {
-        let node = node.clone();
-        asked.spawn(async move { (ask(&node, &member).await, member) });
-    }
-    let answers = asked.join_all().await.into_iter();
-    known.extend(answers.filter_map(|(identity, member)| Some((member, identity?))));
-}
-
-/// Returns what another node knows about its mesh: nothing if it runs an earlier version. `None` without an answer.
-async fn ask(node: &ReportingNode, other: &NodeId) -> Option<MeshIdentity> {
-    let asked = node.mesh()?.ask(other, Lane::Urgent, SUBJECT, &[]);
-    match timeout(WITHIN, asked).await.ok()? {
-        Ok(answer) => serde_json::from_slice(&answer).ok(),
-        Err(NoAnswer::Refused) => Some(MeshIdentity::default()),
-        Err(NoAnswer::NotLinked | NoAnswer::Lost) => None,
+    for (member, answer) in mesh.ask_all(&IDENTITY, due, &Raw::default()).join_all().await {
+        match answer {
+            Ok(identity) => known.insert(member, identity),
+            // It runs an earlier version.
+            Err(NoAnswer::Refused) => known.insert(member, MeshIdentity::default()),
+            Err(NoAnswer::NotLinked | NoAnswer::Lost) => None,
+        };
     }
 }
 

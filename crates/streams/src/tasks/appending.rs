@@ -20,7 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::home::Home;
-use super::questions::{AWAY_WITHIN, AppendHead, Outcomes, Question, RETRY_AFTER, frame, outdated, unframe};
+use super::questions::{self, AWAY_WITHIN, AllowAges, AppendHead, Outcomes, RETRY_AFTER, outdated};
 use super::queue::{Answered, Request, Waiting};
 use super::refused::Refused;
 use super::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
@@ -36,6 +36,13 @@ const MAX_KEY_AGE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// The appends that wait to be passed on to the home of a stream, while some are on their way.
 #[derive(Debug, Default)]
 pub(super) struct Passing(BTreeMap<StreamId, VecDeque<Waiting>>);
+
+/// What is known of appends that their home has not answered.
+#[derive(Debug, Clone, Copy)]
+enum Unanswered {
+    NotSent,
+    MayHaveArrived,
+}
 
 impl Home {
     /// Checks the messages of an append against their event types, and gives them the numbers of their versions.
@@ -112,8 +119,7 @@ impl Home {
             return Err(outdated(&stream.home).into());
         }
         if !settings.additions.removes_expired {
-            let allowed: Result<Definition, Refused> =
-                self.ask_home(&stream.home, &Question::AllowAges(stream.id)).await?;
+            let allowed = self.ask_home(&stream.home, AllowAges(stream.id)).await?;
             self.learn([allowed.map_err(|refused| refused.of_stream(name, &stream.home))?]);
         }
         Ok(())
@@ -283,25 +289,24 @@ impl Home {
                         .send(outcome.map_err(|refused| refused.of_append(name, home)));
                 }
             }
-            Err(is_unknown) => {
+            Err(unanswered) => {
                 for waiting in appends {
-                    let _ = waiting.answer.send(Err(match is_unknown {
-                        true => AppendError::HomeLost { home: home.clone() },
-                        false => StreamError::HomeAway { home: home.clone() }.into(),
+                    let _ = waiting.answer.send(Err(match unanswered {
+                        Unanswered::MayHaveArrived => AppendError::HomeLost { home: home.clone() },
+                        Unanswered::NotSent => StreamError::HomeAway { home: home.clone() }.into(),
                     }));
                 }
             }
         }
     }
 
-    /// Returns the outcomes. While the home is away, tries again for some seconds; then returns whether the appends may
-    /// have arrived.
+    /// Returns the outcomes. While the home is away, tries again for some seconds.
     async fn send_appends(
         self: &Arc<Self>,
         stream: &Definition,
         appends: &[Waiting],
         messages: &[Envelope],
-    ) -> Result<Outcomes, bool> {
+    ) -> Result<Outcomes, Unanswered> {
         let (first_sent, mut may_have_arrived, mut lost_at) = (Instant::now(), false, None);
         loop {
             let heads = appends.iter().map(|waiting| {
@@ -320,13 +325,11 @@ impl Home {
                     max_age_ms: waiting.append.max_age.map(millis),
                 }
             });
-            let question = Question::Append(stream.id, heads.collect());
+            let question = questions::Append(stream.id, heads.collect());
             let home = self.home_of(stream.id).unwrap_or_else(|| stream.home.clone());
-            let answer = self.send(&home, &frame(&question, messages)).await;
-            let is_lost = matches!(answer, Err(NoAnswer::Lost));
-            match answer.ok().and_then(|answer| unframe::<Outcomes>(&answer)) {
-                Some((outcomes, _)) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
-                    // Then the home could not look whether it has them.
+            match self.ask_with(&home, question, messages).await {
+                Ok(outcomes) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
+                    // With these errors the home could not check for duplicates, so the outcome is unknown.
                     let is_closed = |outcome: &_| {
                         matches!(
                             outcome,
@@ -334,20 +337,23 @@ impl Home {
                         )
                     };
                     return match may_have_arrived && outcomes.iter().all(is_closed) {
-                        true => Err(true),
+                        true => Err(Unanswered::MayHaveArrived),
                         false => Ok(outcomes),
                     };
                 }
-                // Some of them were stored before the home has stopped.
-                Some((outcomes, _)) => {
+                // Some appends were stored before the home stopped.
+                Ok(outcomes) => {
                     may_have_arrived |= outcomes
                         .iter()
                         .any(|outcome| !matches!(outcome, Err(Refused::Stopping)));
                 }
-                None => may_have_arrived |= is_lost,
+                Err(err) => may_have_arrived |= err == NoAnswer::Lost,
             }
             if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN || self.is_stopping() {
-                return Err(may_have_arrived);
+                return Err(match may_have_arrived {
+                    true => Unanswered::MayHaveArrived,
+                    false => Unanswered::NotSent,
+                });
             }
             sleep(RETRY_AFTER).await;
         }

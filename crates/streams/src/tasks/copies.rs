@@ -8,7 +8,7 @@
 //! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ groups, see `bellwether_store::StreamCopy`
 //! ```
 //!
-//! A [survey](CopyQuestion::Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
+//! A [survey](Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
 //! a home that was replaced can change a copy.
 
 mod following;
@@ -24,47 +24,47 @@ use std::time::Duration;
 
 use super::GroupStates;
 use crate::rules::{Definition, LogOutline, Purge, StreamId};
-use bellwether_mesh::{Feature, Lane, Mesh, living};
+use bellwether_mesh::{Feature, Lane, Mesh, Raw, Subject, living};
 use bellwether_message::NodeId;
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 pub(super) use self::holding::Holdings;
 pub(super) use self::sending::Copying;
 use super::exchange::Progress;
 use super::home::Home;
-use super::questions::{frame, split_head};
+use super::questions::{Asks, frame, questions, split_head};
 
-/// Subject of the questions.
-const SUBJECT: &str = "stream_copy";
+/// A node that is linked but does not answer in time counts as away: its disk may hang.
+const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
 /// Groups are sent together up to this size in bytes, and one group more.
 const SENT_BYTES: usize = 2 * 1024 * 1024;
-/// A node that is linked but does not answer within this time counts as away: its disk may hang.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum CopyQuestion {
-    /// The home in this definition begins a session. Returns [`Surveyed`].
-    Survey(Definition),
-    /// Changes a copy in this session. Groups follow.
-    Update(StreamId, u64, Update),
-    /// Returns what the copy has beside its log, as an [`Update`].
-    State(StreamId, u64),
-    /// Returns the groups of the copy from a number on, and whether they are the last ones.
-    Fetch(StreamId, u64, u64),
-    /// Returns whether the node has a copy that has caught up. Changes nothing.
-    IsWhole(StreamId),
-    /// A node that is not listed has this log. The home returns the number up to which it is right, and whether the node
-    /// is to keep it.
-    Compare(StreamId, NodeId, LogOutline),
+questions! {
+    /// What a home asks its holders, and a node with a copy the home. Any answer can be a [`CopyError`] instead.
+    enum CopyQuestion {
+        [
+            /// The home in this definition begins a session.
+            Survey(Definition) -> Surveyed,
+            /// Changes a copy in this session. Batches follow. Answered with the last number of the copy.
+            Update(StreamId, u64, CopyUpdate) -> u64,
+            /// What the copy has beside its log, in this session.
+            State(StreamId, u64) -> CopyUpdate,
+            /// The batches of the copy in this session, from a number on. They follow the answer, which says whether they
+            /// are the last.
+            Fetch(StreamId, u64, u64) -> bool,
+            /// Whether the node has a copy that has caught up. Changes nothing.
+            IsWhole(StreamId) -> bool,
+            /// A node that is not listed has this log. Answered with the number up to which the log is right, and whether
+            /// the node is to keep it.
+            Compare(StreamId, NodeId, LogOutline) -> (u64, bool),
+        ]
+    }
 }
 
 /// What a holder has.
 #[derive(Debug, Serialize, Deserialize)]
-struct Surveyed {
+pub(crate) struct Surveyed {
     session: u64,
     log: LogOutline,
     /// Whether the copy has caught up since it was begun.
@@ -72,9 +72,9 @@ struct Surveyed {
 }
 
 /// Changes to a copy. Whatever is absent stays as it is.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Update {
+pub(crate) struct CopyUpdate {
     #[serde(skip_serializing_if = "Option::is_none")]
     definition: Option<Definition>,
     /// In the first update of a session: the log ends at this number, and `purges` replace all earlier ones.
@@ -123,20 +123,18 @@ impl From<io::Error> for CopyError {
 
 impl Home {
     /// Asks another node about a copy, once. Also returns the groups of the answer.
-    async fn ask_about_copy<T: DeserializeOwned>(
+    async fn ask_about_copy<Q: Asks<CopyQuestion>>(
         self: &Arc<Self>,
         node: &NodeId,
-        question: &CopyQuestion,
+        question: Q,
         groups: &[u8],
-    ) -> Result<(T, Bytes), CopyError> {
+    ) -> Result<(Q::Answer, Bytes), CopyError> {
         let mesh = self.surroundings().mesh.as_ref();
         let mesh = mesh.ok_or_else(|| CopyError::failed("this node is in no mesh"))?;
-        let mut question = frame(question, &[]);
-        question.extend_from_slice(groups);
-        let answer = timeout(ANSWER_WITHIN, mesh.ask(node, Lane::Urgent, SUBJECT, &question)).await;
-        let answer = answer.map_err(|_| CopyError::failed("the node does not answer"))?;
-        let answer = Bytes::from(answer.map_err(CopyError::failed)?);
-        let (head, groups) = split_head::<Result<T, CopyError>>(&answer)
+        let mut question = frame(&question.into(), &[]);
+        question.0.extend_from_slice(groups);
+        let answer = Bytes::from(mesh.ask(&COPY, node, &question).await.map_err(CopyError::failed)?.0);
+        let (head, groups) = split_head::<Result<Q::Answer, CopyError>>(&answer)
             .ok_or_else(|| CopyError::failed("the answer of the node is not understood"))?;
         if let Err(CopyError::Outdated(later)) = &head {
             self.learn([Definition::clone(later)]);
@@ -146,27 +144,27 @@ impl Home {
 
     /// Answers the questions of other nodes about copies.
     pub(super) fn answer_about_copies(self: &Arc<Self>, mesh: &Mesh) {
-        fn framed(answer: Result<impl Serialize, CopyError>) -> Vec<u8> {
+        fn reply<Q: Asks<CopyQuestion>>(answer: Result<Q::Answer, CopyError>) -> Raw {
             frame(&answer, &[])
         }
         let this = Arc::downgrade(self);
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&COPY, move |Raw(question)| {
             let (this, question) = (this.upgrade(), Bytes::from(question));
             async move {
                 let (this, (head, groups)) = (this?, split_head(&question)?);
                 let groups = question.slice_ref(groups);
                 Some(match head {
-                    CopyQuestion::Survey(stream) => framed(this.on_survey(stream).await),
-                    CopyQuestion::Update(id, session, update) => {
-                        framed(this.update_copy(id, session, update, groups).await)
+                    CopyQuestion::Survey(Survey(stream)) => reply::<Survey>(this.on_survey(stream).await),
+                    CopyQuestion::Update(Update(id, session, update)) => {
+                        reply::<Update>(this.update_copy(id, session, update, groups).await)
                     }
-                    CopyQuestion::State(id, session) => framed(this.state_of_copy(id, session).await),
-                    CopyQuestion::Fetch(id, session, from) => match this.read_copy(id, session, from).await {
-                        Ok((is_end, groups)) => [framed(Ok(is_end)), groups].concat(),
-                        Err(err) => framed(Err::<bool, _>(err)),
+                    CopyQuestion::State(State(id, session)) => reply::<State>(this.state_of_copy(id, session).await),
+                    CopyQuestion::Fetch(Fetch(id, session, from)) => match this.read_copy(id, session, from).await {
+                        Ok((is_end, groups)) => Raw([reply::<Fetch>(Ok(is_end)).0, groups].concat()),
+                        Err(err) => reply::<Fetch>(Err(err)),
                     },
-                    CopyQuestion::IsWhole(id) => framed(this.has_whole_copy(id).await),
-                    CopyQuestion::Compare(id, node, log) => framed(this.on_compare(id, &node, &log)),
+                    CopyQuestion::IsWhole(IsWhole(id)) => reply::<IsWhole>(this.has_whole_copy(id).await),
+                    CopyQuestion::Compare(Compare(id, node, log)) => reply::<Compare>(this.on_compare(id, &node, &log)),
                 })
             }
         });

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::home::Home;
-use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER, frame, unframe};
+use super::questions::{AWAY_WITHIN, Changes, News, RETRY_AFTER};
 use super::stream::Stored;
 
 /// Longest wait for news at the home, so that a reader that has gone is noticed.
@@ -23,9 +23,6 @@ pub(super) struct Followed {
     /// By home, with what is known of each stream.
     homes: BTreeMap<NodeId, BTreeMap<StreamId, watch::Sender<Stored>>>,
 }
-
-/// What a home answers: a stream, its last message, and whether it is deleted or has moved.
-type News = Vec<(StreamId, u64, bool)>;
 
 impl Home {
     /// How far a stream of another node is, from now on. At first nothing is known.
@@ -55,17 +52,16 @@ impl Home {
             let Some(known) = self.still_followed(&home) else {
                 return;
             };
-            let question = frame(&Question::News(known), &[]);
             let answer = tokio::select! {
-                answer = self.send(&home, &question) => answer,
+                answer = self.ask_with(&home, News(known), &[]) => answer,
                 () = more => continue,
             };
-            match answer.ok().and_then(|answer| unframe::<News>(&answer)) {
-                Some((news, _)) => {
+            match answer {
+                Ok(news) => {
                     lost_at = None;
                     self.on_news(&home, &news);
                 }
-                None => {
+                Err(_) => {
                     if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN {
                         self.on_away(&home);
                     }
@@ -93,7 +89,7 @@ impl Home {
         Some(known.collect())
     }
 
-    fn on_news(&self, home: &NodeId, news: &News) {
+    fn on_news(&self, home: &NodeId, news: &Changes) {
         let mut followed = self.followed.lock();
         let Some(of_home) = followed.homes.get_mut(home) else {
             return;
@@ -120,7 +116,7 @@ impl Home {
     }
 
     /// Answers a node whose readers know these streams up to these messages.
-    pub(super) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> News {
+    pub(super) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> Changes {
         let mut stored = self.surroundings().stored.subscribe();
         let last_known: BTreeMap<StreamId, u64> = known.into_iter().collect();
         let news = async {
@@ -135,7 +131,7 @@ impl Home {
         timeout(WAIT, news).await.unwrap_or_default()
     }
 
-    fn news_since(&self, known: &BTreeMap<StreamId, u64>) -> News {
+    fn news_since(&self, known: &BTreeMap<StreamId, u64>) -> Changes {
         let present = known.iter().map(|(id, last)| {
             let stored = self.opened(*id).map(|stream| *stream.stored.borrow());
             // A stream that is not open yet has news once it is. A home that stops is away, and its streams go on.

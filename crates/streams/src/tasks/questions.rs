@@ -12,23 +12,20 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{
-    Appended, Definition, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings,
-};
-use bellwether_mesh::{Feature, Lane, Mesh, NoAnswer};
+use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
+use bellwether_mesh::{Feature, Lane, Mesh, NoAnswer, Raw, Subject};
 use bellwether_message::{
-    BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader,
+    BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader, Topic,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::home::Home;
 use super::refused::Refused;
 use super::{Page, ReadStream, SetOutcome, StreamError, StreamFigures, StreamMessage};
 
-/// Subject of the questions.
-const SUBJECT: &str = "stream";
+const STREAM: Subject<Raw, Raw> = Subject::new("stream", Lane::Urgent);
 /// How long a request waits for a home that is away. A restart takes about a second.
 pub(super) const AWAY_WITHIN: Duration = Duration::from_secs(3);
 /// Pause before a request is sent again.
@@ -36,62 +33,121 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a node asks the home of a stream.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Question {
-    /// Whether a node may create a stream of this name. Returns the home, if another one has it or is about to.
-    Reserve(StreamName, StreamId, NodeId),
-    /// Returns the definition of a stream, if the node knows one with this name.
-    Find(StreamName),
-    /// Creates a stream or, if the last field is true, only changes one. Returns a [`SetAnswer`].
-    Set(StreamName, Wanted, bool),
-    /// Returns the definition of the deleted stream, if it was there.
-    Delete(StreamId),
-    /// Returns a list with the figures of all streams of the node.
-    Figures,
-    /// Returns the number of messages that were removed.
-    Purge(StreamId, Purge),
-    /// Returns a list with the outcome of each append. Their messages follow, in the same order.
-    Append(StreamId, Vec<AppendHead>),
-    /// Returns a [`PageHead`], with the messages of the page.
-    Read(StreamId, ReadStream),
-    /// Returns the topics that match a pattern, each with its number of messages.
-    Topics(StreamId, Option<Pattern>),
-    /// Waits until a published message is in the stream. Returns false if that takes too long.
-    Captured(StreamId, MessageId),
-    /// Waits until one of these streams has another last message than known. Returns a list of those that have.
-    News(Vec<(StreamId, u64)>),
-    /// Returns the definition of a stream, also of a deleted one, if the node knows it.
-    Known(StreamId),
-    /// Creates a stream at this node, unless there is one. Answered like [`Set`](Self::Set).
-    Create(StreamName, Wanted),
-    /// Hands a stream over to another node. Returns its definition then.
-    HandOver(StreamId, NodeId),
-    /// Makes the node that is asked the home, in place of a lost one. Returns the definition then.
-    TakeOver(StreamId),
-    /// Returns the figures of one stream, once it is open.
-    FiguresOf(StreamId),
-    /// Has a bucket end its values at their own ages from now on. Returns its definition then.
-    AllowAges(StreamId),
-    /// Returns whether the node is or was the home of a stream with this name.
-    WasHome(StreamName),
-    /// Returns a list of the deleted streams with this name, each with its last number if that is known.
-    Deleted(StreamName),
+/// A question that is sent as a variant of the enum `Any`.
+pub(crate) trait Asks<Any>: Into<Any> {
+    /// The head of its answer.
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
 }
+
+/// Declares an enum of questions, and for each variant a struct of the same name that [knows its answer](Asks). The
+/// variants in brackets have fields.
+macro_rules! questions {
+    (
+        $(#[$doc:meta])* enum $any:ident {
+            $($(#[$unit_doc:meta])* $unit:ident -> $unit_answer:ty;)?
+            [$($(#[$name_doc:meta])* $name:ident($($field:ty),+) -> $answer:ty,)+]
+        }
+    ) => {
+        $(#[$doc])*
+        #[derive(Debug, serde::Serialize, serde::Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub(crate) enum $any {
+            $($unit,)?
+            $($name($name),)+
+        }
+        $(
+            $(#[$unit_doc])*
+            pub(crate) struct $unit;
+            impl From<$unit> for $any {
+                fn from(_: $unit) -> Self {
+                    Self::$unit
+                }
+            }
+            impl crate::tasks::questions::Asks<$any> for $unit {
+                type Answer = $unit_answer;
+            }
+        )?
+        $(
+            $(#[$name_doc])*
+            #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+            pub(crate) struct $name($(pub(crate) $field),+);
+            impl From<$name> for $any {
+                fn from(question: $name) -> Self {
+                    Self::$name(question)
+                }
+            }
+            impl crate::tasks::questions::Asks<$any> for $name {
+                type Answer = $answer;
+            }
+        )+
+    };
+}
+pub(super) use questions;
+
+/// What a home answers if it can refuse the request.
+pub(crate) type OrRefused<T> = Result<T, Refused>;
+
+questions! {
+    /// What a node asks the home of a stream, or any node about its definitions.
+    enum Question {
+        /// What each stream of the node has.
+        Figures -> Vec<(StreamId, OrRefused<StreamFigures>)>;
+        [
+            /// Reserves a name for a new stream at a home. Answered with another home that has the name or a reservation.
+            Reserve(StreamName, StreamId, NodeId) -> Option<NodeId>,
+            /// The stream with this name.
+            Find(StreamName) -> Option<Definition>,
+            /// Creates a stream or, if the last field is true, only changes one.
+            Set(StreamName, Wanted, bool) -> OrRefused<SetAnswer>,
+            /// Answered with the definition of the deleted stream, if it was there.
+            Delete(StreamId) -> OrRefused<Option<Definition>>,
+            /// Answered with the number of messages that were removed.
+            Purge(StreamId, rules::Purge) -> OrRefused<u64>,
+            /// The messages of the appends follow, in the same order.
+            Append(StreamId, Vec<AppendHead>) -> Outcomes,
+            /// The messages of the page follow the answer.
+            Read(StreamId, ReadStream) -> OrRefused<PageHead>,
+            /// The topics that match a pattern, each with its number of messages.
+            Topics(StreamId, Option<Pattern>) -> OrRefused<Vec<(Topic, u64)>>,
+            /// Waits until a published message is in the stream. Answered with false if that takes too long.
+            Captured(StreamId, MessageId) -> bool,
+            /// Waits until one of these streams has another last message than the number beside it.
+            News(Vec<(StreamId, u64)>) -> Changes,
+            /// The stream with this id, also if it is deleted.
+            Known(StreamId) -> Option<Definition>,
+            /// Creates a stream at the node that is asked, unless the stream exists.
+            Create(StreamName, Wanted) -> OrRefused<SetAnswer>,
+            /// Hands a stream over to another node.
+            HandOver(StreamId, NodeId) -> OrRefused<Definition>,
+            /// Makes the node that is asked the home, in place of a lost home.
+            TakeOver(StreamId) -> OrRefused<Definition>,
+            /// What a stream has, once it is open.
+            FiguresOf(StreamId) -> OrRefused<StreamFigures>,
+            /// Has a bucket end its values at their own ages from now on.
+            AllowAges(StreamId) -> OrRefused<Definition>,
+            /// Whether the node is or was the home of a stream with this name.
+            WasHome(StreamName) -> bool,
+            /// The deleted streams with this name, each with its last number if that is known.
+            Deleted(StreamName) -> Vec<(StreamId, Option<u64>)>,
+        ]
+    }
+}
+
+/// Streams that have changed: each with its last number, and whether it is deleted or has moved.
+pub(crate) type Changes = Vec<(StreamId, u64, bool)>;
 
 impl Question {
     /// The stream whose home is asked, wherever that is.
     fn stream(&self) -> Option<StreamId> {
         match self {
-            Self::Delete(id)
-            | Self::Purge(id, _)
-            | Self::Read(id, _)
-            | Self::Topics(id, _)
-            | Self::Captured(id, _)
-            | Self::HandOver(id, _)
-            | Self::AllowAges(id)
-            | Self::FiguresOf(id) => Some(*id),
+            Self::Delete(Delete(id))
+            | Self::Purge(Purge(id, _))
+            | Self::Read(Read(id, _))
+            | Self::Topics(Topics(id, _))
+            | Self::Captured(Captured(id, _))
+            | Self::HandOver(HandOver(id, _))
+            | Self::AllowAges(AllowAges(id))
+            | Self::FiguresOf(FiguresOf(id)) => Some(*id),
             _ => None,
         }
     }
@@ -99,7 +155,7 @@ impl Question {
 
 /// The settings that a stream is to have.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     #[serde(flatten)]
     pub(super) settings: StreamSettings,
     /// Earlier releases neither send nor read it.
@@ -110,15 +166,15 @@ pub(super) struct Wanted {
 /// Whether a stream is new, its definition, and its settings before. Earlier releases neither send nor accept the third
 /// field, so it is only for a node that has sent [`Wanted::keeps`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SetAnswer(
+pub(crate) struct SetAnswer(
     pub(super) bool,
     pub(super) Option<Definition>,
     #[serde(default, skip_serializing_if = "Option::is_none")] pub(super) Option<StreamSettings>,
 );
 
 /// An append without its messages.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct AppendHead {
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct AppendHead {
     /// The condition of each message.
     pub(super) expect: Vec<Expect>,
     pub(super) key: Option<String>,
@@ -137,7 +193,7 @@ pub(super) struct AppendHead {
 
 /// A page without its messages.
 #[derive(Debug, Serialize, Deserialize)]
-struct PageHead {
+pub(crate) struct PageHead {
     through: u64,
     is_end: bool,
     pending: u64,
@@ -152,26 +208,32 @@ struct PageHead {
 impl Home {
     /// Asks the home of a stream, which may be this node. While it is away, waits for its return, or for another home. The
     /// question may arrive twice.
-    pub(super) async fn ask_home<T: DeserializeOwned>(
+    pub(super) async fn ask_home<Q: Asks<Question>>(
         self: &Arc<Self>,
         home: &NodeId,
-        question: &Question,
-    ) -> Result<T, StreamError> {
+        question: Q,
+    ) -> Result<Q::Answer, StreamError> {
         Ok(self.ask_with_messages(home, question).await?.0)
     }
 
     /// Asks the home of a stream, and also returns the messages of the answer.
-    async fn ask_with_messages<T: DeserializeOwned>(
+    async fn ask_with_messages<Q: Asks<Question>>(
         self: &Arc<Self>,
         home: &NodeId,
-        question: &Question,
-    ) -> Result<(T, Vec<Envelope>), StreamError> {
-        let (framed, mut lost_at) = (frame(question, &[]), None);
+        question: Q,
+    ) -> Result<(Q::Answer, Vec<Envelope>), StreamError> {
+        let (answer, home) = self.send_to_home(home, question.into()).await?;
+        unframe(&answer.0).ok_or_else(|| outdated(&home))
+    }
+
+    /// Also returns the node that has answered.
+    async fn send_to_home(self: &Arc<Self>, home: &NodeId, question: Question) -> Result<(Raw, NodeId), StreamError> {
+        let (framed, mut lost_at) = (frame(&question, &[]), None);
         loop {
             let present = question.stream().and_then(|id| self.home_of(id));
             let home = present.as_ref().unwrap_or(home);
             match self.send(home, &framed).await {
-                Ok(answer) => return unframe(&answer).ok_or_else(|| outdated(home)),
+                Ok(answer) => return Ok((answer, home.clone())),
                 Err(_) if self.is_stopping() => return Err(StreamError::Stopping),
                 // A node refuses questions until its streams are there, and while one moves.
                 Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
@@ -188,30 +250,39 @@ impl Home {
     }
 
     /// Asks another node for something that it knows, without a second attempt.
-    pub(super) async fn ask_once<T: DeserializeOwned>(
+    pub(super) async fn ask_once<Q: Asks<Question>>(&self, node: &NodeId, question: Q) -> Result<Q::Answer, NoAnswer> {
+        let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
+        let answer = mesh
+            .ask(&STREAM.within(LOOK_UP_WITHIN), node, &frame(&question.into(), &[]))
+            .await?;
+        Ok(unframe(&answer.0).ok_or(NoAnswer::Refused)?.0)
+    }
+
+    /// Sends a question with its messages once, and waits as long as the link is up.
+    pub(super) async fn ask_with<Q: Asks<Question>>(
         self: &Arc<Self>,
         node: &NodeId,
-        question: &Question,
-    ) -> Result<T, NoAnswer> {
-        let answer = timeout(LOOK_UP_WITHIN, self.send(node, &frame(question, &[]))).await;
-        let answer = answer.unwrap_or(Err(NoAnswer::Lost))?;
-        Ok(unframe(&answer).ok_or(NoAnswer::Refused)?.0)
+        question: Q,
+        messages: &[Envelope],
+    ) -> Result<Q::Answer, NoAnswer> {
+        let answer = self.send(node, &frame(&question.into(), messages)).await?;
+        Ok(unframe(&answer.0).ok_or(NoAnswer::Refused)?.0)
     }
 
     /// Sends a question once, and waits as long as the link is up.
     ///
     /// Boxed, because an answer may have to ask, too.
-    pub(super) fn send<'a>(
+    fn send<'a>(
         self: &'a Arc<Self>,
         node: &'a NodeId,
-        question: &'a [u8],
-    ) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, NoAnswer>> + Send + 'a>> {
+        question: &'a Raw,
+    ) -> Pin<Box<dyn Future<Output = Result<Raw, NoAnswer>> + Send + 'a>> {
         Box::pin(async move {
             if node == self.own() {
                 return self.answer(question).await.ok_or(NoAnswer::Refused);
             }
             let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
-            mesh.ask(node, Lane::Urgent, SUBJECT, question).await
+            mesh.ask(&STREAM, node, question).await
         })
     }
 
@@ -227,10 +298,7 @@ impl Home {
             let name = name.clone();
             return Err(StreamError::OtherLineage { name, agreed: 0 });
         }
-        let question = Question::Read(id, read.clone());
-        let (head, messages) = self
-            .ask_with_messages::<Result<PageHead, Refused>>(home, &question)
-            .await?;
+        let (head, messages) = self.ask_with_messages(home, Read(id, read.clone())).await?;
         let PageHead {
             through,
             is_end,
@@ -253,52 +321,54 @@ impl Home {
     /// Answers the questions of other nodes.
     pub(super) fn answer_nodes(self: &Arc<Self>, mesh: &Mesh) {
         let this = Arc::downgrade(self);
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&STREAM, move |question| {
             let this = this.upgrade();
             async move { this?.answer(&question).await }
         });
     }
 
     /// `None` refuses the question: the other node asks again, perhaps elsewhere.
-    async fn answer(self: &Arc<Self>, question: &[u8]) -> Option<Vec<u8>> {
-        let (question, messages) = unframe::<Question>(question)?;
+    async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
+        let (question, messages) = unframe::<Question>(&question.0)?;
         let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
             let before = set.before.filter(|_| keeps.is_some());
             SetAnswer(set.is_new, self.known(name).ok().flatten(), before)
         };
         match question {
-            Question::Reserve(name, id, home) => Some(frame(&self.on_reserve(&name, id, home), &[])),
-            Question::Find(name) => Some(frame(&self.known(&name).ok().flatten(), &[])),
-            Question::Known(id) => Some(frame(&self.by_id(id), &[])),
-            Question::Set(name, wanted, is_known) => {
+            Question::Reserve(Reserve(name, id, home)) => reply::<Reserve>(self.on_reserve(&name, id, home)),
+            Question::Find(Find(name)) => reply::<Find>(self.known(&name).ok().flatten()),
+            Question::Known(Known(id)) => reply::<Known>(self.by_id(id)),
+            Question::Set(Set(name, wanted, is_known)) => {
                 let (keeps, is_there) = (wanted.keeps, !is_known || matches!(self.known(&name), Ok(Some(_))));
                 let set = match is_there {
                     true => self.set_here(&name, None, wanted).await.map_err(Refused::from),
                     false => Err(Refused::Unknown),
                 };
-                Some(frame(&set.map(|set| answer_to_set(&name, keeps, set)), &[]))
+                reply::<Set>(set.map(|set| answer_to_set(&name, keeps, set)))
             }
-            Question::Create(name, wanted) => {
+            Question::Create(Create(name, wanted)) => {
                 let keeps = wanted.keeps;
                 let set = self.set(&name, wanted, true).await;
-                outcome(set.map(|set| answer_to_set(&name, keeps, set)), &[])
+                outcome::<Create, _>(set.map(|set| answer_to_set(&name, keeps, set)), &[])
             }
-            Question::AllowAges(id) => outcome(self.allow_ages(id).await, &[]),
-            Question::WasHome(name) => {
+            Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.allow_ages(id).await, &[]),
+            Question::WasHome(WasHome(name)) => {
                 let was_home = self.with_table(|table| table.definitions.was_home(self.own(), &name));
-                Some(frame(&was_home, &[]))
+                reply::<WasHome>(was_home)
             }
-            Question::Deleted(name) => Some(frame(&self.with_table(|table| table.definitions.deleted(&name)), &[])),
-            Question::Delete(id) => {
+            Question::Deleted(Deleted(name)) => {
+                reply::<Deleted>(self.with_table(|table| table.definitions.deleted(&name)))
+            }
+            Question::Delete(Delete(id)) => {
                 let deleted = self.delete_here(id, false).await;
-                outcome(deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
+                outcome::<Delete, _>(deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
             }
-            Question::Figures => Some(frame(&self.figures_here().await, &[])),
-            Question::Purge(id, purge) => {
-                outcome(async { self.purge(&self.open_own(id).await?, purge).await }.await, &[])
+            Question::Figures => reply::<Figures>(self.figures_here().await),
+            Question::Purge(Purge(id, purge)) => {
+                outcome::<Purge, _>(async { self.purge(&self.open_own(id).await?, purge).await }.await, &[])
             }
-            Question::Append(id, appends) => Some(frame(&self.append_for_node(id, appends, messages).await, &[])),
-            Question::Read(id, read) => {
+            Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
+            Question::Read(Read(id, read)) => {
                 let (page, mut messages) = (async { self.open_own(id).await?.page(&read).await }.await, Vec::new());
                 let head = page.map(|page| {
                     messages.extend(page.messages.into_iter().map(|message| message.envelope));
@@ -311,20 +381,22 @@ impl Home {
                         removed: page.removed,
                     }
                 });
-                outcome(head, &messages)
+                outcome::<Read, _>(head, &messages)
             }
-            Question::Topics(id, pattern) => {
-                outcome(async { self.open_own(id).await?.topics_of(pattern).await }.await, &[])
+            Question::Topics(Topics(id, pattern)) => {
+                outcome::<Topics, _>(async { self.open_own(id).await?.topics_of(pattern).await }.await, &[])
             }
-            Question::Captured(id, message) => match self.open_own(id).await {
-                Ok(stream) => Some(frame(&stream.exchange.captured(&message).await, &[])),
+            Question::Captured(Captured(id, message)) => match self.open_own(id).await {
+                Ok(stream) => reply::<Captured>(stream.exchange.captured(&message).await),
                 Err(StreamError::HomeAway { .. }) => None,
-                Err(_) => Some(frame(&false, &[])),
+                Err(_) => reply::<Captured>(false),
             },
-            Question::News(known) => Some(frame(&self.wait_for_news(known).await, &[])),
-            Question::HandOver(id, to) => outcome(self.hand_over(id, to).await, &[]),
-            Question::TakeOver(id) => outcome(self.take_over(id).await, &[]),
-            Question::FiguresOf(id) => outcome(self.open_own(id).await.map(|stream| stream.figures()), &[]),
+            Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
+            Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.hand_over(id, to).await, &[]),
+            Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.take_over(id).await, &[]),
+            Question::FiguresOf(FiguresOf(id)) => {
+                outcome::<FiguresOf, _>(self.open_own(id).await.map(|stream| stream.figures()), &[])
+            }
         }
     }
 
@@ -340,8 +412,16 @@ impl Home {
     }
 }
 
+fn reply<Q: Asks<Question>>(answer: Q::Answer) -> Option<Raw> {
+    Some(frame(&answer, &[]))
+}
+
 /// The answer with an outcome; `None` if this node is not the home of the stream at present.
-fn outcome(outcome: Result<impl Serialize, impl Into<Refused>>, messages: &[Envelope]) -> Option<Vec<u8>> {
+fn outcome<Q, T>(outcome: Result<T, impl Into<Refused>>, messages: &[Envelope]) -> Option<Raw>
+where
+    Q: Asks<Question, Answer = OrRefused<T>>,
+    T: Serialize,
+{
     match outcome.map_err(Into::into) {
         Err(Refused::Stopping) => None,
         outcome => Some(frame(&outcome, messages)),
@@ -356,7 +436,7 @@ pub(super) fn outdated(home: &NodeId) -> StreamError {
 }
 
 /// A question or an answer.
-pub(super) fn frame(head: &impl Serialize, messages: &[Envelope]) -> Vec<u8> {
+pub(super) fn frame(head: &impl Serialize, messages: &[Envelope]) -> Raw {
     // Heads are made of texts and numbers, which can always be encoded.
     let head = serde_json::to_vec(head).unwrap_or_default();
     let bytes: usize = messages.iter().map(|message| message.body().len() + 64).sum();
@@ -382,7 +462,7 @@ pub(super) fn frame(head: &impl Serialize, messages: &[Envelope]) -> Vec<u8> {
         framed.extend_from_slice(&(message.body().len() as u32).to_le_bytes());
         framed.extend_from_slice(message.body());
     }
-    framed
+    Raw(framed)
 }
 
 /// The head of a question or an answer, and what follows it; `None` if it is malformed.
@@ -430,7 +510,7 @@ fn take((length, rest): (impl Into<u32>, &[u8])) -> Option<(&[u8], &[u8])> {
 }
 
 /// The outcomes of appends, for their senders.
-pub(super) type Outcomes = Vec<Result<Appended, Refused>>;
+pub(crate) type Outcomes = Vec<Result<Appended, Refused>>;
 
 #[cfg(test)]
 mod tests {
@@ -451,6 +531,20 @@ mod tests {
     }
 
     #[test]
+    fn questions_have_the_form_that_earlier_releases_read() {
+        let (id, node) = (StreamId(7), NodeId::new("b").unwrap());
+        let questions: [(Question, _); 4] = [
+            (Figures.into(), r#""figures""#),
+            (FiguresOf(id).into(), r#"{"figures_of":"0000000000000007"}"#),
+            (HandOver(id, node).into(), r#"{"hand_over":["0000000000000007","b"]}"#),
+            (News(vec![(id, 3)]).into(), r#"{"news":[["0000000000000007",3]]}"#),
+        ];
+        for (question, text) in questions {
+            assert_eq!(serde_json::to_string(&question).unwrap(), text);
+        }
+    }
+
+    #[test]
     fn messages_of_several_sources_arrive_with_the_head() {
         let seal = |node: &str, seq, size| {
             let node = NodeId::new(node).unwrap();
@@ -466,7 +560,7 @@ mod tests {
             seal("b", 2, 30_000),
             seal("b", 3, 1),
         ];
-        let framed = frame(&"head", &sent);
+        let Raw(framed) = frame(&"head", &sent);
         let (head, received) = unframe::<String>(&framed).unwrap();
         assert_eq!(head, "head");
         let ids = |messages: &[Envelope]| -> Vec<String> {

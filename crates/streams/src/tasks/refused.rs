@@ -13,7 +13,7 @@ use super::{AppendError, MoveError, PurgeError, SetStreamError, StreamError, Too
 /// Why the home of a stream refuses a request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Refused {
+pub(crate) enum Refused {
     Unknown,
     /// The node stops, or is not the home at present.
     Stopping,

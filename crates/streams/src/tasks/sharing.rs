@@ -8,13 +8,13 @@ use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
 use bellwether_mesh::{Feature, Mesh, living, on_disk};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Digest, NodeId, Source};
-use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::home::{Home, new_id};
-use super::questions::{AWAY_WITHIN, Question, RETRY_AFTER, SetAnswer, Wanted};
-use super::refused::Refused;
+use super::questions::{
+    AWAY_WITHIN, Asks, Deleted, Find, Known, OrRefused, Question, RETRY_AFTER, Reserve, Set, SetAnswer, Wanted, WasHome,
+};
 use super::{SetOutcome, SetStreamError, StreamError};
 
 /// Name of the list of definitions.
@@ -158,7 +158,7 @@ impl Home {
             let set = match home == *self.own() {
                 true => self.set_here(name, None, wanted.clone()).await,
                 false => {
-                    let question = |wanted| Question::Set(name.clone(), wanted, is_known);
+                    let question = |wanted| Set(name.clone(), wanted, is_known);
                     self.set_at(&home, name, wanted.clone(), question).await
                 }
             };
@@ -182,7 +182,7 @@ impl Home {
             return;
         }
         // A node that has joined after the deletion may not know of it.
-        let asked = self.ask_others::<Vec<_>>(|| Question::Deleted(name.clone()));
+        let asked = self.ask_others(Deleted(name.clone()));
         let others = asked.join_all().await.into_iter().flatten().flatten();
         let own = self.with_table(|table| table.definitions.deleted(name));
         let now = self.surroundings().broker.timestamp();
@@ -190,12 +190,12 @@ impl Home {
     }
 
     /// Has another node create or change a stream.
-    pub(super) async fn set_at(
+    pub(super) async fn set_at<Q: Asks<Question, Answer = OrRefused<SetAnswer>>>(
         self: &Arc<Self>,
         node: &NodeId,
         name: &StreamName,
         mut wanted: Wanted,
-        question: impl FnOnce(Wanted) -> Question,
+        question: impl FnOnce(Wanted) -> Q,
     ) -> Result<SetOutcome, SetStreamError> {
         // A home of an earlier release takes the settings as they come, and does not say what they were.
         let known = self.get(name).map(|known| known.settings);
@@ -203,7 +203,7 @@ impl Home {
             keeps.apply(&mut wanted.settings, known);
         }
         let sent = wanted.settings.clone();
-        let set: Result<SetAnswer, Refused> = self.ask_home(node, &question(wanted)).await?;
+        let set = self.ask_home(node, question(wanted)).await?;
         let SetAnswer(is_new, definition, before) = set.map_err(|refused| refused.of_set(name, node))?;
         let settings = definition.as_ref().and_then(|stream| stream.settings.clone());
         self.learn(definition);
@@ -219,22 +219,21 @@ impl Home {
         if self.with_table(|table| table.definitions.was_home(node, name)) {
             return true;
         }
+        if node == self.own() {
+            return false;
+        }
         // After a partition, its messages may arrive before its definitions.
         if self.lacks(node, Feature::KeyAges) {
-            let found = self
-                .ask_once::<Option<Definition>>(node, &Question::Find(name.clone()))
-                .await;
+            let found = self.ask_once(node, Find(name.clone())).await;
             return found.is_ok_and(|found| found.is_some_and(|found| found.home == *node));
         }
-        self.ask_once(node, &Question::WasHome(name.clone()))
-            .await
-            .unwrap_or(true)
+        self.ask_once(node, WasHome(name.clone())).await.unwrap_or(true)
     }
 
     /// The latest definition of a stream that any member knows.
     pub(super) async fn latest(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
         self.joined(JOINED_WITHIN).await;
-        let mut asked = self.ask_others::<Option<Definition>>(|| Question::Known(id));
+        let mut asked = self.ask_others(Known(id));
         while let Some(answer) = asked.join_next().await {
             self.learn(answer.ok().flatten().flatten());
         }
@@ -242,15 +241,15 @@ impl Home {
     }
 
     /// Asks all other members. `None` stands for one that does not answer.
-    fn ask_others<T: DeserializeOwned + Send + 'static>(
+    fn ask_others<Q: Asks<Question> + Clone + Send + 'static>(
         self: &Arc<Self>,
-        question: impl Fn() -> Question,
-    ) -> JoinSet<Option<T>> {
+        question: Q,
+    ) -> JoinSet<Option<Q::Answer>> {
         let members = living(self.surroundings().members()).into_iter();
         let mut asked = JoinSet::new();
         for (node, _) in members.filter(|(node, _)| node != self.own()) {
-            let (this, question) = (self.clone(), question());
-            asked.spawn(async move { this.ask_once(&node, &question).await.ok() });
+            let (this, question) = (self.clone(), question.clone());
+            asked.spawn(async move { this.ask_once(&node, question).await.ok() });
         }
         asked
     }
@@ -302,7 +301,7 @@ impl Home {
         if let Some(known) = self.known(name)? {
             return Ok(Some(known));
         }
-        let mut asked = self.ask_others::<Option<Definition>>(|| Question::Find(name.clone()));
+        let mut asked = self.ask_others(Find(name.clone()));
         while let Some(answer) = asked.join_next().await {
             if let Ok(Some(Some(found))) = answer {
                 self.learn([found.clone()]);
@@ -320,9 +319,9 @@ impl Home {
             if node == *self.own() {
                 return self.on_reserve(name, id, node);
             }
-            let question = Question::Reserve(name.clone(), id, self.own().clone());
+            let question = Reserve(name.clone(), id, self.own().clone());
             // A node that does not answer, or is of an earlier release, is left out by the others, too.
-            if let Ok(taken) = self.ask_once(&node, &question).await {
+            if let Ok(taken) = self.ask_once(&node, question).await {
                 return taken;
             }
         }

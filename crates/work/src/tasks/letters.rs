@@ -5,12 +5,10 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer};
+use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer, Raw, Subject};
 use bellwether_message::Envelope;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, Journal};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::LOG_TARGET;
 use super::groups::Groups;
@@ -20,11 +18,9 @@ use crate::rules::packed::{pack, unpack};
 
 /// Name of the journal.
 const NAME: &str = "dead";
-/// Subject of the questions: the name of a group and a number, as JSON. The answer has up to that many of its newest
-/// letters, [packed](pack).
-const SUBJECT: &str = "dead_letters";
-/// Longest wait for a node.
-const WITHIN: Duration = Duration::from_secs(5);
+/// Asks for up to a number of the newest letters of a work group. They are answered [packed](pack).
+const LETTERS: Subject<(GroupName, usize), Raw> =
+    Subject::new("dead_letters", Lane::Bulk).within(Duration::from_secs(5));
 
 /// The dead letters of a node, with their journal.
 #[derive(Debug)]
@@ -105,13 +101,12 @@ impl Groups {
     /// Answers the questions of other nodes.
     pub(super) fn answer_about_letters(&self, mesh: &Mesh) {
         let this = Arc::downgrade(&self.0);
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&LETTERS, move |(name, last)| {
             let this = this.upgrade().map(Self);
             async move {
-                let (name, last): (GroupName, usize) = serde_json::from_slice(&question).ok()?;
                 let mut answer = Vec::new();
                 pack(&this?.own_letters(&name, last), &mut answer);
-                Some(answer)
+                Some(Raw(answer))
             }
         });
     }
@@ -130,22 +125,17 @@ impl Groups {
         let Some(origins) = self.origins() else {
             return (letters, is_complete);
         };
-        let question = serde_json::to_vec(&(name, last)).unwrap_or_default();
-        let mut asking = JoinSet::new();
-        for member in origins.mesh.members() {
-            if !matches!(member.state, MemberState::Own | MemberState::Down) {
-                let (mesh, question) = (origins.mesh.clone(), question.clone());
-                asking.spawn(
-                    async move { timeout(WITHIN, mesh.ask(&member.node, Lane::Bulk, SUBJECT, &question)).await },
-                );
-            }
-        }
-        for answer in asking.join_all().await {
+        let members = origins.mesh.members().into_iter();
+        let others = members.filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down));
+        let asked = origins
+            .mesh
+            .ask_all(&LETTERS, others.map(|member| member.node), &(name.clone(), last));
+        for (_, answer) in asked.join_all().await {
             let theirs = match answer {
-                Ok(Ok(answer)) => unpack(&answer),
+                Ok(Raw(packed)) => unpack(&packed),
                 // Earlier versions keep none.
-                Ok(Err(NoAnswer::Refused)) => Some(Vec::new()),
-                _ => None,
+                Err(NoAnswer::Refused) => Some(Vec::new()),
+                Err(_) => None,
             };
             is_complete &= theirs.is_some();
             letters.extend(theirs.into_iter().flatten());

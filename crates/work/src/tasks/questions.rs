@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, MemberState, Mesh};
+use bellwether_mesh::{Lane, MemberState, Mesh, Subject};
 use bellwether_message::NodeId;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::LOG_TARGET;
 use super::group::Group;
@@ -14,11 +14,11 @@ use crate::rules::definitions::Definition;
 use crate::rules::dispatcher::{MessageOutcome, Withdrawn};
 use crate::rules::{GroupError, GroupFigures, GroupName, OutcomeError};
 
-/// Subject of the questions: the definition of a group, as JSON. So a group that was created just now is known at the
-/// home, too. The answer has the figures of the group there.
-const SUBJECT: &str = "stream_group";
-/// Subject of the questions for an outcome: the definition and two numbers, as JSON. The answer is a [`MessageOutcome`].
-const OUTCOME: &str = "group_outcome";
+/// Asks for the figures of a work group at the home. With the definition, the home also knows a group that is new.
+const FIGURES: Subject<Definition, GroupFigures> = Subject::new("stream_group", Lane::Urgent);
+/// Asks for the outcome of the messages from a first to a last number.
+const OUTCOME: Subject<(Definition, (u64, u64)), MessageOutcome> =
+    Subject::new("group_outcome", Lane::Urgent).within(AWAY_WITHIN);
 /// Pause before another node is asked again about an open message, and the longest one. A question that waited there would
 /// take one of the few places of a link, which appends need.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
@@ -30,25 +30,22 @@ impl Groups {
     /// Answers the questions of other nodes.
     pub(super) fn answer_nodes(&self, mesh: &Mesh) {
         let this = Arc::downgrade(&self.0);
-        mesh.answer(SUBJECT, move |question| {
+        mesh.answer(&FIGURES, move |definition| {
             let this = this.upgrade().map(Self);
             async move {
-                let definition: Definition = serde_json::from_slice(&question).ok()?;
                 let (this, name) = (this?, definition.name.clone());
                 this.learn(vec![definition]);
-                let figures = this.get(&name).ok()?.metrics_of_stream().await?;
-                serde_json::to_vec(&figures).ok()
+                this.get(&name).ok()?.metrics_of_stream().await
             }
         });
         let this = Arc::downgrade(&self.0);
-        mesh.answer(OUTCOME, move |question| {
+        mesh.answer(&OUTCOME, move |(definition, numbers)| {
             let this = this.upgrade().map(Self);
             async move {
-                let (definition, numbers): (Definition, (u64, u64)) = serde_json::from_slice(&question).ok()?;
                 let (this, name) = (this?, definition.name.clone());
                 this.learn(vec![definition]);
                 let group = this.get(&name).ok().filter(|_| numbers.0 <= numbers.1)?;
-                serde_json::to_vec(&group.outcome(numbers, Instant::now()).await?).ok()
+                group.outcome(numbers, Instant::now()).await
             }
         });
     }
@@ -89,9 +86,8 @@ impl Groups {
     }
 
     async fn outcome_at(&self, home: &NodeId, name: &GroupName, numbers: (u64, u64)) -> Option<MessageOutcome> {
-        let question = serde_json::to_vec(&(self.definition(name)?, numbers)).ok()?;
-        let asking = self.origins()?.mesh.ask(home, Lane::Urgent, OUTCOME, &question);
-        serde_json::from_slice(&timeout(AWAY_WITHIN, asking).await.ok()?.ok()?).ok()
+        let question = (self.definition(name)?, numbers);
+        self.origins()?.mesh.ask(&OUTCOME, home, &question).await.ok()
     }
 
     /// Takes back the job of a step, see [`Dispatcher::take_back`](crate::rules::dispatcher::Dispatcher::take_back).
@@ -115,10 +111,8 @@ impl Groups {
         if *home == self.broker().source().node {
             return group.metrics_of_stream().await;
         }
-        let question = serde_json::to_vec(&self.definition(&group.name)?).ok()?;
-        let mesh = &self.origins()?.mesh;
-        let answer = mesh.ask(home, Lane::Urgent, SUBJECT, &question).await.ok()?;
-        serde_json::from_slice(&answer).ok()
+        let definition = self.definition(&group.name)?;
+        self.origins()?.mesh.ask(&FIGURES, home, &definition).await.ok()
     }
 
     /// Lets groups follow their stream, for as long as the node runs. Once it is deleted, its home deletes them, or any

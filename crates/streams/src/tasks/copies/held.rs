@@ -9,7 +9,7 @@ use bellwether_store::{Journal, StreamCopy, StreamLog, StreamScan};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{GroupStates, SENT_BYTES, Update};
+use super::{CopyUpdate, GroupStates, SENT_BYTES};
 use crate::tasks::exchange::Progress;
 use crate::tasks::home::{Surroundings, random};
 use crate::tasks::opening::TOPICS;
@@ -139,13 +139,13 @@ impl Held {
     }
 
     /// Everything beside the log.
-    pub(super) fn state(&self) -> Update {
-        Update {
+    pub(super) fn state(&self) -> CopyUpdate {
+        CopyUpdate {
             first: self.log().first_in_files().unwrap_or(u64::MAX),
             purges: self.removed.purges().collect(),
             progress: self.progress.clone(),
             groups: self.state.as_ref().map(|state| state.groups.clone()),
-            ..Update::default()
+            ..CopyUpdate::default()
         }
     }
 
@@ -160,7 +160,7 @@ impl Held {
     }
 
     /// Applies an update. When it returns, its messages and purges survive a power failure.
-    pub(super) fn apply(&mut self, update: Update, groups: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
+    pub(super) fn apply(&mut self, update: CopyUpdate, groups: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
         if let Some(last) = update.cut {
             self.cut(last)?;
             if update.empties {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::held::{CopyState, Held};
-use super::{CopyError, CopyQuestion, GroupStates, Surveyed, Update};
+use super::{Compare, CopyError, CopyUpdate, GroupStates, Surveyed};
 use crate::tasks::StreamError;
 use crate::tasks::home::{Home, new_id, random};
 
@@ -149,7 +149,7 @@ impl Home {
         self: &Arc<Self>,
         id: StreamId,
         session: u64,
-        mut update: Update,
+        mut update: CopyUpdate,
         groups: Bytes,
     ) -> Result<u64, CopyError> {
         if let Some(stream) = update.definition.take() {
@@ -170,7 +170,7 @@ impl Home {
         Ok(on_disk(&*self.surroundings().disk, move || CopyState::is_whole(&node, id)).await?)
     }
 
-    pub(super) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<Update, CopyError> {
+    pub(super) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<CopyUpdate, CopyError> {
         self.in_session((id, session), |held, _, _| Ok(held.state())).await
     }
 
@@ -197,15 +197,14 @@ impl Home {
     /// Deletes the copy of a stream that does not list this node, unless its home is filling it. Returns whether it is gone.
     pub(super) async fn give_up_copy(self: &Arc<Self>, stream: Definition) -> Result<bool, CopyError> {
         let (id, home) = (stream.id, stream.home.clone());
-        let compare = |log| CopyQuestion::Compare(id, self.own().clone(), log);
+        let compare = |log| Compare(id, self.own().clone(), log);
         // First without a session, which would end that of the home.
-        let ((_, is_needed), _): ((u64, bool), _) =
-            self.ask_about_copy(&home, &compare(Default::default()), &[]).await?;
+        let ((_, is_needed), _) = self.ask_about_copy(&home, compare(Default::default()), &[]).await?;
         if is_needed {
             return Ok(false);
         }
         let Surveyed { session, log, .. } = self.begin_session(stream).await?;
-        let ((agreed, is_needed), _) = self.ask_about_copy(&home, &compare(log), &[]).await?;
+        let ((agreed, is_needed), _) = self.ask_about_copy(&home, compare(log), &[]).await?;
         if is_needed {
             return Ok(false);
         }

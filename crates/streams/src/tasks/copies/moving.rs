@@ -15,12 +15,11 @@ use tokio::time::sleep;
 use super::held::CopyState;
 use super::restoring::{storage, too_few};
 use super::sending::Session;
-use super::{CopyError, CopyQuestion};
+use super::{CopyError, IsWhole};
+use crate::tasks::MoveError;
 use crate::tasks::home::Home;
-use crate::tasks::questions::{AWAY_WITHIN, Question};
-use crate::tasks::refused::Refused;
+use crate::tasks::questions::{AWAY_WITHIN, FiguresOf, HandOver, TakeOver};
 use crate::tasks::stream::Stream;
-use crate::tasks::{MoveError, StreamFigures};
 
 /// Pause before the definitions are written again after an error.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
@@ -37,13 +36,15 @@ impl Home {
         if to != self.own() && !self.can_be_home(to) {
             return Err(MoveError::NoSuchNode { node: to.clone() });
         }
-        let (asked, question) = match is_lost {
-            true => (to, Question::TakeOver(stream.id)),
-            false => (&stream.home, Question::HandOver(stream.id, to.clone())),
+        let (asked, moved) = match is_lost {
+            true => (to, self.ask_home(to, TakeOver(stream.id)).await?),
+            false => (
+                &stream.home,
+                self.ask_home(&stream.home, HandOver(stream.id, to.clone())).await?,
+            ),
         };
-        let moved: Result<Definition, Refused> = self.ask_home(asked, &question).await?;
         self.learn([moved.map_err(|refused| refused.of_move(name, asked))?]);
-        let opened: Result<StreamFigures, Refused> = self.ask_home(to, &Question::FiguresOf(stream.id)).await?;
+        let opened = self.ask_home(to, FiguresOf(stream.id)).await?;
         Ok(opened.map(drop).map_err(|refused| refused.of_stream(name, to))?)
     }
 
@@ -182,7 +183,7 @@ impl Home {
                 let is_whole = match node == self.own() {
                     true => self.has_whole_copy(id).await,
                     false => self
-                        .ask_about_copy(node, &CopyQuestion::IsWhole(id), &[])
+                        .ask_about_copy(node, IsWhole(id), &[])
                         .await
                         .map(|(is_whole, _)| is_whole),
                 };

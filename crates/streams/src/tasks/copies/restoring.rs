@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::held::CopyState;
-use super::{CopyError, CopyQuestion, Surveyed, Update};
+use super::{CopyError, CopyUpdate, Fetch, State, Survey, Surveyed};
 use crate::tasks::StreamError;
 use crate::tasks::home::Home;
 use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
@@ -25,7 +25,7 @@ const SURVEY_WITHIN: Duration = Duration::from_secs(5);
 struct Offer {
     node: NodeId,
     surveyed: Surveyed,
-    state: Update,
+    state: CopyUpdate,
     removed: Removed,
 }
 
@@ -119,16 +119,12 @@ impl Home {
     async fn offer(self: &Arc<Self>, node: NodeId, stream: &Definition) -> Result<Offer, CopyError> {
         let surveyed: Surveyed = match node == *self.own() {
             true => self.begin_session(stream.clone()).await?,
-            false => {
-                self.ask_about_copy(&node, &CopyQuestion::Survey(stream.clone()), &[])
-                    .await?
-                    .0
-            }
+            false => self.ask_about_copy(&node, Survey(stream.clone()), &[]).await?.0,
         };
-        let mut state: Update = match node == *self.own() {
+        let mut state: CopyUpdate = match node == *self.own() {
             true => self.state_of_copy(stream.id, surveyed.session).await?,
             false => {
-                self.ask_about_copy(&node, &CopyQuestion::State(stream.id, surveyed.session), &[])
+                self.ask_about_copy(&node, State(stream.id, surveyed.session), &[])
                     .await?
                     .0
             }
@@ -182,28 +178,28 @@ impl Home {
         let (first, agreed) = (source.state.first, own.log.agreed_with(&source.surveyed.log));
         // Files with removed messages are deleted, not saved in a branch.
         let is_removed = agreed < own.log.last && own.log.last <= removed.through();
-        let beginning = Update {
+        let beginning = CopyUpdate {
             cut: Some(if is_removed { own.log.last } else { agreed }),
             empties: is_removed || own.log.lacks_beginning_of(&source.surveyed.log, removed.through()),
             first,
             purges: removed.purges().collect(),
             progress,
             groups: source.state.groups,
-            ..Update::default()
+            ..CopyUpdate::default()
         };
         let mut next = self.update_copy(id, own.session, beginning, Bytes::new()).await? + 1;
         while next <= source.surveyed.log.last {
-            let question = CopyQuestion::Fetch(id, source.surveyed.session, next);
-            let (is_end, groups) = self.ask_about_copy(&source.node, &question, &[]).await?;
-            next = self.update_copy(id, own.session, Update::default(), groups).await? + 1;
+            let question = Fetch(id, source.surveyed.session, next);
+            let (is_end, groups) = self.ask_about_copy(&source.node, question, &[]).await?;
+            next = self.update_copy(id, own.session, CopyUpdate::default(), groups).await? + 1;
             if is_end {
                 break;
             }
         }
-        let end = Update {
+        let end = CopyUpdate {
             is_whole: true,
             home_in: Some(stream.term + 1),
-            ..Update::default()
+            ..CopyUpdate::default()
         };
         self.update_copy(id, own.session, end, Bytes::new()).await?;
         self.close_copy(id).await;

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{CopyError, CopyQuestion, SENT_BYTES, Surveyed, Update};
+use super::{CopyError, CopyUpdate, SENT_BYTES, Survey, Update};
 use crate::tasks::exchange::Progress;
 use crate::tasks::home::Home;
 use crate::tasks::questions::RETRY_AFTER;
@@ -315,7 +315,7 @@ impl<'a> Session<'a> {
     pub(super) async fn begin(home: &'a Arc<Home>, stream: &'a Arc<Stream>, to: &'a NodeId) -> Result<Self, CopyError> {
         let definition = stream.copying.definition.borrow().clone();
         let (change, is_listed) = (definition.change, definition.holders.contains(to));
-        let (surveyed, _): (Surveyed, _) = home.ask_about_copy(to, &CopyQuestion::Survey(definition), &[]).await?;
+        let (surveyed, _) = home.ask_about_copy(to, Survey(definition), &[]).await?;
         // Otherwise the copy would know of removals that the home does not, after a crash. If it fails, that costs a restore.
         let noting = stream.clone();
         let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
@@ -382,7 +382,7 @@ impl<'a> Session<'a> {
             (std::mem::replace(&mut self.change, present.change) != present.change).then(|| present.clone())
         };
         let term = stream.copying.definition.borrow().term;
-        let update = Update {
+        let update = CopyUpdate {
             definition,
             cut: self.cut.take(),
             empties: std::mem::take(&mut self.empties),
@@ -393,8 +393,8 @@ impl<'a> Session<'a> {
             is_whole,
             home_in: home_in.filter(|_| is_whole),
         };
-        let question = CopyQuestion::Update(stream.id, self.number, update);
-        self.home.ask_about_copy::<u64>(self.to, &question, &groups).await?;
+        let question = Update(stream.id, self.number, update);
+        self.home.ask_about_copy(self.to, question, &groups).await?;
         (self.scan, self.purges) = (Some(scan), Some(count));
         Ok(is_whole.then_some(Written {
             last,

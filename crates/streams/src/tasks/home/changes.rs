@@ -12,8 +12,7 @@ use tokio::sync::oneshot;
 use super::{Home, new_id};
 use crate::tasks::definitions::DefinitionFile;
 use crate::tasks::opening::TOPICS;
-use crate::tasks::questions::{Question, Wanted};
-use crate::tasks::refused::Refused;
+use crate::tasks::questions::{Delete, Wanted};
 use crate::tasks::{SetOutcome, SetStreamError, StreamError};
 
 impl Home {
@@ -186,8 +185,7 @@ impl Home {
         if is_gone && stream.home != *self.own() {
             return self.delete_here(stream.id, true).await;
         }
-        let question = Question::Delete(stream.id);
-        let deleted: Result<Option<Definition>, Refused> = self.ask_home(&stream.home, &question).await?;
+        let deleted = self.ask_home(&stream.home, Delete(stream.id)).await?;
         let deleted = deleted.map_err(|refused| refused.of_stream(name, &stream.home))?;
         let was_there = deleted.is_some();
         self.learn(deleted);
