@@ -193,7 +193,7 @@ impl Processes {
         }
         let name = settings.stream.clone();
         let figures = self.0.home.streams().figures(&name).await?;
-        let source = self.0.home.find_by_name(&name);
+        let source = self.0.home.directory().find_by_name(&name);
         Ok(Definition {
             source: source.ok_or(StreamError::Unknown { name })?.0,
             after: match settings.begin {
@@ -286,7 +286,7 @@ impl Processes {
 
     /// The state of the processes whose home is this node.
     pub fn kept_here(&self) -> Vec<(StreamName, RunFigures)> {
-        let logs = self.0.home.logs_of_processes().into_iter();
+        let logs = self.0.home.directory().logs_of_processes().into_iter();
         let figures = logs.filter_map(|log| Some((log.name, self.0.desks.get(log.id)?.figures.lock().clone()?)));
         figures.collect()
     }
@@ -357,7 +357,7 @@ impl Processes {
                 Err(StreamError::OtherLineage { .. }) => false,
                 page => page?.beyond_end().is_none(),
             };
-            let source = self.0.home.find_by_name(stream).map(|(id, _)| id);
+            let source = self.0.home.directory().find_by_name(stream).map(|(id, _)| id);
             if is_right && source == Some(position.source) {
                 return Ok(Some(position));
             }
@@ -450,7 +450,7 @@ impl Processes {
         let (began, changes) = (Instant::now(), matches!(request, Request::Continue { .. }));
         loop {
             let home = self.find(name).await?.log.home;
-            let log = self.0.home.find_by_name(name).map(|(log, _)| log);
+            let log = self.0.home.directory().find_by_name(name).map(|(log, _)| log);
             let log = log.ok_or_else(|| ProcessError::Unknown { name: name.clone() })?;
             let problem = match self.send(&home, log, &request).await {
                 Ok(Reply::Unknown) | Err(NoAnswer::Lost) if changes => return Err(ProcessError::UnknownOutcome),
@@ -499,10 +499,10 @@ pub async fn run(processes: Processes) {
     }
     // By their log and its term. A task ends with its guard.
     let mut running: BTreeMap<(StreamId, u64), DropGuard> = BTreeMap::new();
-    let mut changes = home.changes();
+    let mut changes = home.directory().changes();
     loop {
         changes.borrow_and_update();
-        let mut logs = home.logs_of_processes();
+        let mut logs = home.directory().logs_of_processes();
         logs.retain(|log| log.home == *node.id());
         running.retain(|known, _| logs.iter().any(|log| (log.id, log.term) == *known));
         desks.retain(|known| logs.iter().any(|log| log.id == known));

@@ -210,7 +210,7 @@ impl Runner {
     }
 
     fn definition(&self) -> Result<Definition, ProcessError> {
-        let log = self.node().home.settings_of(self.log);
+        let log = self.node().home.directory().settings_of(self.log);
         let definition = log.and_then(|(name, settings)| definition_in(&name, &settings));
         definition.ok_or_else(|| ProcessError::Unknown {
             name: self.name.clone(),
@@ -300,6 +300,7 @@ impl Runner {
             if self
                 .node()
                 .home
+                .homed()
                 .last_number(self.log)
                 .is_some_and(|last| last > state.last)
             {
@@ -412,10 +413,10 @@ impl Runner {
 
     async fn remove_ended_before(&self, time: Timestamp, needed: u64) -> Result<(), Problem> {
         let home = &self.node().home;
-        let last = home.last_before(self.log, time).await?;
+        let last = home.homed().last_before(self.log, time).await?;
         // An append ends with the position, which says where the runs begin that were open then.
         if let Some(Logged::Position(position)) = self.read(last).await?.as_ref().and_then(Logged::read) {
-            home.trim_log(self.log, position.from.min(needed)).await?;
+            home.homed().trim_log(self.log, position.from.min(needed)).await?;
         }
         Ok(())
     }
@@ -485,7 +486,7 @@ async fn read_events(
     pages: mpsc::Sender<Events>,
     report: impl Fn(Option<String>),
 ) -> Infallible {
-    let id_of_name = || node.home.find_by_name(&name).map(|(id, _)| id);
+    let id_of_name = || node.home.directory().find_by_name(&name).map(|(id, _)| id);
     let (mut source, mut read) = (from.source, ReadStream::new([]).after(from.after));
     read.lineage = from.lineage;
     let mut has_problem = false;

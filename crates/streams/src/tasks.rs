@@ -1,19 +1,18 @@
 //! The tasks that keep streams on disk and copy them, and [`Streams`], by which programs use them.
 
 mod adopting;
-mod appending;
 mod buckets;
 mod changing;
+mod context;
 mod copies;
-mod definitions;
+mod directory;
 mod error;
 mod exchange;
 mod expiry;
 mod feed;
 mod home;
-mod keeper;
+mod homed;
 mod moment;
-mod news;
 mod of_processes;
 mod opening;
 mod questions;
@@ -22,7 +21,7 @@ mod reader;
 mod reading;
 mod refused;
 mod removing;
-mod sharing;
+mod router;
 mod stream;
 mod writer;
 
@@ -30,7 +29,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Purge, StreamId};
 use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
 use bellwether_mesh::{Feature, living};
 use bellwether_message::{Draft, Envelope, Instance, MessageId, NodeId, Pattern, Place, Timestamp, Topic};
@@ -38,18 +36,21 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::rules::{Appended, Expect, Keeps, Lineage, Removal, StreamName, StreamSettings};
-
 pub use self::adopting::Views;
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
+pub use self::context::{Host, NodeParts};
+pub use self::copies::Holdings;
+pub use self::directory::Directory;
+use self::directory::info;
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub use self::exchange::origin_of;
 pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
-use self::home::info;
-pub use self::home::{Home, Host, NodeParts};
+pub use self::home::Home;
+pub use self::homed::Homed;
 use self::questions::{Captured, Create, Figures, FiguresOf, Topics, Wanted};
 pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
+use crate::rules::{Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings};
 
 /// Maximum number of messages in one append.
 pub const MAX_APPENDED: usize = 1_000;
@@ -372,14 +373,19 @@ impl Streams {
         let (settings, keeps) = (with_names(settings), Some(keeps));
         let wanted = Wanted { settings, keeps };
         match home {
-            Some(home) if home != *self.0.own() && self.get(name).is_none() => {
-                if !self.0.can_be_home(&home) {
+            Some(home) if home != *self.0.node.own() && self.get(name).is_none() => {
+                if !self.0.node.can_be_home(&home) {
                     return Err(SetStreamError::NoSuchNode { node: home });
                 }
                 let question = |wanted| Create(name.clone(), wanted);
-                self.0.set_at(&home, name, wanted, question).await
+                self.0.router.set_at(&home, name, wanted, question).await
             }
-            home => self.0.set(name, wanted, home.as_ref() == Some(self.0.own())).await,
+            home => {
+                self.0
+                    .router
+                    .set(name, wanted, home.as_ref() == Some(self.0.node.own()))
+                    .await
+            }
         }
     }
 
@@ -391,7 +397,7 @@ impl Streams {
     /// # Errors
     /// [`MoveError`]
     pub async fn move_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
-        self.0.move_to(name, home, false).await
+        self.0.router.move_to(name, home, false).await
     }
 
     /// Makes another node the home of a stream whose home is lost for good. It continues from the
@@ -402,7 +408,7 @@ impl Streams {
     /// # Errors
     /// [`MoveError`]
     pub async fn move_lost_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
-        self.0.move_to(name, home, true).await
+        self.0.router.move_to(name, home, true).await
     }
 
     /// Fails if an empty [list](Self::list) says nothing about the mesh, because this node has not joined it. Waits for a
@@ -411,20 +417,24 @@ impl Streams {
     /// # Errors
     /// [`StreamError::NotJoined`]
     pub async fn check_list(&self) -> Result<(), StreamError> {
-        match self.0.with_table(|table| table.definitions.present().next().is_none()) {
-            true => self.0.await_join().await,
+        match self
+            .0
+            .directory
+            .with_table(|table| table.definitions.present().next().is_none())
+        {
+            true => self.0.node.await_join().await,
             false => Ok(()),
         }
     }
 
     /// All streams of the mesh that this node knows, by name.
     pub fn list(&self) -> Vec<StreamInfo> {
-        self.0.list()
+        self.0.directory.list()
     }
 
     /// Names a message by its number in a stream, to answer a job.
     pub fn message_id(&self, name: &StreamName, number: u64) -> Option<MessageId> {
-        let (id, settings) = self.0.find_by_name(name)?;
+        let (id, settings) = self.0.directory.find_by_name(name)?;
         Some(MessageId {
             instance: settings.instance,
             node: id.writer(),
@@ -435,15 +445,15 @@ impl Streams {
 
     /// A receiver that is notified when a stream was created, changed or deleted.
     pub fn changes(&self) -> watch::Receiver<()> {
-        self.0.changes()
+        self.0.directory.changes()
     }
 
     /// A member of the mesh whose version knows no streams, if there is one.
     pub fn earlier_member(&self) -> Option<NodeId> {
-        let surroundings = self.0.surroundings();
-        let mesh = surroundings.mesh.as_ref()?;
-        let others = living(surroundings.members()).into_iter().map(|(node, _)| node);
-        let mut others = others.filter(|node| node != self.0.own());
+        let node = &self.0.node;
+        let mesh = node.mesh.as_ref()?;
+        let others = living(node.members()).into_iter().map(|(node, _)| node);
+        let mut others = others.filter(|node| node != self.0.node.own());
         // One without a link may be of any version.
         others.find(|node| {
             mesh.features(node)
@@ -456,18 +466,18 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]. A node that has just started waits for its first join, up to ten seconds.
     pub async fn find(&self, name: &StreamName) -> Result<StreamInfo, StreamError> {
-        let found = self.0.find(name).await?;
+        let found = self.0.directory.find(name).await?;
         info(&found).ok_or_else(|| StreamError::Unknown { name: name.clone() })
     }
 
     /// A stream with its settings, if this node knows one with this name.
     pub fn get(&self, name: &StreamName) -> Option<StreamInfo> {
-        self.0.get(name)
+        self.0.directory.get(name)
     }
 
     /// Name of the stream that has a topic, if there is one.
     pub fn stream_of(&self, instance: Instance, topic: &Topic) -> Option<StreamName> {
-        self.0.stream_of(instance, &canonical_topic(instance, topic))
+        self.0.directory.stream_of(instance, &canonical_topic(instance, topic))
     }
 
     /// What a stream has at present.
@@ -475,17 +485,17 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]
     pub async fn figures(&self, name: &StreamName) -> Result<StreamFigures, StreamError> {
-        let stream = self.0.find(name).await?;
-        if let Some(open) = self.0.here(&stream).await? {
+        let stream = self.0.directory.find(name).await?;
+        if let Some(open) = self.0.homed.here(&stream).await? {
             return Ok(open.figures());
         }
-        let figures = self.0.ask_home(&stream.home, FiguresOf(stream.id)).await?;
+        let figures = self.0.router.ask_home(&stream.home, FiguresOf(stream.id)).await?;
         figures.map_err(|refused| refused.of_stream(name, &stream.home))
     }
 
     /// What the streams have that this node keeps, as far as they are open.
     pub fn kept_here(&self) -> Vec<(StreamName, StreamFigures)> {
-        let open = self.0.all_open().into_iter();
+        let open = self.0.homed.all_open().into_iter();
         open.map(|stream| (stream.name(), stream.figures())).collect()
     }
 
@@ -508,8 +518,8 @@ impl Streams {
         home: &NodeId,
         names: &[&StreamName],
     ) -> BTreeMap<StreamName, Result<StreamFigures, StreamError>> {
-        let all = self.0.ask_home(home, Figures).await;
-        let name_of = |id: StreamId| self.0.by_id(id).map(|stream| stream.name);
+        let all = self.0.router.ask_home(home, Figures).await;
+        let name_of = |id: StreamId| self.0.directory.by_id(id).map(|stream| stream.name);
         let of_all = |all: Vec<(StreamId, Result<StreamFigures, Refused>)>| {
             let all = all
                 .into_iter()
@@ -538,11 +548,11 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]
     pub async fn topics(&self, name: &StreamName, pattern: Option<Pattern>) -> Result<Vec<(Topic, u64)>, StreamError> {
-        let stream = self.0.find(name).await?;
-        match self.0.here(&stream).await? {
+        let stream = self.0.directory.find(name).await?;
+        match self.0.homed.here(&stream).await? {
             Some(open) => open.topics_of(pattern).await,
             None => {
-                let topics = self.0.ask_home(&stream.home, Topics(stream.id, pattern)).await?;
+                let topics = self.0.router.ask_home(&stream.home, Topics(stream.id, pattern)).await?;
                 topics.map_err(|refused| refused.of_stream(name, &stream.home))
             }
         }
@@ -554,10 +564,10 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]; the stream is still there.
     pub async fn delete(&self, name: &StreamName) -> Result<bool, StreamError> {
-        if self.0.logs_of_processes().iter().any(|log| log.name == *name) {
-            return Err(self.0.belongs_to_process(name));
+        if self.0.directory.logs_of_processes().iter().any(|log| log.name == *name) {
+            return Err(self.0.directory.belongs_to_process(name));
         }
-        self.0.delete(name).await
+        self.0.router.delete(name).await
     }
 
     /// Appends messages, all or none, and returns their numbers once they survive a crash and a power failure of the home,
@@ -568,7 +578,7 @@ impl Streams {
     /// # Errors
     /// [`AppendError`]; unless stated otherwise there, nothing was appended.
     pub async fn append(&self, name: &StreamName, append: Append) -> Result<Appended, AppendError> {
-        self.0.append(name, append).await
+        self.0.router.append(name, append).await
     }
 
     /// Waits until a published message is in a stream, if the stream has its topic. Returns false if that takes more than
@@ -577,11 +587,12 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]
     pub async fn captured(&self, name: &StreamName, message: &MessageId) -> Result<bool, StreamError> {
-        let stream = self.0.find(name).await?;
-        match self.0.here(&stream).await? {
+        let stream = self.0.directory.find(name).await?;
+        match self.0.homed.here(&stream).await? {
             Some(open) => Ok(open.exchange.captured(message).await),
             None => {
                 self.0
+                    .router
                     .ask_home(&stream.home, Captured(stream.id, message.clone()))
                     .await
             }
@@ -593,7 +604,7 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]
     pub async fn read(&self, name: &StreamName, read: &ReadStream) -> Result<Page, StreamError> {
-        let (place, instance) = self.0.place(name).await?;
+        let (place, instance) = self.0.router.place(name).await?;
         place.page(&read.with_names(instance)).await
     }
 
@@ -604,8 +615,12 @@ impl Streams {
     /// # Errors
     /// [`StreamError`]
     pub async fn follow(&self, name: &StreamName, read: ReadStream) -> Result<StreamReader, StreamError> {
-        let (place, instance) = self.0.place(name).await?;
-        Ok(StreamReader::new(place, read.with_names(instance)))
+        let (place, instance) = self.0.router.place(name).await?;
+        Ok(StreamReader::new(
+            Arc::downgrade(&self.0.router),
+            place,
+            read.with_names(instance),
+        ))
     }
 
     /// Removes messages for good: those that match `pattern`, or all, up to the number `through`, or all at present.
@@ -645,9 +660,10 @@ impl Streams {
     }
 
     async fn remove(&self, name: &StreamName, purge: Purge) -> Result<u64, PurgeError> {
-        let stream = self.0.find(name).await?;
+        let stream = self.0.directory.find(name).await?;
         let purged = self
             .0
+            .router
             .ask_home(&stream.home, questions::Purge(stream.id, purge))
             .await?;
         purged.map_err(|refused| refused.of_purge(name, &stream.home))

@@ -162,7 +162,7 @@ impl Node {
         let desks = Arc::new(Desks::default());
         let messages = work::messages(&streams, &desks);
         let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
-        streams.set_groups(groups.states());
+        streams.homed().set_groups(groups.states());
         let parts = processes::NodeParts {
             broker: broker.clone(),
             mesh: mesh.clone(),

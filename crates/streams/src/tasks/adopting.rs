@@ -41,7 +41,7 @@ impl Streams {
     /// that.
     #[doc(hidden)]
     pub async fn caught_up(&self, name: &StreamName) -> Result<bool, StreamError> {
-        let stream = self.0.open(&self.0.find(name).await?).await?;
+        let stream = self.0.homed.open(&self.0.directory.find(name).await?).await?;
         let mut has_caught_up = stream.exchange.has_caught_up.subscribe();
         loop {
             let last = stream.stored.borrow().last;

@@ -4,15 +4,15 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::rules::{Definition, Purge, Usage};
 use bellwether_message::{Pattern, Topic};
 use tokio::sync::oneshot;
 
+use super::SetStreamError;
 use super::queue::Request;
 use super::removing::ROWS_AT_ONCE;
 use super::stream::Stream;
 use super::writer::Writer;
-use super::{SetStreamError, StreamError};
+use crate::rules::{Definition, Purge, Usage};
 
 impl Stream {
     /// Stores the next definition, and follows it. Returns false, and does nothing, if the stream was changed since or
@@ -89,10 +89,9 @@ impl Stream {
 impl Writer {
     /// Serves [`Stream::change`].
     pub(super) fn change(&mut self, stream: &Arc<Stream>, mut definition: Definition) -> Result<bool, SetStreamError> {
-        let home = stream.home.upgrade().ok_or(StreamError::Stopping)?;
         let Some(settings) = definition.settings.clone() else {
             definition.ended_at = Some(stream.copying.written.borrow().last);
-            let is_stored = home.store_now(definition)?;
+            let is_stored = stream.directory.store_now(definition)?;
             self.is_deleted |= is_stored;
             return Ok(is_stored);
         };
@@ -109,7 +108,7 @@ impl Writer {
             false => Usage::default(),
         };
         let name = definition.name.clone();
-        if !home.store_now(definition)? {
+        if !stream.directory.store_now(definition)? {
             return Ok(false);
         }
         stream.with_state(|state| {

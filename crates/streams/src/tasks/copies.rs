@@ -11,7 +11,6 @@
 //! A [survey](Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
 //! a home that was replaced can change a copy.
 
-mod following;
 mod held;
 mod holding;
 mod moving;
@@ -22,21 +21,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::GroupStates;
-use crate::rules::{Definition, LogOutline, Purge, StreamId};
-use bellwether_mesh::{Feature, Lane, Mesh, Raw, Subject, living};
+use bellwether_mesh::{Lane, Raw, Subject};
 use bellwether_message::NodeId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::holding::Holdings;
-pub(super) use self::sending::Copying;
+pub use self::holding::Holdings;
+pub(super) use self::sending::{Copying, changed};
+use super::GroupStates;
+use super::directory::Directory;
 use super::exchange::Progress;
-use super::home::Home;
 use super::questions::{Asks, frame, questions, split_head};
+use crate::rules::{Definition, LogOutline, Purge, StreamId};
 
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
-const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
+pub(super) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
 /// Groups are sent together up to this size in bytes, and one group more.
 const SENT_BYTES: usize = 2 * 1024 * 1024;
 
@@ -101,7 +100,7 @@ pub(crate) struct CopyUpdate {
 /// Why a question about a copy has failed.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-enum CopyError {
+pub(crate) enum CopyError {
     /// The other node knows a later definition.
     #[error("the stream has another home now, or is deleted")]
     Outdated(Box<Definition>),
@@ -121,7 +120,7 @@ impl From<io::Error> for CopyError {
     }
 }
 
-impl Home {
+impl Directory {
     /// Asks another node about a copy, once. Also returns the groups of the answer.
     async fn ask_about_copy<Q: Asks<CopyQuestion>>(
         self: &Arc<Self>,
@@ -129,7 +128,7 @@ impl Home {
         question: Q,
         groups: &[u8],
     ) -> Result<(Q::Answer, Bytes), CopyError> {
-        let mesh = self.surroundings().mesh.as_ref();
+        let mesh = self.node.mesh.as_ref();
         let mesh = mesh.ok_or_else(|| CopyError::failed("this node is in no mesh"))?;
         let mut question = frame(&question.into(), &[]);
         question.0.extend_from_slice(groups);
@@ -141,55 +140,4 @@ impl Home {
         }
         Ok((head?, answer.slice_ref(groups)))
     }
-
-    /// Answers the questions of other nodes about copies.
-    pub(super) fn answer_about_copies(self: &Arc<Self>, mesh: &Mesh) {
-        fn reply<Q: Asks<CopyQuestion>>(answer: Result<Q::Answer, CopyError>) -> Raw {
-            frame(&answer, &[])
-        }
-        let this = Arc::downgrade(self);
-        mesh.answer(&COPY, move |Raw(question)| {
-            let (this, question) = (this.upgrade(), Bytes::from(question));
-            async move {
-                let (this, (head, groups)) = (this?, split_head(&question)?);
-                let groups = question.slice_ref(groups);
-                Some(match head {
-                    CopyQuestion::Survey(Survey(stream)) => reply::<Survey>(this.on_survey(stream).await),
-                    CopyQuestion::Update(Update(id, session, update)) => {
-                        reply::<Update>(this.update_copy(id, session, update, groups).await)
-                    }
-                    CopyQuestion::State(State(id, session)) => reply::<State>(this.state_of_copy(id, session).await),
-                    CopyQuestion::Fetch(Fetch(id, session, from)) => match this.read_copy(id, session, from).await {
-                        Ok((is_end, groups)) => Raw([reply::<Fetch>(Ok(is_end)).0, groups].concat()),
-                        Err(err) => reply::<Fetch>(Err(err)),
-                    },
-                    CopyQuestion::IsWhole(IsWhole(id)) => reply::<IsWhole>(this.has_whole_copy(id).await),
-                    CopyQuestion::Compare(Compare(id, node, log)) => reply::<Compare>(this.on_compare(id, &node, &log)),
-                })
-            }
-        });
-    }
-
-    /// The other members that can keep a copy of a stream, in the order in which they are asked to.
-    pub(super) fn candidates(&self, stream: StreamId) -> Vec<NodeId> {
-        let Some(mesh) = &self.surroundings().mesh else {
-            return Vec::new();
-        };
-        let mut ranked = mesh.ranked_in_zone(&stream.to_string());
-        ranked.retain(|node| node != self.own() && is_able(mesh, node));
-        ranked
-    }
-
-    /// Whether a node is a running member, of any zone, whose version can be given a stream.
-    pub(super) fn can_be_home(&self, node: &NodeId) -> bool {
-        self.surroundings()
-            .mesh
-            .as_ref()
-            .is_some_and(|mesh| living(mesh.members()).iter().any(|(member, _)| member == node) && is_able(mesh, node))
-    }
-}
-
-/// Whether the version of a node has copies of streams. One without a link may be of any version.
-fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
-    mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies))
 }

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::rules::StreamId;
 use bellwether_broker::PublishError;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{FeedPosition, ResumeToken, on_disk};
@@ -30,9 +29,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::home::Surroundings;
+use super::context::NodeContext;
 use super::stream::Stream;
 use super::{APPENDED_AS, ORIGIN};
+use crate::rules::StreamId;
 
 /// How often the progress is stored while there is any.
 const STORED_EVERY: Duration = Duration::from_secs(1);
@@ -106,7 +106,7 @@ enum State {
 
 impl Exchange {
     /// Reads how far the exchange was when the node ended. `last` is the last message of the stream.
-    pub(super) fn open(node: &Surroundings, id: StreamId, last: u64) -> io::Result<Self> {
+    pub(super) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
         let (mut journal, newest) = Progress::read(node, id)?;
         // Without a record of an old stream, it is better to publish nothing again than everything.
         let progress = newest.unwrap_or(Progress {
@@ -214,7 +214,7 @@ impl Exchange {
 
 impl Progress {
     /// Reads the newest record of a stream, if there is one.
-    pub(super) fn read(node: &Surroundings, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
+    pub(super) fn read(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
         let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
         let folder = StateFolder::exchanges(&node.folder);
         let (journal, records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;

@@ -7,7 +7,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 use bellwether_message::bucket::sets_value;
 use bellwether_message::{Envelope, Pattern, Timestamp, Topic};
 use bellwether_store::StreamScan;
@@ -18,6 +17,7 @@ use super::reading::version_of;
 use super::stream::Stream;
 use super::writer::Writer;
 use super::{Append, PurgeError};
+use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 
 /// Messages that are removed before the stream serves its other requests. Each may take a sync.
 const AT_ONCE: usize = 128;
@@ -105,7 +105,7 @@ impl Writer {
             return;
         }
         let now = stream.node.broker.timestamp();
-        if self.uncopied.is_some() {
+        if self.awaiting_copies.is_some() {
             // The log has messages that do not count yet, until enough copies are back.
             stream.next_expiry.send_replace(Some(now.after(AGAIN_AFTER)));
             return;
@@ -212,7 +212,7 @@ impl Writer {
 
     /// Appends the markers that wait, each unless its topic has got another message.
     pub(super) fn append_markers(&mut self, stream: &Arc<Stream>) {
-        if self.markers.is_empty() || self.uncopied.is_some() {
+        if self.markers.is_empty() || self.awaiting_copies.is_some() {
             return;
         }
         let now = stream.node.broker.timestamp();

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::{fmt, io};
 
-use crate::rules::{Purge, Ranges, StreamId, StreamName, StreamSettings, WhenDone};
 use bellwether_mesh::on_disk;
-use bellwether_message::{Envelope, NodeId, Pattern, Timestamp};
-use tokio::sync::watch;
+use bellwether_message::{Envelope, Pattern, Timestamp};
 
-use super::home::Home;
+use super::homed::Homed;
 use super::reader::{Place, StreamReader};
 use super::reading::version_of;
 use super::stream::{State, Stream};
 use super::{PurgeError, ReadStream, StreamError};
+use crate::rules::{Purge, Ranges, StreamId, WhenDone};
 
 /// The progress of the groups of a stream: the encoded records of each, by its name.
 pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
@@ -69,10 +68,10 @@ struct RemovedMark {
 #[derive(Debug)]
 struct StreamRemovals(Weak<Stream>);
 
-impl Home {
+impl Homed {
     /// Reads a stream for a work group. `None` if this node is not the home of the stream in this term.
     pub async fn feed(self: &Arc<Self>, id: StreamId, term: u64) -> Result<Option<StreamFeed>, StreamError> {
-        if self.term_here(id) != Some(term) {
+        if self.directory.term_here(id) != Some(term) {
             return Ok(None);
         }
         let stream = self.open_own(id).await?;
@@ -89,22 +88,6 @@ impl Home {
         }))
     }
 
-    /// The node that keeps a stream; `None` if there is no such stream.
-    pub fn home_of(&self, id: StreamId) -> Option<NodeId> {
-        self.with_table(|table| {
-            let known = table.definitions.by_id(id).filter(|known| known.settings.is_some())?;
-            Some(known.home.clone())
-        })
-    }
-
-    /// The term of a stream, if this node is its home.
-    pub fn term_here(&self, id: StreamId) -> Option<u64> {
-        self.with_table(|table| {
-            let known = table.definitions.by_id(id).filter(|known| known.home == *self.own())?;
-            Some(known.term)
-        })
-    }
-
     /// A work group of a stream has made progress, which the copies are to get.
     pub fn on_group_progress(&self, id: StreamId) {
         if let Some(stream) = self.opened(id) {
@@ -112,30 +95,7 @@ impl Home {
         }
     }
 
-    /// The node that has kept a stream, if it is deleted.
-    pub fn former_home_of(&self, id: StreamId) -> Option<NodeId> {
-        let deleted = self.by_id(id).filter(|known| known.settings.is_none())?;
-        Some(deleted.home)
-    }
-
-    /// Notified when a stream was created, changed or deleted.
-    pub fn changes(&self) -> watch::Receiver<()> {
-        self.changed.subscribe()
-    }
-
-    /// Id and settings of a stream, if this node knows one with this name.
-    pub fn find_by_name(&self, name: &StreamName) -> Option<(StreamId, StreamSettings)> {
-        let known = self.known(name).ok().flatten()?;
-        Some((known.id, known.settings?))
-    }
-
-    /// Name and settings of a stream; `None` if there is no such stream.
-    pub fn settings_of(&self, id: StreamId) -> Option<(StreamName, StreamSettings)> {
-        let known = self.by_id(id)?;
-        Some((known.name, known.settings?))
-    }
-
-    /// Number of the last message of a stream, if this node keeps it and has opened it.
+    /// Number of the last message of a stream, if it is open.
     pub fn last_number(&self, id: StreamId) -> Option<u64> {
         Some(self.opened(id)?.stored.borrow().last)
     }
@@ -171,7 +131,8 @@ impl StreamFeed {
                 if next <= newest_through {
                     (read.last_per_topic, read.until) = (true, newest_through);
                 }
-                StreamReader::new(Place::Here(self.stream.clone()), read)
+                // A work group does not follow its stream to another home.
+                StreamReader::new(Weak::new(), Place::Here(self.stream.clone()), read)
             }
         };
         let page = reader.page(max).await;

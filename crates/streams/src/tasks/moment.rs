@@ -5,10 +5,10 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::rules::{Ages, Newest, Removed, StreamSettings, Usage};
 use bellwether_store::Row;
 
 use super::stream::Stream;
+use crate::rules::{Ages, Newest, Removed, StreamSettings, Usage};
 
 /// The state of a stream at one moment. Cheap to take; while one is held, a removal copies the list of purges.
 #[derive(Debug)]

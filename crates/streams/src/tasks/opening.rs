@@ -5,31 +5,32 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 
+use super::context::random;
 use super::exchange::Exchange;
-use super::home::{Home, random};
+use super::homed::Homed;
 use super::reading::version_of;
 use super::removing::{Snapshot, StoredPurge};
 use super::request_key;
 use super::stream::{State, Stream};
-use super::writer::{Uncopied, Writer};
+use super::writer::{AwaitingCopies, Writer};
+use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
 /// Folder of the index, in that of the log.
 pub(super) const TOPICS: &str = "topics";
 
-impl Home {
+impl Homed {
     /// Opens a stream. After a crash, reads the messages whose rows were not written. If the index is missing, these are
     /// all.
     ///
     /// # Errors
     /// Any error of the file system, and files of a later program.
-    pub(super) fn open_files(self: &Arc<Self>, definition: &Definition) -> io::Result<Arc<Stream>> {
-        let (node, id) = (self.surroundings().clone(), definition.id);
+    pub(crate) fn open_files(self: &Arc<Self>, definition: &Definition) -> io::Result<Arc<Stream>> {
+        let (node, id) = (self.node.clone(), definition.id);
         // Only streams that are not deleted are opened.
         let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
         let instance = settings.instance;
@@ -45,7 +46,7 @@ impl Home {
         let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
         let epoch = definition.next_epoch(node.broker.source().epoch, newest);
         let origin = StreamOrigin {
-            cluster: self.cluster().to_owned(),
+            cluster: self.node.cluster.clone(),
             instance,
             writer: id.writer(),
             epoch,
@@ -88,7 +89,7 @@ impl Home {
         let stream = Stream::new(
             definition,
             (log, topics),
-            self,
+            &self.directory,
             (journal, exchange),
             state,
             writer,
@@ -102,7 +103,7 @@ impl Home {
         let (purges, change) = (stream.with_state(|state| state.purges), definition.change);
         stream.copying.written.send_replace(Written { last, purges, change });
         // The last messages may have been on their way to the copies when the node ended.
-        stream.writer.lock().uncopied = stream.await_copies().then_some(Uncopied::Other);
+        stream.writer.lock().awaiting_copies = stream.await_copies().then_some(AwaitingCopies::Other);
         Ok(stream)
     }
 }

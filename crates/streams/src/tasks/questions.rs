@@ -1,4 +1,4 @@
-//! Requests for streams of other nodes: each is a [question](Mesh::ask) to the home of the stream.
+//! What nodes ask each other about streams, and how it is written.
 //!
 //! ```text
 //! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ messages
@@ -8,30 +8,25 @@
 //! A [`StreamHeader`] stands before the first message, and where it differs from the one before. Signatures are not
 //! verified again: only members of the mesh have a link.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
-use bellwether_mesh::{Feature, Lane, Mesh, NoAnswer, Raw, Subject};
+use bellwether_mesh::{Lane, Raw, Subject};
 use bellwether_message::{
     BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader, Topic,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
 
-use super::home::Home;
 use super::refused::Refused;
-use super::{Page, ReadStream, SetOutcome, StreamError, StreamFigures, StreamMessage};
+use super::{ReadStream, StreamError, StreamFigures};
+use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
 
-const STREAM: Subject<Raw, Raw> = Subject::new("stream", Lane::Urgent);
+pub(super) const STREAM: Subject<Raw, Raw> = Subject::new("stream", Lane::Urgent);
 /// How long a request waits for a home that is away. A restart takes about a second.
 pub(super) const AWAY_WITHIN: Duration = Duration::from_secs(3);
 /// Pause before a request is sent again.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Longest wait for a node that only has to look something up.
-const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
 
 /// A question that is sent as a variant of the enum `Any`.
 pub(crate) trait Asks<Any>: Into<Any> {
@@ -138,7 +133,7 @@ pub(crate) type Changes = Vec<(StreamId, u64, bool)>;
 
 impl Question {
     /// The stream whose home is asked, wherever that is.
-    fn stream(&self) -> Option<StreamId> {
+    pub(super) fn stream(&self) -> Option<StreamId> {
         match self {
             Self::Delete(Delete(id))
             | Self::Purge(Purge(id, _))
@@ -194,238 +189,15 @@ pub(crate) struct AppendHead {
 /// A page without its messages.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PageHead {
-    through: u64,
-    is_end: bool,
-    pending: u64,
+    pub(super) through: u64,
+    pub(super) is_end: bool,
+    pub(super) pending: u64,
     #[serde(default)]
-    last: Option<u64>,
+    pub(super) last: Option<u64>,
     #[serde(default)]
-    lineage: Option<Lineage>,
+    pub(super) lineage: Option<Lineage>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    removed: Option<Removal>,
-}
-
-impl Home {
-    /// Asks the home of a stream, which may be this node. While it is away, waits for its return, or for another home. The
-    /// question may arrive twice.
-    pub(super) async fn ask_home<Q: Asks<Question>>(
-        self: &Arc<Self>,
-        home: &NodeId,
-        question: Q,
-    ) -> Result<Q::Answer, StreamError> {
-        Ok(self.ask_with_messages(home, question).await?.0)
-    }
-
-    /// Asks the home of a stream, and also returns the messages of the answer.
-    async fn ask_with_messages<Q: Asks<Question>>(
-        self: &Arc<Self>,
-        home: &NodeId,
-        question: Q,
-    ) -> Result<(Q::Answer, Vec<Envelope>), StreamError> {
-        let (answer, home) = self.send_to_home(home, question.into()).await?;
-        unframe(&answer.0).ok_or_else(|| outdated(&home))
-    }
-
-    /// Also returns the node that has answered.
-    async fn send_to_home(self: &Arc<Self>, home: &NodeId, question: Question) -> Result<(Raw, NodeId), StreamError> {
-        let (framed, mut lost_at) = (frame(&question, &[]), None);
-        loop {
-            let present = question.stream().and_then(|id| self.home_of(id));
-            let home = present.as_ref().unwrap_or(home);
-            match self.send(home, &framed).await {
-                Ok(answer) => return Ok((answer, home.clone())),
-                Err(_) if self.is_stopping() => return Err(StreamError::Stopping),
-                // A node refuses questions until its streams are there, and while one moves.
-                Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
-                Err(NoAnswer::Refused) if self.lacks(home, Feature::StreamCopies) => return Err(outdated(home)),
-                Err(_) => return Err(StreamError::HomeAway { home: home.clone() }),
-            }
-        }
-    }
-
-    /// Whether a node is known to run a release without a feature.
-    pub(super) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
-        let features = self.surroundings().mesh.as_ref().and_then(|mesh| mesh.features(node));
-        features.is_some_and(|features| !features.has(feature))
-    }
-
-    /// Asks another node for something that it knows, without a second attempt.
-    pub(super) async fn ask_once<Q: Asks<Question>>(&self, node: &NodeId, question: Q) -> Result<Q::Answer, NoAnswer> {
-        let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
-        let answer = mesh
-            .ask(&STREAM.within(LOOK_UP_WITHIN), node, &frame(&question.into(), &[]))
-            .await?;
-        Ok(unframe(&answer.0).ok_or(NoAnswer::Refused)?.0)
-    }
-
-    /// Sends a question with its messages once, and waits as long as the link is up.
-    pub(super) async fn ask_with<Q: Asks<Question>>(
-        self: &Arc<Self>,
-        node: &NodeId,
-        question: Q,
-        messages: &[Envelope],
-    ) -> Result<Q::Answer, NoAnswer> {
-        let answer = self.send(node, &frame(&question.into(), messages)).await?;
-        Ok(unframe(&answer.0).ok_or(NoAnswer::Refused)?.0)
-    }
-
-    /// Sends a question once, and waits as long as the link is up.
-    ///
-    /// Boxed, because an answer may have to ask, too.
-    fn send<'a>(
-        self: &'a Arc<Self>,
-        node: &'a NodeId,
-        question: &'a Raw,
-    ) -> Pin<Box<dyn Future<Output = Result<Raw, NoAnswer>> + Send + 'a>> {
-        Box::pin(async move {
-            if node == self.own() {
-                return self.answer(question).await.ok_or(NoAnswer::Refused);
-            }
-            let mesh = self.surroundings().mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
-            mesh.ask(&STREAM, node, question).await
-        })
-    }
-
-    /// Reads a page of a stream that another node keeps.
-    pub(super) async fn page_of(
-        self: &Arc<Self>,
-        (id, name): (StreamId, &StreamName),
-        home: &NodeId,
-        read: &ReadStream,
-    ) -> Result<Page, StreamError> {
-        // A home of an earlier release does not look at it.
-        if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
-            let name = name.clone();
-            return Err(StreamError::OtherLineage { name, agreed: 0 });
-        }
-        let (head, messages) = self.ask_with_messages(home, Read(id, read.clone())).await?;
-        let PageHead {
-            through,
-            is_end,
-            pending,
-            last,
-            lineage,
-            removed,
-        } = head.map_err(|refused| refused.of_stream(name, home))?;
-        Ok(Page {
-            messages: messages.into_iter().map(StreamMessage::new).collect(),
-            through,
-            is_end,
-            pending,
-            last,
-            lineage,
-            removed,
-        })
-    }
-
-    /// Answers the questions of other nodes.
-    pub(super) fn answer_nodes(self: &Arc<Self>, mesh: &Mesh) {
-        let this = Arc::downgrade(self);
-        mesh.answer(&STREAM, move |question| {
-            let this = this.upgrade();
-            async move { this?.answer(&question).await }
-        });
-    }
-
-    /// `None` refuses the question: the other node asks again, perhaps elsewhere.
-    async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
-        let (question, messages) = unframe::<Question>(&question.0)?;
-        let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
-            let before = set.before.filter(|_| keeps.is_some());
-            SetAnswer(set.is_new, self.known(name).ok().flatten(), before)
-        };
-        match question {
-            Question::Reserve(Reserve(name, id, home)) => reply::<Reserve>(self.on_reserve(&name, id, home)),
-            Question::Find(Find(name)) => reply::<Find>(self.known(&name).ok().flatten()),
-            Question::Known(Known(id)) => reply::<Known>(self.by_id(id)),
-            Question::Set(Set(name, wanted, is_known)) => {
-                let (keeps, is_there) = (wanted.keeps, !is_known || matches!(self.known(&name), Ok(Some(_))));
-                let set = match is_there {
-                    true => self.set_here(&name, None, wanted).await.map_err(Refused::from),
-                    false => Err(Refused::Unknown),
-                };
-                reply::<Set>(set.map(|set| answer_to_set(&name, keeps, set)))
-            }
-            Question::Create(Create(name, wanted)) => {
-                let keeps = wanted.keeps;
-                let set = self.set(&name, wanted, true).await;
-                outcome::<Create, _>(set.map(|set| answer_to_set(&name, keeps, set)), &[])
-            }
-            Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.allow_ages(id).await, &[]),
-            Question::WasHome(WasHome(name)) => {
-                let was_home = self.with_table(|table| table.definitions.was_home(self.own(), &name));
-                reply::<WasHome>(was_home)
-            }
-            Question::Deleted(Deleted(name)) => {
-                reply::<Deleted>(self.with_table(|table| table.definitions.deleted(&name)))
-            }
-            Question::Delete(Delete(id)) => {
-                let deleted = self.delete_here(id, false).await;
-                outcome::<Delete, _>(deleted.map(|was_there| self.by_id(id).filter(|_| was_there)), &[])
-            }
-            Question::Figures => reply::<Figures>(self.figures_here().await),
-            Question::Purge(Purge(id, purge)) => {
-                outcome::<Purge, _>(async { self.purge(&self.open_own(id).await?, purge).await }.await, &[])
-            }
-            Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
-            Question::Read(Read(id, read)) => {
-                let (page, mut messages) = (async { self.open_own(id).await?.page(&read).await }.await, Vec::new());
-                let head = page.map(|page| {
-                    messages.extend(page.messages.into_iter().map(|message| message.envelope));
-                    PageHead {
-                        through: page.through,
-                        is_end: page.is_end,
-                        pending: page.pending,
-                        last: page.last,
-                        lineage: page.lineage,
-                        removed: page.removed,
-                    }
-                });
-                outcome::<Read, _>(head, &messages)
-            }
-            Question::Topics(Topics(id, pattern)) => {
-                outcome::<Topics, _>(async { self.open_own(id).await?.topics_of(pattern).await }.await, &[])
-            }
-            Question::Captured(Captured(id, message)) => match self.open_own(id).await {
-                Ok(stream) => reply::<Captured>(stream.exchange.captured(&message).await),
-                Err(StreamError::HomeAway { .. }) => None,
-                Err(_) => reply::<Captured>(false),
-            },
-            Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
-            Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.hand_over(id, to).await, &[]),
-            Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.take_over(id).await, &[]),
-            Question::FiguresOf(FiguresOf(id)) => {
-                outcome::<FiguresOf, _>(self.open_own(id).await.map(|stream| stream.figures()), &[])
-            }
-        }
-    }
-
-    /// What each stream of this node has.
-    pub(super) async fn figures_here(self: &Arc<Self>) -> Vec<(StreamId, Result<StreamFigures, Refused>)> {
-        let own = self.own_streams();
-        let mut all = Vec::with_capacity(own.len());
-        for id in own {
-            let figures = self.open_own(id).await.map(|stream| stream.figures());
-            all.push((id, figures.map_err(Refused::from)));
-        }
-        all
-    }
-}
-
-fn reply<Q: Asks<Question>>(answer: Q::Answer) -> Option<Raw> {
-    Some(frame(&answer, &[]))
-}
-
-/// The answer with an outcome; `None` if this node is not the home of the stream at present.
-fn outcome<Q, T>(outcome: Result<T, impl Into<Refused>>, messages: &[Envelope]) -> Option<Raw>
-where
-    Q: Asks<Question, Answer = OrRefused<T>>,
-    T: Serialize,
-{
-    match outcome.map_err(Into::into) {
-        Err(Refused::Stopping) => None,
-        outcome => Some(frame(&outcome, messages)),
-    }
+    pub(super) removed: Option<Removal>,
 }
 
 pub(super) fn outdated(home: &NodeId) -> StreamError {

@@ -1,5 +1,5 @@
 //! The requests that wait for a stream. While there are any, one thread serves them, so an idle stream has none. The senders
-//! limit their size ([`Home::space_for`](super::Home::space_for)).
+//! limit their size (`Router::space_for`).
 //!
 //! While something is written that too few copies have, the queue is held. If that takes too long, it is served again, and
 //! appends and purges are refused.
@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use crate::rules::{Appended, Definition, Purge, Written};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
@@ -18,6 +17,7 @@ use tokio::time::Instant;
 
 use super::stream::Stream;
 use super::{Append, AppendError, PurgeError, SetStreamError};
+use crate::rules::{Appended, Definition, Purge, Written};
 
 /// Appends are stored together up to this size in bytes. One that is larger is stored alone.
 const GROUP_BYTES: usize = 512 * 1024;
@@ -49,7 +49,7 @@ struct Awaited {
 pub(super) enum Request {
     Append(Waiting),
     Purge(Purge, oneshot::Sender<Result<u64, PurgeError>>),
-    /// Stores the next definition and follows it, between two appends. Answered like [`Home::store`](super::Home::store).
+    /// Stores the next definition and follows it, between two appends. Answered like `Directory::store`.
     Change(Box<Definition>, oneshot::Sender<Result<bool, SetStreamError>>),
     /// Removes messages that have become too old.
     Expire,

@@ -1,26 +1,26 @@
 //! Follows a stream, at its home or from another node.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use crate::rules::{Definition, Lineage, Removal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::home::Home;
 use super::questions::RETRY_AFTER;
 use super::reading::Found;
+use super::router::Router;
 use super::stream::{Stored, Stream};
 use super::{Page, ReadStream, StreamError, StreamMessage};
+use crate::rules::{Definition, Lineage, Removal};
 
 /// Number of topics whose newest messages a reader finds at once: each time, it goes through all topics.
 const TOPICS_AT_ONCE: usize = 65_536;
 
 /// Where a stream is read.
 #[derive(Debug, Clone)]
-pub(super) enum Place {
+pub(crate) enum Place {
     Here(Arc<Stream>),
-    Elsewhere(Arc<Home>, Box<Definition>),
+    Elsewhere(Arc<Router>, Box<Definition>),
 }
 
 impl Place {
@@ -28,15 +28,15 @@ impl Place {
     pub(super) async fn page(&self, read: &ReadStream) -> Result<Page, StreamError> {
         match self {
             Self::Here(stream) => stream.page(read).await,
-            Self::Elsewhere(home, stream) => home.page_of((stream.id, &stream.name), &stream.home, read).await,
+            Self::Elsewhere(router, stream) => router.page_of((stream.id, &stream.name), &stream.home, read).await,
         }
     }
 
-    /// The streams of this node, and the definition by which the place was found. `None` once the node has ended.
-    fn origin(&self) -> Option<(Arc<Home>, Definition)> {
+    /// The definition by which the place was found.
+    fn definition(&self) -> Definition {
         match self {
-            Self::Here(stream) => Some((stream.home.upgrade()?, stream.copying.definition.borrow().clone())),
-            Self::Elsewhere(home, stream) => Some((home.clone(), Definition::clone(stream))),
+            Self::Here(stream) => stream.copying.definition.borrow().clone(),
+            Self::Elsewhere(_, stream) => Definition::clone(stream),
         }
     }
 
@@ -44,7 +44,7 @@ impl Place {
     fn watch(&self) -> watch::Receiver<Stored> {
         match self {
             Self::Here(stream) => stream.stored.subscribe(),
-            Self::Elsewhere(home, stream) => home.follow_elsewhere(stream),
+            Self::Elsewhere(router, stream) => router.follow_elsewhere(stream),
         }
     }
 }
@@ -68,6 +68,8 @@ pub enum StreamItem {
 /// Reads a stream and follows it. To continue later or at another node, read after the [last number](Self::through).
 #[derive(Debug)]
 pub struct StreamReader {
+    /// Finds the stream again when it has moved.
+    router: Weak<Router>,
     place: Place,
     read: ReadStream,
     ready: VecDeque<StreamItem>,
@@ -82,8 +84,9 @@ pub struct StreamReader {
 }
 
 impl StreamReader {
-    pub(super) fn new(place: Place, read: ReadStream) -> Self {
+    pub(super) fn new(router: Weak<Router>, place: Place, read: ReadStream) -> Self {
         Self {
+            router,
             stored: place.watch(),
             through: read.after,
             place,
@@ -170,11 +173,15 @@ impl StreamReader {
             if !stored.has_ended && !stored.is_away {
                 return Ok(Some(stored));
             }
-            let Some((home, before)) = self.place.origin() else {
+            let Some(router) = self.router.upgrade() else {
                 return Ok(None);
             };
-            let known = home.by_id(before.id).filter(|known| known.settings.is_some());
-            let Some(known) = known.filter(|_| !home.is_stopping()) else {
+            let before = self.place.definition();
+            let known = router
+                .directory
+                .by_id(before.id)
+                .filter(|known| known.settings.is_some());
+            let Some(known) = known.filter(|_| !router.directory.is_stopping()) else {
                 return Ok(None);
             };
             if known.home == before.home {
@@ -184,7 +191,7 @@ impl StreamReader {
                 // Its next definition is on its way, or it is opened again.
                 sleep(RETRY_AFTER).await;
             }
-            self.place = home.place_of(known).await?;
+            self.place = router.place_of(known).await?;
             (self.stored, self.found) = (self.place.watch(), Found::default());
         }
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-use crate::rules::{Marker, Removal};
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_mesh::on_disk;
 use bellwether_message::planted::{Planted, is_planted};
@@ -14,6 +13,7 @@ use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
 use super::moment::Moment;
 use super::stream::Stream;
 use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
+use crate::rules::{Marker, Removal};
 
 /// A page ends with the message that reaches this size in bytes.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;

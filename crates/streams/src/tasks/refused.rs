@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::io;
 
-use crate::rules::{Limit, StreamName, TooManyPurges, WrongVersion};
 use bellwether_broker::StorageProblem;
 use bellwether_message::{NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
 use super::{AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
+use crate::rules::{Limit, StreamName, TooManyPurges, WrongVersion};
 
 /// Why the home of a stream refuses a request.
 #[derive(Debug, Clone, Serialize, Deserialize)]

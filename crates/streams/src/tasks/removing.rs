@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Protected, Purge, Removed, StreamId, Usage, WhenFull};
 use bellwether_message::bucket::sets_value;
 use bellwether_message::{Timestamp, Topic};
 use bellwether_store::states::StateFolder;
@@ -14,12 +13,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::PurgeError;
+use super::context::NodeContext;
 use super::expiry::{AGAIN_AFTER, MAX_MARKERS, MAX_PAUSE};
-use super::home::Surroundings;
 use super::queue::Request;
 use super::reading::{literal_beginning, version_of};
 use super::stream::{State, Stream};
 use super::writer::Writer;
+use crate::rules::{Protected, Purge, Removed, StreamId, Usage, WhenFull};
 
 /// Rows of a topic that are read together.
 pub(super) const ROWS_AT_ONCE: usize = 1_024;
@@ -52,7 +52,7 @@ pub(super) struct StoredPurge {
 
 impl StoredPurge {
     /// Reads what is removed from a stream, and its state after the last purge.
-    pub(super) fn read_all(node: &Surroundings, id: StreamId) -> io::Result<(Journal, Removed, Option<Snapshot>)> {
+    pub(super) fn read_all(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Removed, Option<Snapshot>)> {
         let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
         let folder = StateFolder::purges(&node.folder);
         let (journal, purges) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
@@ -170,7 +170,7 @@ impl Writer {
             return;
         }
         let now = stream.node.broker.timestamp();
-        let next = match self.uncopied {
+        let next = match self.awaiting_copies {
             // The log has messages that do not count yet.
             Some(_) => Some(now.after(AGAIN_AFTER)),
             None => self.remove_oldest(stream, now).unwrap_or_else(|err| {

@@ -2,26 +2,27 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Weak};
 
-use crate::rules::{
-    Ages, Definition, Lineage, Protections, Purge, Removed, StreamId, StreamName, StreamSettings, Usage,
-};
 use bellwether_lock::Mutex;
 use bellwether_message::{Batch, Epoch, Timestamp};
 use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::context::NodeContext;
 use super::copies::Copying;
+use super::directory::Directory;
 use super::exchange::Exchange;
-use super::home::{Home, Surroundings};
 use super::queue::Queue;
 use super::reading::Bookmarks;
 use super::removing::Snapshot;
 use super::writer::Writer;
 use super::{StreamError, StreamFigures, TooFewCopies};
+use crate::rules::{
+    Ages, Definition, Lineage, Protections, Purge, Removed, StreamId, StreamName, StreamSettings, Usage,
+};
 
 /// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
 pub(super) const WRITTEN_ROWS: usize = 65_536;
@@ -40,8 +41,8 @@ pub(crate) struct Stream {
     pub(super) epochs: Vec<(Epoch, u64)>,
     pub(super) log: StreamLog,
     pub(super) topics: StreamTopics,
-    pub(super) home: Weak<Home>,
-    pub(super) node: Arc<Surroundings>,
+    pub(super) directory: Arc<Directory>,
+    pub(super) node: Arc<NodeContext>,
     /// The purges on disk. `None` once the stream has ended.
     pub(super) journal: Mutex<Option<Journal>>,
     state: Mutex<State>,
@@ -52,7 +53,7 @@ pub(crate) struct Stream {
     /// When the next message expires.
     pub(super) next_expiry: watch::Sender<Option<Timestamp>>,
     pub(super) exchange: Exchange,
-    pub(super) copying: Copying,
+    pub(super) copying: Arc<Copying>,
     pub(super) bookmarks: Mutex<Bookmarks>,
     /// Whether its tasks are started.
     pub(super) is_started: AtomicBool,
@@ -102,7 +103,7 @@ impl Stream {
     pub(super) fn new(
         definition: &Definition,
         (log, topics): (StreamLog, StreamTopics),
-        home: &Arc<Home>,
+        directory: &Arc<Directory>,
         (journal, exchange): (Journal, Exchange),
         state: State,
         writer: Writer,
@@ -123,8 +124,8 @@ impl Stream {
             epochs,
             log,
             topics,
-            home: Arc::downgrade(home),
-            node: home.surroundings().clone(),
+            directory: directory.clone(),
+            node: directory.node.clone(),
             journal: Mutex::new(Some(journal)),
             state: Mutex::new(state),
             queue: Mutex::default(),
@@ -132,7 +133,7 @@ impl Stream {
             stored: watch::Sender::new(stored),
             next_expiry: watch::Sender::new(None),
             exchange,
-            copying: Copying::new(definition.clone()),
+            copying: Arc::new(Copying::new(definition.clone())),
             bookmarks: Mutex::default(),
             is_started: AtomicBool::new(false),
         }
@@ -141,15 +142,6 @@ impl Stream {
     /// Changes if an older stream of the same name is found.
     pub(super) fn name(&self) -> StreamName {
         self.copying.definition.borrow().name.clone()
-    }
-
-    /// Takes a definition that this node has stored, if it follows the present one in the same term.
-    pub(super) fn on_definition(&self, next: &Definition) {
-        let applies = |known: &Definition| next.has_term_of(known) && next.change == known.change + 1;
-        if applies(&self.copying.definition.borrow()) && next.settings.is_some() {
-            self.copying.definition.send_replace(next.clone());
-            self.copying.written.send_modify(|written| written.change = next.change);
-        }
     }
 
     /// Waits until no other thread changes the files of the stream, and allows no further change: the next start may open
@@ -252,8 +244,7 @@ impl Stream {
 
     /// Why the stream has dropped a request.
     pub(super) fn gone(&self) -> StreamError {
-        let home = self.home.upgrade();
-        home.map_or(StreamError::Stopping, |home| home.gone(self.id, &self.name()))
+        self.directory.gone(self.id, &self.name())
     }
 
     pub(super) fn too_few_copies(&self, may_be_stored: bool) -> TooFewCopies {

@@ -1,16 +1,11 @@
 //! Serves the requests of a stream, one thread at a time, and appends to it.
 
 use std::collections::HashMap;
-use std::error;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{error, io};
 
-use crate::rules::{
-    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, SteadyClock,
-    StreamSettings, Usage,
-};
 use bellwether_broker::StorageProblem;
 use bellwether_message::bucket::sets_value;
 use bellwether_message::planted::{Planted, is_planted};
@@ -20,12 +15,16 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::expiry::marker_append;
-use super::home::HOME_BYTES;
+use super::homed::HOME_BYTES;
 use super::queue::{Request, Waiting};
 use super::reading::version_of;
 use super::removing::Oldest;
 use super::stream::Stream;
 use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, TooFewCopies};
+use crate::rules::{
+    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, SteadyClock,
+    StreamSettings, Usage,
+};
 
 /// What the thread of a stream needs, beside the parts that it shares with readers.
 #[derive(Debug)]
@@ -39,7 +38,7 @@ pub(super) struct Writer {
     /// Topics that have become empty by age, and are to get a marker.
     pub(super) markers: Vec<(Topic, Marker)>,
     /// What was written last, as long as too few copies have it.
-    pub(super) uncopied: Option<Uncopied>,
+    pub(super) awaiting_copies: Option<AwaitingCopies>,
     /// Set after an error after which it is unknown what the disk has.
     has_failed: bool,
     /// Set once the definition of a deleted bucket has its last revision. Further appends are dropped.
@@ -49,7 +48,7 @@ pub(super) struct Writer {
 
 /// Something that is on the disk of the home, and waits for copies.
 #[derive(Debug)]
-pub(super) enum Uncopied {
+pub(super) enum AwaitingCopies {
     /// Messages, with their places. Nobody can read them yet.
     Messages(Box<Group>, Vec<BodyPlace>),
     /// A purge, and the number of its messages.
@@ -133,7 +132,7 @@ impl Writer {
             steady_clock: SteadyClock::default(),
             expiring: Expiring::default(),
             markers: Vec::new(),
-            uncopied: None,
+            awaiting_copies: None,
             has_failed: false,
             is_deleted: false,
         }
@@ -146,13 +145,15 @@ impl Writer {
             match request {
                 Request::Append(waiting) => appends.push(waiting),
                 // A caller that has gone needs no answer, here and below.
-                Request::Purge(_, answer) if self.uncopied.is_some() => {
+                Request::Purge(_, answer) if self.awaiting_copies.is_some() => {
                     // The request may be a repetition of the purge that waits.
-                    let may_be_stored = !matches!(self.uncopied, Some(Uncopied::Messages(..)));
+                    let may_be_stored = !matches!(self.awaiting_copies, Some(AwaitingCopies::Messages(..)));
                     drop(answer.send(Err(stream.too_few_copies(may_be_stored).into())));
                 }
                 Request::Purge(purge, answer) => match self.purge(stream, purge) {
-                    Ok(purged) if stream.await_copies() => self.uncopied = Some(Uncopied::Purge(answer, purged)),
+                    Ok(purged) if stream.await_copies() => {
+                        self.awaiting_copies = Some(AwaitingCopies::Purge(answer, purged))
+                    }
                     purged => drop(answer.send(purged)),
                 },
                 Request::Change(definition, answer) => drop(answer.send(self.change(stream, *definition))),
@@ -160,9 +161,9 @@ impl Writer {
                     self.remove_expired(stream);
                     self.apply_limits(stream);
                 }
-                Request::Copied => match self.uncopied.take() {
-                    Some(Uncopied::Messages(group, places)) => self.finish(stream, *group, Ok(places)),
-                    Some(Uncopied::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
+                Request::Copied => match self.awaiting_copies.take() {
+                    Some(AwaitingCopies::Messages(group, places)) => self.finish(stream, *group, Ok(places)),
+                    Some(AwaitingCopies::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
                     _ => self.apply_limits(stream),
                 },
                 Request::Overdue => self.on_overdue(stream),
@@ -181,16 +182,16 @@ impl Writer {
     /// Answers the callers that wait for copies. What they have written counts once enough copies have it.
     fn on_overdue(&mut self, stream: &Arc<Stream>) {
         let too_few = stream.too_few_copies(true);
-        match &mut self.uncopied {
+        match &mut self.awaiting_copies {
             None => return,
-            Some(Uncopied::Messages(group, _)) => {
+            Some(AwaitingCopies::Messages(group, _)) => {
                 // Captured messages go on waiting, or they would be added twice.
                 for answer in group.answers.extract_if(.., |answer| answer.is_refused.is_none()) {
                     answer.refuse(too_few.clone().into());
                 }
             }
             Some(other) => {
-                if let Uncopied::Purge(answer, _) = std::mem::replace(other, Uncopied::Other) {
+                if let AwaitingCopies::Purge(answer, _) = std::mem::replace(other, AwaitingCopies::Other) {
                     drop(answer.send(Err(too_few.clone().into())));
                 }
             }
@@ -203,12 +204,8 @@ impl Writer {
 
     /// Writes what the next start would otherwise have to find out.
     fn stop(&mut self, stream: &Arc<Stream>) {
-        self.uncopied = None;
-        if stream
-            .home
-            .upgrade()
-            .is_some_and(|home| home.home_of(stream.id).is_none())
-        {
+        self.awaiting_copies = None;
+        if stream.directory.home_of(stream.id).is_none() {
             // It is deleted.
             return stream.end_files();
         }
@@ -234,7 +231,7 @@ impl Writer {
         if appends.is_empty() || self.is_deleted {
             return;
         }
-        if self.uncopied.is_some() {
+        if self.awaiting_copies.is_some() {
             return self.refuse_all(stream, appends);
         }
         let settings = stream.settings();
@@ -283,7 +280,7 @@ impl Writer {
         group.batches.extend(group.open.finish());
         match self.write(stream, &settings, &group) {
             Ok(places) if !places.is_empty() && stream.await_copies() => {
-                self.uncopied = Some(Uncopied::Messages(Box::new(group), places));
+                self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(group), places));
             }
             written => self.finish(stream, group, written),
         }
@@ -296,7 +293,7 @@ impl Writer {
             // A request that is repeated may be among the messages that wait, also since before a restart.
             let is_known = waiting.append.request_key().is_some_and(|key| {
                 let waits =
-                    matches!(&self.uncopied, Some(Uncopied::Messages(group, _)) if group.keys.contains_key(&key));
+                    matches!(&self.awaiting_copies, Some(AwaitingCopies::Messages(group, _)) if group.keys.contains_key(&key));
                 waits || matches!(self.keys.find(&key, None, now), Ok(Some(_)))
             });
             if let Some(is_refused) = waiting.is_refused {

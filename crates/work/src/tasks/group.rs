@@ -175,7 +175,7 @@ impl Group {
 
     /// The home of its stream. It hands out all jobs.
     pub(super) fn home(&self) -> Option<NodeId> {
-        self.node.streams.home_of(self.stream?)
+        self.node.streams.directory().home_of(self.stream?)
     }
 
     /// The settings, by which a stream selects messages.
@@ -212,7 +212,7 @@ impl Group {
                 .filter(|_| state.term.is_some() && now.elapsed >= state.reports_at)
             {
                 state.reports_at = now.elapsed + REPORT_INTERVAL;
-                self.node.streams.on_group_progress(stream);
+                self.node.streams.homed().on_group_progress(stream);
             }
             (changed, state.wakes_task(), state.pool.has_workers() != had_workers)
         };
@@ -296,7 +296,13 @@ impl Group {
     pub(super) async fn feed(&self) -> io::Result<Option<StreamFeed>> {
         let term = self.lock().term;
         match self.stream.zip(term) {
-            Some((stream, term)) => self.node.streams.feed(stream, term).await.map_err(io::Error::other),
+            Some((stream, term)) => self
+                .node
+                .streams
+                .homed()
+                .feed(stream, term)
+                .await
+                .map_err(io::Error::other),
             None => Ok(None),
         }
     }
@@ -347,7 +353,7 @@ impl Group {
         metrics.dead_kept = self.node.disk.letters.lock().count_of(&self.name);
         let oldest = state.dispatcher.oldest();
         metrics.retention_used = oldest.map(|oldest| match self.stream {
-            Some(stream) => self.node.streams.limit_used(stream, oldest),
+            Some(stream) => self.node.streams.homed().limit_used(stream, oldest),
             None => retention_used(&self.node.broker, oldest),
         });
         metrics
@@ -397,7 +403,10 @@ impl Group {
 
     /// If its stream is the log of a process, leaves out the jobs that this no longer wants.
     pub(super) async fn keep_open_jobs(&self, messages: &mut Vec<Envelope>) -> io::Result<()> {
-        match self.stream.filter(|id| self.node.streams.is_log_of_process(*id)) {
+        match self
+            .stream
+            .filter(|id| self.node.streams.directory().is_log_of_process(*id))
+        {
             Some(log) => self.node.steps.keep_open_jobs(log, messages).await,
             None => Ok(()),
         }

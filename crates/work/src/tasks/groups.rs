@@ -223,7 +223,7 @@ impl Groups {
     pub(super) fn complete(&self, settings: &GroupSettings) -> Option<GroupSettings> {
         let mut settings = settings.clone();
         if let Some(id) = settings.stream_id {
-            let stream = self.streams().settings_of(id)?;
+            let stream = self.streams().directory().settings_of(id)?;
             settings.stream = Some(stream.0);
             if settings.patterns.is_empty() {
                 settings.patterns = stream.1.patterns;

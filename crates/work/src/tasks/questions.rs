@@ -119,14 +119,14 @@ impl Groups {
     /// node if that is gone.
     pub(super) async fn follow_streams(self) {
         let streams = self.streams().clone();
-        let mut changes = streams.changes();
+        let mut changes = streams.directory().changes();
         loop {
             changes.borrow_and_update();
             self.follow_homes();
             let mut ended: Vec<GroupName> = Vec::new();
             for group in self.all() {
                 let Some((_, stream)) = group.stream() else { continue };
-                let Some(home) = streams.former_home_of(stream) else {
+                let Some(home) = streams.directory().former_home_of(stream) else {
                     continue;
                 };
                 if home == self.broker().source().node || !self.has_member(&home) {

@@ -3,15 +3,15 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use crate::rules::{Definition, LogOutline, Removed, StreamId};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, StreamCopy, StreamLog, StreamScan};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{CopyUpdate, GroupStates, SENT_BYTES};
+use crate::rules::{Definition, LogOutline, Removed, StreamId};
+use crate::tasks::context::{NodeContext, random};
 use crate::tasks::exchange::Progress;
-use crate::tasks::home::{Surroundings, random};
 use crate::tasks::opening::TOPICS;
 use crate::tasks::removing::{Snapshot, StoredPurge};
 
@@ -32,7 +32,7 @@ pub(super) struct CopyState {
 
 impl CopyState {
     /// Reads the state, if there is one. May block.
-    pub(super) fn read(node: &Surroundings, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
+    pub(super) fn read(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
         let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
         let folder = StateFolder::stream_copies(&node.folder);
         let (journal, records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
@@ -40,18 +40,18 @@ impl CopyState {
     }
 
     /// Whether this node has the files of a stream as its home in the present term. May block.
-    pub(super) fn is_home(node: &Surroundings, stream: &Definition) -> io::Result<bool> {
+    pub(super) fn is_home(node: &NodeContext, stream: &Definition) -> io::Result<bool> {
         let state = Self::read(node, stream.id)?.1;
         Ok(has_folder(node, stream.id)? && state.map_or(Some(1), |state| state.home_in) == Some(stream.term))
     }
 
     /// Whether this node has a copy of a stream that has caught up. May block.
-    pub(super) fn is_whole(node: &Surroundings, id: StreamId) -> io::Result<bool> {
+    pub(super) fn is_whole(node: &NodeContext, id: StreamId) -> io::Result<bool> {
         Ok(has_folder(node, id)? && Self::read(node, id)?.1.is_some_and(|state| state.is_whole))
     }
 
     /// Stores the state with a change. May block.
-    pub(super) fn change(node: &Surroundings, id: StreamId, change: impl FnOnce(&mut Self)) -> io::Result<()> {
+    pub(super) fn change(node: &NodeContext, id: StreamId, change: impl FnOnce(&mut Self)) -> io::Result<()> {
         let (mut journal, state) = Self::read(node, id)?;
         let mut state = state.unwrap_or_default();
         change(&mut state);
@@ -66,7 +66,7 @@ impl CopyState {
     }
 }
 
-fn has_folder(node: &Surroundings, id: StreamId) -> io::Result<bool> {
+fn has_folder(node: &NodeContext, id: StreamId) -> io::Result<bool> {
     match node.disk.list(&node.folder_of(id)) {
         Err(err) if err.kind() == ErrorKind::NotFound => Ok(false),
         listed => listed.map(|_| true),
@@ -76,7 +76,7 @@ fn has_folder(node: &Surroundings, id: StreamId) -> io::Result<bool> {
 /// The open files of a copy. All methods may block. After an error, it has to be opened again.
 #[derive(Debug)]
 pub(super) struct Held {
-    node: Arc<Surroundings>,
+    node: Arc<NodeContext>,
     id: StreamId,
     log: StreamCopy,
     pub(super) removed: Removed,
@@ -92,7 +92,7 @@ pub(super) struct Held {
 
 impl Held {
     /// Opens the files, or begins an empty copy.
-    pub(super) fn open(node: &Arc<Surroundings>, id: StreamId) -> io::Result<Self> {
+    pub(super) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
         let (mut states, mut state) = CopyState::read(node, id)?;
         // First, or the folder would be taken for that of the first home.
         if !has_folder(node, id)? {

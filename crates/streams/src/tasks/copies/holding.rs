@@ -3,28 +3,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use crate::rules::{Definition, Removed, StreamId, StreamSettings};
 use bellwether_lock::Mutex;
 use bellwether_mesh::on_disk;
-use bellwether_store::{StreamLog, StreamScan};
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, StreamLog, StreamScan};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::held::{CopyState, Held};
 use super::{Compare, CopyError, CopyUpdate, GroupStates, Surveyed};
-use crate::tasks::StreamError;
-use crate::tasks::home::{Home, new_id, random};
+use crate::rules::{Definition, Removed, StreamId, StreamSettings};
+use crate::tasks::context::{NodeContext, new_id, random};
+use crate::tasks::opening::TOPICS;
+use crate::tasks::{Directory, Homed, StreamError};
 
 /// The streams of which a node has files that it has not opened as their home.
-#[derive(Debug, Default)]
-pub(crate) struct Holdings {
+#[derive(Debug)]
+pub struct Holdings {
+    node: Arc<NodeContext>,
+    directory: Arc<Directory>,
+    homed: Weak<Homed>,
     /// An entry stays until its stream is deleted, so that there is one lock for its files.
     slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
     with_files: Mutex<BTreeSet<StreamId>>,
     /// Notified when there are files of one more stream.
-    pub(super) added: Notify,
+    pub(crate) added: Notify,
 }
 
 /// Locked by a thread that may wait for the disk.
@@ -39,6 +44,20 @@ struct Slot {
 }
 
 impl Holdings {
+    /// Looks of which streams there are files.
+    pub(crate) fn open(directory: &Arc<Directory>, homed: Weak<Homed>) -> Self {
+        let node = directory.node.clone();
+        let folders = node.disk.list_folders(&node.folder).unwrap_or_default();
+        Self {
+            node,
+            directory: directory.clone(),
+            homed,
+            slots: Mutex::default(),
+            with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
+            added: Notify::new(),
+        }
+    }
+
     /// Notes that there are files of a stream.
     pub(in crate::tasks) fn add(&self, id: StreamId) {
         if self.with_files.lock().insert(id) {
@@ -46,7 +65,7 @@ impl Holdings {
         }
     }
 
-    pub(super) fn all(&self) -> Vec<StreamId> {
+    pub(crate) fn all(&self) -> Vec<StreamId> {
         self.with_files.lock().iter().copied().collect()
     }
 
@@ -67,27 +86,26 @@ impl Holdings {
     fn slot(&self, id: StreamId) -> Arc<Mutex<Slot>> {
         self.slots.lock().entry(id).or_default().clone()
     }
-}
 
-impl Home {
     /// Answers the home of a stream that begins a session.
-    pub(super) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+    pub(crate) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
         self.accept_definition(&stream).await?;
         self.begin_session(stream).await
     }
 
     /// Stores a definition of the home. From then on, also after a restart, no earlier home gets an answer.
     async fn accept_definition(self: &Arc<Self>, stream: &Definition) -> Result<(), CopyError> {
-        self.learn([stream.clone()]);
+        self.directory.learn([stream.clone()]);
         let known = self.present_term(stream)?;
         let this = self.clone();
-        on_disk(&*self.surroundings().disk, move || this.store_all(vec![known])).await?;
+        on_disk(&*self.node.disk, move || this.directory.store_all(vec![known])).await?;
         Ok(())
     }
 
     /// The definition that this node knows, if it is of the same term.
     fn present_term(&self, stream: &Definition) -> Result<Definition, CopyError> {
         let known = self
+            .directory
             .by_id(stream.id)
             .ok_or_else(|| CopyError::failed("unknown stream"))?;
         match known.has_term_of(stream) && known.settings.is_some() {
@@ -97,21 +115,26 @@ impl Home {
     }
 
     /// Begins a session with the copy on this node, for the home in `stream`.
-    pub(super) async fn begin_session(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+    pub(crate) async fn begin_session(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
         let this = self.clone();
-        on_disk(&*self.surroundings().disk, move || {
-            let slot = this.holdings.slot(stream.id);
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(stream.id);
             let mut slot = slot.lock();
             this.present_term(&stream)?;
-            if slot.is_branching || (stream.home != *this.own() && this.has_files_open(stream.id)) {
+            let is_open = || {
+                this.homed
+                    .upgrade()
+                    .is_some_and(|homed| homed.has_files_open(stream.id))
+            };
+            if slot.is_branching || (stream.home != *this.node.own() && is_open()) {
                 return Err(CopyError::failed(
                     "the node is still busy with its own files of the stream",
                 ));
             }
-            this.holdings.add(stream.id);
+            this.add(stream.id);
             let held = match slot.held.take() {
                 Some(held) => held,
-                None => Held::open(this.surroundings(), stream.id)?,
+                None => Held::open(&this.node, stream.id)?,
             };
             let surveyed = Surveyed {
                 session: random(stream.id.0),
@@ -131,8 +154,8 @@ impl Home {
         work: impl FnOnce(&mut Held, &mut bool, &Definition) -> io::Result<T> + Send + 'static,
     ) -> Result<T, CopyError> {
         let this = self.clone();
-        on_disk(&*self.surroundings().disk, move || {
-            let slot = this.holdings.slot(id);
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(id);
             let slot = &mut *slot.lock();
             let begun = slot.session.as_ref().filter(|(present, _)| *present == session);
             let Some(((_, stream), held)) = begun.zip(slot.held.as_mut()) else {
@@ -145,7 +168,7 @@ impl Home {
     }
 
     /// Changes the copy of a stream. Messages that it loses by that are saved first. Returns its last number.
-    pub(super) async fn update_copy(
+    pub(crate) async fn update_copy(
         self: &Arc<Self>,
         id: StreamId,
         session: u64,
@@ -165,16 +188,16 @@ impl Home {
         .await
     }
 
-    pub(super) async fn has_whole_copy(&self, id: StreamId) -> Result<bool, CopyError> {
-        let node = self.surroundings().clone();
-        Ok(on_disk(&*self.surroundings().disk, move || CopyState::is_whole(&node, id)).await?)
+    pub(crate) async fn has_whole_copy(&self, id: StreamId) -> Result<bool, CopyError> {
+        let node = self.node.clone();
+        Ok(on_disk(&*self.node.disk, move || CopyState::is_whole(&node, id)).await?)
     }
 
-    pub(super) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<CopyUpdate, CopyError> {
+    pub(crate) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<CopyUpdate, CopyError> {
         self.in_session((id, session), |held, _, _| Ok(held.state())).await
     }
 
-    pub(super) async fn read_copy(
+    pub(crate) async fn read_copy(
         self: &Arc<Self>,
         id: StreamId,
         session: u64,
@@ -185,7 +208,7 @@ impl Home {
 
     /// The progress of the work groups of a stream, as it came from the previous home. May block.
     pub fn copied_groups(&self, id: StreamId) -> GroupStates {
-        match CopyState::read(self.surroundings(), id) {
+        match CopyState::read(&self.node, id) {
             Ok((_, state)) => state.unwrap_or_default().groups,
             Err(err) => {
                 tracing::error!(%err, "cannot read what the work groups of a stream have done: its messages are worked on again");
@@ -195,31 +218,34 @@ impl Home {
     }
 
     /// Deletes the copy of a stream that does not list this node, unless its home is filling it. Returns whether it is gone.
-    pub(super) async fn give_up_copy(self: &Arc<Self>, stream: Definition) -> Result<bool, CopyError> {
+    pub(crate) async fn give_up_copy(self: &Arc<Self>, stream: Definition) -> Result<bool, CopyError> {
         let (id, home) = (stream.id, stream.home.clone());
-        let compare = |log| Compare(id, self.own().clone(), log);
+        let compare = |log| Compare(id, self.node.own().clone(), log);
         // First without a session, which would end that of the home.
-        let ((_, is_needed), _) = self.ask_about_copy(&home, compare(Default::default()), &[]).await?;
+        let ((_, is_needed), _) = self
+            .directory
+            .ask_about_copy(&home, compare(Default::default()), &[])
+            .await?;
         if is_needed {
             return Ok(false);
         }
         let Surveyed { session, log, .. } = self.begin_session(stream).await?;
-        let ((agreed, is_needed), _) = self.ask_about_copy(&home, compare(log), &[]).await?;
+        let ((agreed, is_needed), _) = self.directory.ask_about_copy(&home, compare(log), &[]).await?;
         if is_needed {
             return Ok(false);
         }
         self.branch_after(id, session, agreed).await?;
         self.in_session((id, session), |held, _, _| held.empty()).await?;
         let this = self.clone();
-        on_disk(&*self.surroundings().disk, move || {
-            let slot = this.holdings.slot(id);
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(id);
             let mut slot = slot.lock();
             // Otherwise the home has begun to fill it again.
             let is_unused = slot.session.take_if(|(present, _)| *present == session).is_some();
             if is_unused {
                 slot.held = None;
                 this.remove_files(id)?;
-                this.holdings.with_files.lock().remove(&id);
+                this.with_files.lock().remove(&id);
             }
             Ok(is_unused)
         })
@@ -239,8 +265,8 @@ impl Home {
                 return Ok(());
             };
             let saved = this.clone().save_branch(stream, (log, removed), last).await;
-            let slot = this.holdings.slot(id);
-            on_disk(&*this.surroundings().disk, move || {
+            let slot = this.slot(id);
+            on_disk(&*this.node.disk, move || {
                 let slot = &mut *slot.lock();
                 slot.is_branching = false;
                 saved.map_err(|err| CopyError::failed(bellwether_text::with_causes(&err)))?;
@@ -250,7 +276,7 @@ impl Home {
             .await
         };
         // Otherwise the next session would save them again.
-        let completed = self.complete(async { Ok::<_, StreamError>(branching.await) });
+        let completed = self.node.complete(async { Ok::<_, StreamError>(branching.await) });
         completed.await.map_err(CopyError::failed)?
     }
 
@@ -265,7 +291,7 @@ impl Home {
             let (mut scan, mut branch, mut saved) = (StreamScan::new(log, last + 1), None, 0);
             loop {
                 let part;
-                (scan, part) = on_disk(&*self.surroundings().disk, move || {
+                (scan, part) = on_disk(&*self.node.disk, move || {
                     let part = scan.next_part();
                     (scan, part)
                 })
@@ -281,7 +307,10 @@ impl Home {
                 }
                 let branch = match &branch {
                     Some(branch) => branch,
-                    None => branch.insert(self.open(&self.create_branch(&stream).await?).await?),
+                    None => {
+                        let homed = self.homed.upgrade().ok_or(StreamError::Stopping)?;
+                        branch.insert(homed.open(&self.create_branch(&stream).await?).await?)
+                    }
                 };
                 if !branch.add_from_other_stream(&messages).await {
                     return Err(branch.gone());
@@ -292,7 +321,7 @@ impl Home {
                 let (name, branch) = (&stream.name, branch.name());
                 tracing::error!(stream = %name, %branch, messages = saved, "the stream has gone on without messages that this node has: they are in a stream of their own");
                 let message = format!("{saved} messages of the stream {name} that its new home lacks are in {branch}");
-                self.host().raise_alert("stream_branched", &branch, &message);
+                self.node.host().raise_alert("stream_branched", &branch, &message);
             }
             Ok(())
         })
@@ -300,23 +329,36 @@ impl Home {
 
     async fn create_branch(self: &Arc<Self>, stream: &Definition) -> Result<Definition, StreamError> {
         let refused = |words: String| StreamError::Refused {
-            home: self.own().clone(),
+            home: self.node.own().clone(),
             words,
         };
-        let name = self.with_table(|table| table.definitions.free_name(&stream.name, self.own()));
+        let name = self
+            .directory
+            .with_table(|table| table.definitions.free_name(&stream.name, self.node.own()));
         let (name, settings) = name
             .zip(stream.settings.as_ref())
-            .ok_or_else(|| self.gone(stream.id, &stream.name))?;
-        let (id, now) = (new_id(&name), self.surroundings().broker.timestamp());
+            .ok_or_else(|| self.directory.gone(stream.id, &stream.name))?;
+        let (id, now) = (new_id(&name), self.node.broker.timestamp());
         let settings = StreamSettings::new(settings.instance, settings.patterns.clone());
         let branch = Definition {
             is_branch: true,
-            ..Definition::new(name, id, self.own().clone(), now).changed(Some(settings))
+            ..Definition::new(name, id, self.node.own().clone(), now).changed(Some(settings))
         };
-        match self.store(branch.clone()).await {
+        match self.directory.store(branch.clone()).await {
             Ok(true) => Ok(branch),
             Ok(false) => Err(refused(format!("`{}` was created at the same time", branch.name))),
             Err(err) => Err(refused(err.to_string())),
         }
+    }
+
+    /// Deletes the files of a stream, if there are any. Its folder goes last: it shows that something is left.
+    pub(crate) fn remove_files(&self, id: StreamId) -> io::Result<()> {
+        for states in StateFolder::of_streams(&self.node.folder) {
+            let (journal, _) = Journal::open_if_there(self.node.disk.clone(), states, &id.to_string(), |_| Some(()))?;
+            journal.delete()?;
+        }
+        let folder = self.node.folder_of(id);
+        self.node.remove_folder(&folder.join(TOPICS))?;
+        self.node.remove_folder(&folder)
     }
 }

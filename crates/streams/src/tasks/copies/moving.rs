@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Definition, StreamId, StreamName, majority};
 use bellwether_mesh::{living, on_disk};
 use bellwether_message::NodeId;
 use tokio::time::sleep;
@@ -16,70 +15,45 @@ use super::held::CopyState;
 use super::restoring::{storage, too_few};
 use super::sending::Session;
 use super::{CopyError, IsWhole};
+use crate::rules::{Definition, StreamId, majority};
 use crate::tasks::MoveError;
-use crate::tasks::home::Home;
-use crate::tasks::questions::{AWAY_WITHIN, FiguresOf, HandOver, TakeOver};
+use crate::tasks::homed::Homed;
+use crate::tasks::questions::AWAY_WITHIN;
 use crate::tasks::stream::Stream;
 
 /// Pause before the definitions are written again after an error.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
-impl Home {
-    /// Gives a stream another home, and waits until it can be used there.
-    pub(in crate::tasks) async fn move_to(
-        self: &Arc<Self>,
-        name: &StreamName,
-        to: &NodeId,
-        is_lost: bool,
-    ) -> Result<(), MoveError> {
-        let stream = self.find(name).await?;
-        if to != self.own() && !self.can_be_home(to) {
-            return Err(MoveError::NoSuchNode { node: to.clone() });
-        }
-        let (asked, moved) = match is_lost {
-            true => (to, self.ask_home(to, TakeOver(stream.id)).await?),
-            false => (
-                &stream.home,
-                self.ask_home(&stream.home, HandOver(stream.id, to.clone())).await?,
-            ),
-        };
-        self.learn([moved.map_err(|refused| refused.of_move(name, asked))?]);
-        let opened = self.ask_home(to, FiguresOf(stream.id)).await?;
-        Ok(opened.map(drop).map_err(|refused| refused.of_stream(name, to))?)
-    }
-
+impl Homed {
     /// Hands a stream of this node over to another one. It is served until that one has nearly everything.
-    pub(in crate::tasks) async fn hand_over(
-        self: &Arc<Self>,
-        id: StreamId,
-        to: NodeId,
-    ) -> Result<Definition, MoveError> {
+    pub(crate) async fn hand_over(self: &Arc<Self>, id: StreamId, to: NodeId) -> Result<Definition, MoveError> {
         let (this, stream) = (self.clone(), self.open_own(id).await?);
-        if to == *self.own() {
+        if to == *self.node.own() {
             return Ok(stream.copying.definition.borrow().clone());
         }
-        self.complete(async move {
-            let copying = &stream.copying;
-            let other = copying.successor.lock().get_or_insert(to.clone()).clone();
-            if other != to {
-                return Err(MoveError::Failed(format!("it is being moved to `{other}`")));
-            }
-            copying.wake.notify_one();
-            let moved = match this.wait_for_successor(&stream, &to).await {
-                // Of several callers, one goes on. The others ask again.
-                Ok(()) if !stream.stop() => return Err(stream.gone().into()),
-                Ok(()) => this.finish_hand_over(&stream, &to).await,
-                Err(err) => {
-                    *copying.successor.lock() = None;
-                    copying.wake.notify_one();
-                    return Err(err);
+        self.node
+            .complete(async move {
+                let copying = &stream.copying;
+                let other = copying.successor.lock().get_or_insert(to.clone()).clone();
+                if other != to {
+                    return Err(MoveError::Failed(format!("it is being moved to `{other}`")));
                 }
-            };
-            // Unless it has moved, it is opened again.
-            this.forget_open(&stream);
-            moved.map_err(|err| MoveError::Failed(format!("`{to}` did not get its last messages: {err}")))
-        })
-        .await
+                copying.wake.notify_one();
+                let moved = match this.wait_for_successor(&stream, &to).await {
+                    // Of several callers, one goes on. The others ask again.
+                    Ok(()) if !stream.stop() => return Err(stream.gone().into()),
+                    Ok(()) => this.finish_hand_over(&stream, &to).await,
+                    Err(err) => {
+                        *copying.successor.lock() = None;
+                        copying.wake.notify_one();
+                        return Err(err);
+                    }
+                };
+                // Unless it has moved, it is opened again.
+                this.forget_open(&stream);
+                moved.map_err(|err| MoveError::Failed(format!("`{to}` did not get its last messages: {err}")))
+            })
+            .await
     }
 
     async fn wait_for_successor(&self, stream: &Stream, to: &NodeId) -> Result<(), MoveError> {
@@ -97,7 +71,7 @@ impl Home {
             if is_given_up || away.is_some_and(|away| away >= AWAY_WITHIN) {
                 let why = format!(
                     "`{to}` takes no copy of it: see the log of `{}` for the reason",
-                    self.own()
+                    self.node.own()
                 );
                 return Err(MoveError::Failed(why));
             }
@@ -129,17 +103,17 @@ impl Home {
         let known = stream.copying.definition.borrow().clone();
         let mut holders = known.holders.clone();
         holders.retain(|node| node != to && stream.copying.holders.lock().has(node, written));
-        holders.push(self.own().clone());
+        holders.push(self.node.own().clone());
         holders.truncate(known.copies());
         let moved = known.moved(to.clone(), holders, written.last);
-        match self.store(moved.clone()).await {
+        match self.directory.store(moved.clone()).await {
             Ok(true) => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
             Ok(false) => return Err(CopyError::failed("the stream was changed at the same time")),
             Err(err) => {
                 // The disk may have the definition. Until it is certain that it has not, nothing more may be appended here.
-                while !self.is_stopping() {
+                while !self.directory.is_stopping() {
                     let this = self.clone();
-                    match on_disk(&*stream.node.disk, move || this.store_all(Vec::new())).await {
+                    match on_disk(&*stream.node.disk, move || this.directory.store_all(Vec::new())).await {
                         Ok(()) => break,
                         Err(_) => sleep(WRITE_AGAIN_AFTER).await,
                     }
@@ -151,7 +125,7 @@ impl Home {
     }
 
     /// Gives the holders of a stream that has ended how far its topics and work groups have come. The node may not return.
-    pub(in crate::tasks) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
+    pub(crate) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
         let holders = stream.copying.definition.borrow().holders.clone();
         for node in &holders {
             if stream.copying.holders.lock().is_current(node)
@@ -164,25 +138,23 @@ impl Home {
     }
 
     /// Makes this node the home of a stream whose home is lost. The stream is restored when it is opened.
-    pub(in crate::tasks) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
+    pub(crate) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         loop {
             // The next term replaces all changes of this one, so none may be missed: they name the holders.
-            let stream = self.latest(id).await?;
-            if stream.home == *self.own() {
+            let stream = self.directory.latest(id).await?;
+            if stream.home == *self.node.own() {
                 return Ok(stream);
             }
-            if living(self.surroundings().members())
-                .iter()
-                .any(|(node, _)| *node == stream.home)
-            {
+            if living(self.node.members()).iter().any(|(node, _)| *node == stream.home) {
                 return Err(MoveError::HomeIsRunning { home: stream.home });
             }
             // Once the term has begun, the old home could no longer go on with what it has.
             let mut present = 0;
             for node in &stream.holders {
-                let is_whole = match node == self.own() {
-                    true => self.has_whole_copy(id).await,
+                let is_whole = match node == self.node.own() {
+                    true => self.holdings.has_whole_copy(id).await,
                     false => self
+                        .directory
                         .ask_about_copy(node, IsWhole(id), &[])
                         .await
                         .map(|(is_whole, _)| is_whole),
@@ -192,18 +164,18 @@ impl Home {
             if present < majority(stream.holders.len()) {
                 return Err(too_few(&stream, present).into());
             }
-            let (this, node) = (self.clone(), self.surroundings());
+            let (this, node) = (self.clone(), &self.node);
             // A move that was not completed may have left the files marked as those of the next home.
             let unmark = move || {
-                let node = this.surroundings();
+                let node = &this.node;
                 this.holdings
                     .close(id, || CopyState::change(node, id, |state| state.home_in = None))
             };
             on_disk(&*node.disk, unmark)
                 .await
                 .map_err(|source| storage(&stream, source))?;
-            let moved = stream.moved(self.own().clone(), stream.holders.clone(), u64::MAX);
-            let stored = self.store(moved.clone()).await;
+            let moved = stream.moved(self.node.own().clone(), stream.holders.clone(), u64::MAX);
+            let stored = self.directory.store(moved.clone()).await;
             if stored.map_err(|err| MoveError::Failed(err.to_string()))? {
                 tracing::warn!(stream = %moved.name, lost = %stream.home, "this node takes over a stream from its lost home");
                 return Ok(moved);

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Definition, Removed, StreamId, majority};
 use bellwether_mesh::on_disk;
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
@@ -14,8 +13,9 @@ use tokio::time::{sleep, timeout};
 
 use super::held::CopyState;
 use super::{CopyError, CopyUpdate, Fetch, State, Survey, Surveyed};
+use crate::rules::{Definition, Removed, StreamId, majority};
 use crate::tasks::StreamError;
-use crate::tasks::home::Home;
+use crate::tasks::homed::Homed;
 use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
 
 /// Longest wait for a holder to say what it has.
@@ -36,23 +36,20 @@ impl Offer {
     }
 }
 
-impl Home {
+impl Homed {
     /// Makes sure that the files of a stream of this node have everything, before they are opened. Returns its definition
     /// then.
-    pub(in crate::tasks) async fn make_complete(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
-        let stream = self.own_definition(id)?;
+    pub(crate) async fn make_complete(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
+        let stream = self.directory.own_definition(id)?;
         let (this, known) = (self.clone(), stream.clone());
-        let look = move || {
-            this.holdings
-                .close(id, || CopyState::is_home(this.surroundings(), &known))
-        };
-        let is_home = on_disk(&*self.surroundings().disk, look).await;
+        let look = move || this.holdings.close(id, || CopyState::is_home(&this.node, &known));
+        let is_home = on_disk(&*self.node.disk, look).await;
         let mut removed = Removed::default();
         if is_home.map_err(|source| storage(&stream, source))? {
             if stream.holders.is_empty() {
                 return Ok(stream);
             }
-            let own = self.offer(self.own().clone(), &stream).await;
+            let own = self.offer(self.node.own().clone(), &stream).await;
             self.close_copy(id).await;
             let own = own.map_err(|err| storage(&stream, io::Error::other(err.to_string())))?;
             // This also tells a home that was replaced while it was away.
@@ -63,12 +60,15 @@ impl Home {
                     || !own.removed.covers(&offer.removed)
             };
             if !offers.iter().any(has_more) {
-                return self.own_definition(id).and_then(|now| same_term(now, &stream));
+                return self
+                    .directory
+                    .own_definition(id)
+                    .and_then(|now| same_term(now, &stream));
             }
             removed = own.removed;
         }
-        self.latest(id).await?;
-        let stream = self.own_definition(id)?;
+        self.directory.latest(id).await?;
+        let stream = self.directory.own_definition(id)?;
         if stream.holders.is_empty() {
             let (name, home) = (stream.name, stream.home);
             return Err(StreamError::Lost { name, home });
@@ -81,11 +81,11 @@ impl Home {
         }
         if offers.len() < majority(stream.holders.len()) {
             // They may have named a later home.
-            self.own_definition(id)?;
+            self.directory.own_definition(id)?;
             return Err(too_few(&stream, offers.len()));
         }
         let restored = self.restore(&stream, offers, removed).await;
-        restored.map_err(|err| match self.own_definition(id) {
+        restored.map_err(|err| match self.directory.own_definition(id) {
             Ok(_) => storage(
                 &stream,
                 io::Error::other(format!("its copies cannot be fetched: {err}")),
@@ -104,7 +104,7 @@ impl Home {
                 loop {
                     match timeout(SURVEY_WITHIN, this.offer(node.clone(), &stream)).await {
                         Ok(Ok(offer)) => return offer.surveyed.is_whole.then_some(offer),
-                        Ok(Err(CopyError::Failed(_))) if this.surroundings().uptime() < AWAY_WITHIN => {
+                        Ok(Err(CopyError::Failed(_))) if this.node.uptime() < AWAY_WITHIN => {
                             sleep(RETRY_AFTER).await;
                         }
                         _ => return None,
@@ -117,14 +117,20 @@ impl Home {
 
     /// Begins a session with a node, which may be this one, and asks what it has.
     async fn offer(self: &Arc<Self>, node: NodeId, stream: &Definition) -> Result<Offer, CopyError> {
-        let surveyed: Surveyed = match node == *self.own() {
-            true => self.begin_session(stream.clone()).await?,
-            false => self.ask_about_copy(&node, Survey(stream.clone()), &[]).await?.0,
-        };
-        let mut state: CopyUpdate = match node == *self.own() {
-            true => self.state_of_copy(stream.id, surveyed.session).await?,
+        let surveyed: Surveyed = match node == *self.node.own() {
+            true => self.holdings.begin_session(stream.clone()).await?,
             false => {
-                self.ask_about_copy(&node, State(stream.id, surveyed.session), &[])
+                self.directory
+                    .ask_about_copy(&node, Survey(stream.clone()), &[])
+                    .await?
+                    .0
+            }
+        };
+        let mut state: CopyUpdate = match node == *self.node.own() {
+            true => self.holdings.state_of_copy(stream.id, surveyed.session).await?,
+            false => {
+                self.directory
+                    .ask_about_copy(&node, State(stream.id, surveyed.session), &[])
                     .await?
                     .0
             }
@@ -141,7 +147,7 @@ impl Home {
 
     async fn close_copy(self: &Arc<Self>, id: StreamId) {
         let this = self.clone();
-        on_disk(&*self.surroundings().disk, move || this.holdings.close(id, || ())).await;
+        on_disk(&*self.node.disk, move || this.holdings.close(id, || ())).await;
     }
 
     /// Completes the files of this node from the longest copy, with the purges of all, and begins the next term.
@@ -152,7 +158,7 @@ impl Home {
         mut removed: Removed,
     ) -> Result<Definition, CopyError> {
         let id = stream.id;
-        offers.sort_by_key(|offer| (offer.surveyed.log.last, offer.node == *self.own()));
+        offers.sort_by_key(|offer| (offer.surveyed.log.last, offer.node == *self.node.own()));
         let purges = offers.iter().flat_map(|offer| offer.removed.purges());
         purges.for_each(|purge| removed.add(purge));
         let progress = offers.iter().filter_map(|offer| offer.state.progress.clone());
@@ -165,7 +171,7 @@ impl Home {
             .log;
         let is_complete = |offer: &&Offer| {
             let is_equal = offer.surveyed.log.agreed_with(longest) == offer.surveyed.log.last && offer.last() >= last;
-            offer.node != *self.own() && is_equal && offer.removed.covers(&removed)
+            offer.node != *self.node.own() && is_equal && offer.removed.covers(&removed)
         };
         let holders = offers
             .iter()
@@ -174,7 +180,7 @@ impl Home {
             .collect();
         let source = offers.swap_remove(offers.len() - 1);
 
-        let own = self.begin_session(stream.clone()).await?;
+        let own = self.holdings.begin_session(stream.clone()).await?;
         let (first, agreed) = (source.state.first, own.log.agreed_with(&source.surveyed.log));
         // Files with removed messages are deleted, not saved in a branch.
         let is_removed = agreed < own.log.last && own.log.last <= removed.through();
@@ -187,11 +193,19 @@ impl Home {
             groups: source.state.groups,
             ..CopyUpdate::default()
         };
-        let mut next = self.update_copy(id, own.session, beginning, Bytes::new()).await? + 1;
+        let mut next = self
+            .holdings
+            .update_copy(id, own.session, beginning, Bytes::new())
+            .await?
+            + 1;
         while next <= source.surveyed.log.last {
             let question = Fetch(id, source.surveyed.session, next);
-            let (is_end, groups) = self.ask_about_copy(&source.node, question, &[]).await?;
-            next = self.update_copy(id, own.session, CopyUpdate::default(), groups).await? + 1;
+            let (is_end, groups) = self.directory.ask_about_copy(&source.node, question, &[]).await?;
+            next = self
+                .holdings
+                .update_copy(id, own.session, CopyUpdate::default(), groups)
+                .await?
+                + 1;
             if is_end {
                 break;
             }
@@ -201,10 +215,15 @@ impl Home {
             home_in: Some(stream.term + 1),
             ..CopyUpdate::default()
         };
-        self.update_copy(id, own.session, end, Bytes::new()).await?;
+        self.holdings.update_copy(id, own.session, end, Bytes::new()).await?;
         self.close_copy(id).await;
-        let restored = stream.moved(self.own().clone(), holders, last);
-        match self.store(restored.clone()).await.map_err(CopyError::failed)? {
+        let restored = stream.moved(self.node.own().clone(), holders, last);
+        match self
+            .directory
+            .store(restored.clone())
+            .await
+            .map_err(CopyError::failed)?
+        {
             true => {
                 tracing::warn!(stream = %stream.name, from = %source.node, last, "a stream was restored from its copies")
             }

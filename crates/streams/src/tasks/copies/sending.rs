@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Definition, Holders, LogOutline, StreamId, Written};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Member, MemberState, Mesh, on_disk};
 use bellwether_message::{Epoch, NodeId};
@@ -15,8 +14,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{CopyError, CopyUpdate, SENT_BYTES, Survey, Update};
+use crate::rules::{Definition, Holders, LogOutline, StreamId, Written};
 use crate::tasks::exchange::Progress;
-use crate::tasks::home::Home;
+use crate::tasks::homed::Homed;
 use crate::tasks::questions::RETRY_AFTER;
 use crate::tasks::stream::Stream;
 
@@ -71,6 +71,15 @@ impl Copying {
         }
     }
 
+    /// Takes a definition that this node has stored, if it follows the present one in the same term.
+    pub(crate) fn on_definition(&self, next: &Definition) {
+        let applies = |known: &Definition| next.has_term_of(known) && next.change == known.change + 1;
+        if applies(&self.definition.borrow()) && next.settings.is_some() {
+            self.definition.send_replace(next.clone());
+            self.written.send_modify(|written| written.change = next.change);
+        }
+    }
+
     /// Whether answers wait for copies.
     pub(in crate::tasks) fn is_awaited(&self) -> bool {
         let definition = self.definition.borrow();
@@ -96,11 +105,11 @@ impl Copying {
     }
 }
 
-impl Home {
+impl Homed {
     /// Keeps the copies of a stream until it ends. Only this task lets answers go and changes the list of holders, so the
     /// two never overlap.
-    pub(in crate::tasks) async fn copy(self: Arc<Self>, stream: Arc<Stream>) {
-        let (node, copying) = (self.surroundings(), &stream.copying);
+    pub(crate) async fn copy(self: Arc<Self>, stream: Arc<Stream>) {
+        let (node, copying) = (&self.node, &stream.copying);
         let mut members = node.mesh.as_ref().map(Mesh::watch_members);
         let mut definition = copying.definition.subscribe();
         let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
@@ -118,7 +127,7 @@ impl Home {
                 continue;
             }
             let (are_enough, mut targets) = {
-                let candidates = candidates.get_or_insert_with(|| self.candidates(stream.id));
+                let candidates = candidates.get_or_insert_with(|| self.node.candidates(stream.id));
                 let holders = copying.holders.lock();
                 let targets = holders.targets(&known.holders, copies, candidates, now);
                 (holders.are_enough(&known.holders, copies, written), targets)
@@ -154,8 +163,10 @@ impl Home {
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
         }
-        if shortage == Shortage::Reported && self.home_of(stream.id).is_none() {
-            self.host().end_alert(MISSING, &stream.name(), "the stream is deleted");
+        if shortage == Shortage::Reported && self.directory.home_of(stream.id).is_none() {
+            self.node
+                .host()
+                .end_alert(MISSING, &stream.name(), "the stream is deleted");
         }
     }
 
@@ -167,14 +178,15 @@ impl Home {
             (0, _) => {
                 // An earlier home or epoch may have raised it.
                 let name = stream.name();
-                self.host()
+                self.node
+                    .host()
                     .end_alert(MISSING, &name, &format!("the stream {name} has all its copies"));
                 *shortage = Shortage::None;
             }
             (_, Shortage::Since(since)) if since.elapsed() >= REPORT_AFTER => {
-                let (name, home) = (stream.name(), self.own());
+                let (name, home) = (stream.name(), self.node.own());
                 let message = format!("{missing} of the copies of the stream {name} on {home} are missing or behind");
-                self.host().raise_alert(MISSING, &name, &message);
+                self.node.host().raise_alert(MISSING, &name, &message);
                 *shortage = Shortage::Reported;
             }
             (_, Shortage::Since(_)) => {}
@@ -192,7 +204,7 @@ impl Home {
             holders,
             ..known.changed(known.settings.clone())
         };
-        let stored = self.store(changed.clone()).await;
+        let stored = self.directory.store(changed.clone()).await;
         match &stored {
             Ok(true) => {
                 tracing::info!(stream = %known.name, holders = ?changed.holders, "other nodes keep the copies of a stream")
@@ -212,7 +224,7 @@ impl Home {
             self.clone().send_to(stream.clone(), to.clone()),
         );
         let guard = token.clone().drop_guard();
-        self.surroundings().supervisor.spawn("copy of a stream", async move {
+        self.node.supervisor.spawn("copy of a stream", async move {
             token.run_until_cancelled(sending).await;
         });
         guard
@@ -223,10 +235,10 @@ impl Home {
         if !stream.exchange.progress().has_position() {
             stream.exchange.live().await;
         }
-        let (mut pause, mut members) = (RETRY_AFTER, self.surroundings().mesh.as_ref().map(Mesh::watch_members));
+        let (mut pause, mut members) = (RETRY_AFTER, self.node.mesh.as_ref().map(Mesh::watch_members));
         loop {
             let Err(err) = self.send_session(&stream, &to).await;
-            let now = self.surroundings().uptime();
+            let now = self.node.uptime();
             let was_away = {
                 let mut holders = stream.copying.holders.lock();
                 let was_away = holders.away_for(&to, now).is_some();
@@ -252,7 +264,7 @@ impl Home {
         to: &NodeId,
     ) -> Result<std::convert::Infallible, CopyError> {
         let copying = &stream.copying;
-        let mut members = self.surroundings().mesh.as_ref().map(Mesh::watch_members);
+        let mut members = self.node.mesh.as_ref().map(Mesh::watch_members);
         let epoch = epoch_of(&mut members, to);
         let mut written = copying.written.subscribe();
         let mut progressed = copying.progressed.subscribe();
@@ -284,7 +296,7 @@ impl Home {
     }
 
     /// Answers a node that has files of a stream and is not listed.
-    pub(super) fn on_compare(&self, id: StreamId, node: &NodeId, log: &LogOutline) -> Result<(u64, bool), CopyError> {
+    pub(crate) fn on_compare(&self, id: StreamId, node: &NodeId, log: &LogOutline) -> Result<(u64, bool), CopyError> {
         let stream = self.opened(id).filter(|stream| !stream.is_ending());
         let stream = stream.ok_or_else(|| CopyError::failed("the stream is not open at its home"))?;
         // A copy that is behind is better than none, until there are enough others.
@@ -295,7 +307,7 @@ impl Home {
 
 /// A session of the home with one holder.
 pub(super) struct Session<'a> {
-    home: &'a Arc<Home>,
+    home: &'a Arc<Homed>,
     stream: &'a Arc<Stream>,
     to: &'a NodeId,
     number: u64,
@@ -312,10 +324,14 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(super) async fn begin(home: &'a Arc<Home>, stream: &'a Arc<Stream>, to: &'a NodeId) -> Result<Self, CopyError> {
+    pub(super) async fn begin(
+        home: &'a Arc<Homed>,
+        stream: &'a Arc<Stream>,
+        to: &'a NodeId,
+    ) -> Result<Self, CopyError> {
         let definition = stream.copying.definition.borrow().clone();
         let (change, is_listed) = (definition.change, definition.holders.contains(to));
-        let (surveyed, _) = home.ask_about_copy(to, Survey(definition), &[]).await?;
+        let (surveyed, _) = home.directory.ask_about_copy(to, Survey(definition), &[]).await?;
         // Otherwise the copy would know of removals that the home does not, after a crash. If it fails, that costs a restore.
         let noting = stream.clone();
         let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
@@ -394,7 +410,7 @@ impl<'a> Session<'a> {
             home_in: home_in.filter(|_| is_whole),
         };
         let question = Update(stream.id, self.number, update);
-        self.home.ask_about_copy(self.to, question, &groups).await?;
+        self.home.directory.ask_about_copy(self.to, question, &groups).await?;
         (self.scan, self.purges) = (Some(scan), Some(count));
         Ok(is_whole.then_some(Written {
             last,
@@ -414,7 +430,7 @@ impl Stream {
 }
 
 /// Waits for a change of the members; forever without a mesh.
-pub(super) async fn changed(members: &mut Option<watch::Receiver<Vec<Member>>>) {
+pub(crate) async fn changed(members: &mut Option<watch::Receiver<Vec<Member>>>) {
     if let Some(members) = members
         && members.changed().await.is_ok()
     {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::rules::{KEY_WINDOW, StreamName};
 use bellwether_broker::{Delivery, GapCause, SubscribeError};
 use bellwether_mesh::{CompleteSubscription, Received, ReplayFrom, on_disk, subscribe};
 use bellwether_message::planted::{Planted, is_planted};
@@ -13,6 +12,7 @@ use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, NodeId, Pattern, 
 use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
+use crate::rules::{KEY_WINDOW, StreamName};
 use crate::tasks::queue::{Answered, Waiting};
 use crate::tasks::stream::Stream;
 use crate::tasks::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
@@ -188,7 +188,7 @@ impl Stream {
     /// other side of a partition. Its conditions were checked there, and must not be passed by. A program that forwards
     /// messages sends the same header. `homes` has what nodes have answered.
     async fn is_appended(&self, message: &Envelope, homes: &mut BTreeMap<(NodeId, StreamName), bool>) -> bool {
-        let (Some((name, number)), Some(home)) = (appended_as(message), self.home.upgrade()) else {
+        let Some((name, number)) = appended_as(message) else {
             return false;
         };
         let (source, is_own_name) = (message.source(), name == self.name());
@@ -204,7 +204,7 @@ impl Stream {
             }
         }
         let is_forwarded = !is_own_name
-            && home.get(&name).is_some_and(|other| {
+            && self.directory.get(&name).is_some_and(|other| {
                 let has_topic = |pattern: &Pattern| pattern.receives(message.topic());
                 other.settings.instance != message.instance() || !other.settings.patterns.iter().any(has_topic)
             });
@@ -215,7 +215,7 @@ impl Stream {
         if let Some(was_home) = homes.get(&key) {
             return *was_home;
         }
-        let was_home = home.was_home(&key.0, &key.1).await;
+        let was_home = self.directory.was_home(&key.0, &key.1).await;
         homes.insert(key, was_home);
         was_home
     }

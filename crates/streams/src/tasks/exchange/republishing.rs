@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::rules::Republish;
 use bellwether_mesh::on_disk;
 use bellwether_message::copy::{COPIED_FROM, sources_of_copy};
 use bellwether_message::{Draft, Envelope, Headers, IDEMPOTENCY_KEY, Topic};
 use bellwether_text::percent_decoded;
 
+use crate::rules::Republish;
 use crate::tasks::RESERVED_HEADERS;
 use crate::tasks::stream::Stream;
 

@@ -157,7 +157,7 @@ impl Group {
     /// The node that has handed out a job: the one that has published its message, or the home of its stream.
     pub(crate) fn origin_of<'a>(&self, job: &'a JobId) -> Option<Cow<'a, NodeId>> {
         match StreamId::of_writer(&job.message.node) {
-            Some(stream) => self.node.streams.home_of(stream).map(Cow::Owned),
+            Some(stream) => self.node.streams.directory().home_of(stream).map(Cow::Owned),
             None => Some(Cow::Borrowed(&job.message.node)),
         }
     }

@@ -42,7 +42,7 @@ impl Groups {
             return Ok(settings);
         };
         let unknown = || GroupError::UnknownStream { stream: name.clone() };
-        let (id, stream) = self.streams().find_by_name(name).ok_or_else(unknown)?;
+        let (id, stream) = self.streams().directory().find_by_name(name).ok_or_else(unknown)?;
         (settings.stream_id, settings.instance) = (Some(id), stream.instance);
         // Then it keeps all of them when the stream gets others.
         let has_all = stream

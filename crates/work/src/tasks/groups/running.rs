@@ -103,7 +103,7 @@ impl Groups {
         let mut states = BTreeMap::new();
         for Running { group, started } in self.lock().running.values() {
             let Some((streams, id)) = group.stream() else { continue };
-            let (home, term) = (streams.home_of(id), streams.term_here(id));
+            let (home, term) = (streams.directory().home_of(id), streams.directory().term_here(id));
             let mut state = group.lock();
             if state.homes[0] != home {
                 state.homes[1] = std::mem::replace(&mut state.homes[0], home);
@@ -113,7 +113,7 @@ impl Groups {
             }
             drop(state);
             let restored = term.and_then(|_| {
-                let states = states.entry(id).or_insert_with(|| streams.copied_groups(id));
+                let states = states.entry(id).or_insert_with(|| streams.holdings().copied_groups(id));
                 copied(states, &group.name, started.change)
             });
             let start = self.start_of((group.instance, Some(id)), started, ChangeFrom::Mesh);
@@ -154,7 +154,9 @@ impl Groups {
     ) -> Group {
         let feed = (settings.instance, settings.stream_id);
         let node = self.0.node.clone();
-        let term = settings.stream_id.and_then(|stream| self.streams().term_here(stream));
+        let term = settings
+            .stream_id
+            .and_then(|stream| self.streams().directory().term_here(stream));
         let is_on_disk = match settings.stream_id {
             Some(_) => term.is_some(),
             None => {
@@ -167,7 +169,7 @@ impl Groups {
         };
         // The stream may have come here before this node knew the group.
         if let (None, Some(stream)) = (&restored, settings.stream_id.filter(|_| term > Some(1))) {
-            restored = copied(&self.streams().copied_groups(stream), name, started.change);
+            restored = copied(&self.streams().holdings().copied_groups(stream), name, started.change);
         }
         let start = self.start_of(feed, started, from);
         let group = Group::new(
@@ -203,6 +205,7 @@ impl Groups {
             // It is not known before the stream is open.
             Some(stream) => self
                 .streams()
+                .homed()
                 .last_number(stream)
                 .map(|seq| Place { seq, ..Place::FIRST }),
             None => Some(Place {

@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::rules::{Definition, Definitions};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, Journal};
+
+use crate::rules::{Definition, Definitions};
 
 const NAME: &str = "definitions";
 

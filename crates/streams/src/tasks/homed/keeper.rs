@@ -4,26 +4,28 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::rules::StreamId;
 use bellwether_mesh::on_disk;
 use tokio::time::sleep;
 
-use super::home::{HOME_BYTES, Home, Surroundings};
-use super::stream::Stream;
+use super::Homed;
+use crate::rules::StreamId;
+use crate::tasks::context::NodeContext;
+use crate::tasks::homed::HOME_BYTES;
+use crate::tasks::stream::{State, Stream};
 
 /// Pause between two rounds while messages are appended.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Goes through the open streams whenever something has changed.
-pub(super) async fn run(home: Weak<Home>, node: Arc<Surroundings>) {
+pub(super) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
     let mut seen = BTreeMap::new();
     loop {
-        let Some(streams) = home.upgrade().map(|home| home.all_open()) else {
+        let Some(streams) = homed.upgrade().map(|homed| homed.all_open()) else {
             return;
         };
         let is_busy = has_changed(&streams, &mut seen);
-        let surroundings = node.clone();
-        let has_open_files = on_disk(&*node.disk, move || tidy(&surroundings, &streams)).await;
+        let context = node.clone();
+        let has_open_files = on_disk(&*node.disk, move || tidy(&context, &streams)).await;
         sleep(PAUSE).await;
         if !is_busy && !has_open_files {
             node.has_work().await;
@@ -37,7 +39,7 @@ fn has_changed(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> b
     for stream in streams {
         let last = stream.with_state(|state| state.last);
         if seen.insert(stream.id, last) == Some(last) {
-            stream.with_state(super::stream::State::drop_tail);
+            stream.with_state(State::drop_tail);
         } else {
             has_changed = true;
         }
@@ -47,7 +49,7 @@ fn has_changed(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> b
 }
 
 /// Returns whether readers have left files open.
-fn tidy(node: &Surroundings, streams: &[Arc<Stream>]) -> bool {
+fn tidy(node: &NodeContext, streams: &[Arc<Stream>]) -> bool {
     let mut has_open_files = false;
     for stream in streams {
         if let Err(err) = stream.delete_old_files() {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::{Definition, StreamId};
 use bellwether_message::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::home::Home;
-use super::questions::{AWAY_WITHIN, Changes, News, RETRY_AFTER};
-use super::stream::Stored;
+use crate::rules::{Definition, StreamId};
+use crate::tasks::questions::{AWAY_WITHIN, Changes, News, RETRY_AFTER};
+use crate::tasks::router::Router;
+use crate::tasks::stream::Stored;
 
 /// Longest wait for news at the home, so that a reader that has gone is noticed.
 const WAIT: Duration = Duration::from_secs(60);
@@ -24,9 +24,9 @@ pub(super) struct Followed {
     homes: BTreeMap<NodeId, BTreeMap<StreamId, watch::Sender<Stored>>>,
 }
 
-impl Home {
+impl Router {
     /// How far a stream of another node is, from now on. At first nothing is known.
-    pub(super) fn follow_elsewhere(self: &Arc<Self>, stream: &Definition) -> watch::Receiver<Stored> {
+    pub(crate) fn follow_elsewhere(self: &Arc<Self>, stream: &Definition) -> watch::Receiver<Stored> {
         let (receiver, is_first) = {
             let mut followed = self.followed.lock();
             let is_first = !followed.homes.contains_key(&stream.home);
@@ -36,7 +36,7 @@ impl Home {
         match is_first {
             true => {
                 let asking = self.clone().ask_for_news(stream.home.clone());
-                self.surroundings().supervisor.spawn("news of streams", asking);
+                self.node.supervisor.spawn("news of streams", asking);
             }
             false => self.newly_followed.notify_waiters(),
         }
@@ -116,8 +116,8 @@ impl Home {
     }
 
     /// Answers a node whose readers know these streams up to these messages.
-    pub(super) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> Changes {
-        let mut stored = self.surroundings().stored.subscribe();
+    pub(crate) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> Changes {
+        let mut stored = self.node.stored.subscribe();
         let last_known: BTreeMap<StreamId, u64> = known.into_iter().collect();
         let news = async {
             loop {
@@ -133,9 +133,10 @@ impl Home {
 
     fn news_since(&self, known: &BTreeMap<StreamId, u64>) -> Changes {
         let present = known.iter().map(|(id, last)| {
-            let stored = self.opened(*id).map(|stream| *stream.stored.borrow());
+            let stored = self.homed.opened(*id).map(|stream| *stream.stored.borrow());
             // A stream that is not open yet has news once it is. A home that stops is away, and its streams go on.
-            let is_gone = self.home_of(*id).as_ref() != Some(self.own()) && !self.is_stopping();
+            let is_gone =
+                self.directory.home_of(*id).as_ref() != Some(self.node.own()) && !self.directory.is_stopping();
             (*id, stored.map_or(*last, |stored| stored.last), is_gone)
         });
         present

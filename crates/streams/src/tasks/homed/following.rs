@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rules::Definition;
 use bellwether_mesh::Mesh;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::sending::changed;
+use crate::rules::Definition;
 use crate::tasks::StreamError;
-use crate::tasks::home::Home;
+use crate::tasks::copies::changed;
+use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;
 
 /// Shortest and longest pause before a stream is opened again, or a copy offered again to its home.
@@ -19,12 +19,12 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from
 /// Number of streams that are restored or given up at once.
 const AT_ONCE: usize = 8;
 
-impl Home {
+impl Homed {
     /// Makes what this node has agree with the definitions, forever: opens the streams that it has become the home of, ends
     /// those that have another one, and deletes copies that are no longer needed.
-    pub(in crate::tasks) async fn follow_definitions(self: Arc<Self>) {
-        let mut changes = self.changed.subscribe();
-        let mut members = self.surroundings().mesh.as_ref().map(Mesh::watch_members);
+    pub(crate) async fn follow_definitions(self: Arc<Self>) {
+        let mut changes = self.directory.changed.subscribe();
+        let mut members = self.node.mesh.as_ref().map(Mesh::watch_members);
         let (mut pause, mut logged) = (PAUSES.0, BTreeSet::new());
         loop {
             changes.mark_unchanged();
@@ -58,10 +58,10 @@ impl Home {
     }
 
     /// Ends a stream. It is opened again if this node is still its home.
-    pub(super) fn reopen(self: &Arc<Self>, stream: &Arc<Stream>) {
+    pub(crate) fn reopen(self: &Arc<Self>, stream: &Arc<Stream>) {
         if stream.stop() {
             let (this, stream) = (self.clone(), stream.clone());
-            self.surroundings().supervisor.spawn("end of a stream", async move {
+            self.node.supervisor.spawn("end of a stream", async move {
                 stream.ended().await;
                 this.forget_open(&stream);
             });
@@ -72,13 +72,14 @@ impl Home {
     fn unsettled(&self) -> Vec<Definition> {
         let own = self.own_streams().into_iter().filter(|id| self.opened(*id).is_none());
         let copies = self.holdings.all().into_iter().filter(|id| {
-            self.with_table(|table| {
+            self.directory.with_table(|table| {
                 table.definitions.by_id(*id).is_some_and(|known| {
-                    known.settings.is_none() || (known.home != *self.own() && !known.holders.contains(self.own()))
+                    known.settings.is_none()
+                        || (known.home != *self.node.own() && !known.holders.contains(self.node.own()))
                 })
             })
         });
-        own.chain(copies).filter_map(|id| self.by_id(id)).collect()
+        own.chain(copies).filter_map(|id| self.directory.by_id(id)).collect()
     }
 
     /// Returns whether nothing more has to be done for the stream.
@@ -86,13 +87,13 @@ impl Home {
         let settled = if stream.settings.is_none() {
             self.end(&stream).await;
             Ok(true)
-        } else if stream.home == *self.own() {
+        } else if stream.home == *self.node.own() {
             match self.open(&stream).await {
                 Err(StreamError::HomeAway { .. } | StreamError::Unknown { .. } | StreamError::Stopping) => Ok(false),
                 opened => opened.map(|_| true),
             }
         } else {
-            Ok(self.give_up_copy(stream.clone()).await.unwrap_or(false))
+            Ok(self.holdings.give_up_copy(stream.clone()).await.unwrap_or(false))
         };
         (stream, settled)
     }

@@ -1,0 +1,263 @@
+//! What all parts of the streams use of their node: its disk, its tasks, and the other members.
+
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fmt, io};
+
+use bellwether_broker::Broker;
+use bellwether_catalogue::event_type::CheckError;
+use bellwether_mesh::{Feature, Member, Mesh, NoAnswer, Supervisor, living};
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Draft, Instance, NodeId};
+use bellwether_store::Disk;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::StreamError;
+use super::questions::{Asks, Question, STREAM, frame, unframe};
+use crate::rules::{StreamId, StreamName};
+
+/// Longest wait for a node that only has to look something up.
+const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
+/// Longest wait for the first join of this node, before it says what it knows of a stream.
+pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(5);
+
+/// What streams need of the parts of a node that are built on them, or beside them.
+pub trait Host: fmt::Debug + Send + Sync {
+    /// Gives a message the present version of its event type, if it names none.
+    fn name_version(&self, instance: Instance, draft: &mut Draft);
+
+    /// Checks a message against its event type.
+    ///
+    /// # Errors
+    /// [`CheckError`]
+    fn check(&self, instance: Instance, draft: &Draft) -> Result<(), CheckError>;
+
+    /// Tells operators of a stream that they have to look at.
+    fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str);
+
+    /// Ends such an alert, if it is open.
+    fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str);
+}
+
+/// The parts of a node with which its streams run.
+#[derive(Debug)]
+pub struct NodeParts<'a> {
+    /// Name of the cluster.
+    pub cluster: &'a str,
+    /// The disk with the data directory.
+    pub disk: Arc<dyn Disk>,
+    /// The data directory.
+    pub data_dir: &'a Path,
+    /// Publishes what is appended, and has what is captured.
+    pub broker: &'a Broker,
+    /// `None` for a node that is alone.
+    pub mesh: Option<&'a Mesh>,
+    /// Runs the tasks.
+    pub supervisor: &'a Supervisor,
+    /// Event types and alerts.
+    pub host: Box<dyn Host>,
+}
+
+/// What streams use of their node.
+#[derive(Debug)]
+pub(super) struct NodeContext {
+    pub(super) cluster: String,
+    pub(super) broker: Broker,
+    pub(super) mesh: Option<Mesh>,
+    pub(super) supervisor: Supervisor,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) folder: PathBuf,
+    host: Box<dyn Host>,
+    started: Instant,
+    /// Notified when the keeper has something to do.
+    has_work: Notify,
+    /// Notified when a stream has another last message, or is deleted.
+    pub(super) stored: watch::Sender<()>,
+    is_full: AtomicBool,
+}
+
+impl NodeContext {
+    pub(super) fn new(parts: NodeParts<'_>, folder: PathBuf) -> Self {
+        Self {
+            cluster: parts.cluster.to_owned(),
+            broker: parts.broker.clone(),
+            mesh: parts.mesh.cloned(),
+            supervisor: parts.supervisor.clone(),
+            disk: parts.disk,
+            folder,
+            host: parts.host,
+            started: Instant::now(),
+            has_work: Notify::new(),
+            stored: watch::Sender::new(()),
+            is_full: AtomicBool::new(false),
+        }
+    }
+
+    /// The event types and the alerts of the node.
+    pub(super) fn host(&self) -> &dyn Host {
+        &*self.host
+    }
+
+    /// The folder with the log of a stream.
+    pub(super) fn folder_of(&self, stream: StreamId) -> PathBuf {
+        self.folder.join(stream.to_string())
+    }
+
+    /// Deletes a folder with its files, if there is one. May block.
+    pub(super) fn remove_folder(&self, folder: &Path) -> io::Result<()> {
+        let files = match self.disk.list(folder) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
+            files => files?,
+        };
+        for (name, _) in &files {
+            self.disk.remove(&folder.join(name))?;
+        }
+        self.disk.sync_folder(folder)?;
+        self.disk.remove_folder(folder)
+    }
+
+    /// Time since the node started.
+    pub(super) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Called when something was appended or purged.
+    pub(super) fn on_stored(&self) {
+        self.has_work.notify_one();
+        self.stored.send_replace(());
+    }
+
+    /// Called when messages were read by the index. Their files stay open until the keeper closes them.
+    pub(super) fn on_read(&self) {
+        self.has_work.notify_one();
+    }
+
+    /// This node and all others.
+    pub(super) fn members(&self) -> Vec<Member> {
+        self.mesh.as_ref().map(Mesh::members).unwrap_or_default()
+    }
+
+    /// Waits until something was appended, purged or read since the last call.
+    pub(super) async fn has_work(&self) {
+        self.has_work.notified().await;
+    }
+
+    /// Whether the files of all streams have as many bytes as they may.
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    /// This node.
+    pub(crate) fn own(&self) -> &NodeId {
+        &self.broker.source().node
+    }
+
+    pub(crate) fn max_payload_bytes(&self, instance: Instance) -> usize {
+        self.broker.max_payload_bytes(instance)
+    }
+
+    /// Completes `work` even if the caller goes away.
+    pub(crate) async fn complete<T: Send + 'static, E: From<StreamError> + Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, E>> + Send + 'static,
+    ) -> Result<T, E> {
+        let (answer, answered) = oneshot::channel();
+        self.supervisor
+            .spawn("files of a stream", async move { drop(answer.send(work.await)) });
+        answered.await.unwrap_or_else(|_| Err(StreamError::Stopping.into()))
+    }
+
+    /// Whether a node is known to run a release without a feature.
+    pub(crate) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
+        let features = self.mesh.as_ref().and_then(|mesh| mesh.features(node));
+        features.is_some_and(|features| !features.has(feature))
+    }
+
+    /// The other members that can keep a copy of a stream, in the order in which they are asked to.
+    pub(crate) fn candidates(&self, stream: StreamId) -> Vec<NodeId> {
+        let Some(mesh) = &self.mesh else {
+            return Vec::new();
+        };
+        let mut ranked = mesh.ranked_in_zone(&stream.to_string());
+        ranked.retain(|node| node != self.own() && is_able(mesh, node));
+        ranked
+    }
+
+    /// Whether a node is a running member, of any zone, whose version can be given a stream.
+    pub(crate) fn can_be_home(&self, node: &NodeId) -> bool {
+        self.mesh
+            .as_ref()
+            .is_some_and(|mesh| living(mesh.members()).iter().any(|(member, _)| member == node) && is_able(mesh, node))
+    }
+
+    /// Asks another node for something that it knows, without a second attempt.
+    pub(crate) async fn ask_once<Q: Asks<Question>>(&self, node: &NodeId, question: Q) -> Result<Q::Answer, NoAnswer> {
+        let mesh = self.mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
+        let answer = mesh
+            .ask(&STREAM.within(LOOK_UP_WITHIN), node, &frame(&question.into(), &[]))
+            .await?;
+        Ok(unframe(&answer.0).ok_or(NoAnswer::Refused)?.0)
+    }
+
+    /// Asks all other members. `None` stands for one that does not answer.
+    pub(super) fn ask_others<Q: Asks<Question> + Clone + Send + 'static>(
+        self: &Arc<Self>,
+        question: Q,
+    ) -> JoinSet<Option<Q::Answer>> {
+        let members = living(self.members()).into_iter();
+        let mut asked = JoinSet::new();
+        for (node, _) in members.filter(|(node, _)| node != self.own()) {
+            let (this, question) = (self.clone(), question.clone());
+            asked.spawn(async move { this.ask_once(&node, question).await.ok() });
+        }
+        asked
+    }
+
+    /// Waits for the first join of this node. Returns false if that takes longer.
+    pub(super) async fn joined(&self, within: Duration) -> bool {
+        match &self.mesh {
+            Some(mesh) => timeout(within, mesh.joined()).await.is_ok(),
+            None => true,
+        }
+    }
+
+    pub(super) fn has_joined(&self) -> bool {
+        self.mesh.as_ref().is_none_or(Mesh::has_joined) || is_planted(Planted::CreatedBeforeJoin)
+    }
+
+    /// Waits for a first join that is under way. A node that has been alone for a while fails at once.
+    pub(crate) async fn await_join(&self) -> Result<(), StreamError> {
+        let has_joined = self.joined(JOINED_WITHIN.saturating_sub(self.uptime())).await
+            || (self.members().len() > 1 && self.joined(JOINED_WITHIN).await);
+        match has_joined {
+            true => Ok(()),
+            false => Err(StreamError::NotJoined {
+                node: self.own().clone(),
+            }),
+        }
+    }
+}
+
+/// Whether the version of a node has copies of streams. One without a link may be of any version.
+fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
+    mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies))
+}
+
+/// The id of a new stream.
+pub(super) fn new_id(name: &StreamName) -> StreamId {
+    StreamId(random(name.as_str()))
+}
+
+/// A random number from the standard library.
+pub(super) fn random(of: impl Hash) -> u64 {
+    RandomState::new().hash_one(of)
+}

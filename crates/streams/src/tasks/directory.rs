@@ -1,0 +1,289 @@
+//! Which streams there are: the definitions that this node knows and has stored.
+
+mod file;
+mod sharing;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Weak};
+
+use bellwether_lock::Mutex;
+use bellwether_mesh::on_disk;
+use bellwether_message::{Instance, NodeId, Topic};
+use bellwether_store::states::StateFolder;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use self::file::DefinitionFile;
+use super::context::NodeContext;
+use super::copies::Copying;
+use super::{SetStreamError, StreamError, StreamInfo};
+use crate::rules::{Definition, Definitions, StreamId, StreamName, StreamSettings};
+
+/// The definitions of all streams of the mesh, as far as this node knows them.
+#[derive(Debug)]
+pub struct Directory {
+    pub(super) node: Arc<NodeContext>,
+    /// Locked before `table` while a change is written, by a thread that may wait for the disk.
+    file: Mutex<io::Result<DefinitionFile>>,
+    table: Mutex<Table>,
+    /// Notified when this node has changed definitions.
+    changed_here: Notify,
+    /// Notified when a definition has changed, here or at another node.
+    pub(super) changed: watch::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Table {
+    pub(super) definitions: Definitions,
+    /// Changes of this node that other nodes are to learn.
+    to_publish: Vec<Definition>,
+    /// Names for which a node has asked that is about to create a stream, with its home and the time.
+    reserved: BTreeMap<StreamName, (StreamId, NodeId, Instant)>,
+    /// The open streams. Each gets its next definition when that is stored.
+    followers: BTreeMap<StreamId, Weak<Copying>>,
+    is_stopping: bool,
+}
+
+impl Directory {
+    /// Reads the stored definitions.
+    pub(super) fn open(node: &Arc<NodeContext>, folder: StateFolder) -> Self {
+        let file = DefinitionFile::open(node.disk.clone(), folder);
+        let mut table = Table::default();
+        match &file {
+            Ok(file) => table.definitions = file.all().clone(),
+            Err(err) => {
+                tracing::error!(folder = %node.folder.display(), %err, "cannot read which streams there are: none can be used");
+            }
+        }
+        Self {
+            node: node.clone(),
+            file: Mutex::new(file),
+            table: Mutex::new(table),
+            changed_here: Notify::new(),
+            changed: watch::Sender::new(()),
+        }
+    }
+
+    /// Gives an open stream the definitions that this node stores for it from now on.
+    pub(super) fn add_follower(&self, id: StreamId, follower: &Arc<Copying>) {
+        let followers = &mut self.table.lock().followers;
+        followers.retain(|_, known| known.strong_count() > 0);
+        followers.insert(id, Arc::downgrade(follower));
+    }
+
+    /// Refuses all requests from now on.
+    pub(super) fn stop(&self) {
+        self.table.lock().is_stopping = true;
+    }
+
+    /// The definition of a stream, if this node knows one with this name.
+    pub(crate) fn known(&self, name: &StreamName) -> Result<Option<Definition>, StreamError> {
+        let table = self.table.lock();
+        table.check_running()?;
+        Ok(table.definitions.get(name).cloned())
+    }
+
+    pub(crate) fn by_id(&self, id: StreamId) -> Option<Definition> {
+        self.table.lock().definitions.by_id(id).cloned()
+    }
+
+    /// The definition of a stream that is not deleted.
+    pub(crate) fn present_definition(&self, id: StreamId) -> Result<Definition, StreamError> {
+        self.table.lock().check_running()?;
+        match self.by_id(id) {
+            Some(known) if known.settings.is_some() => Ok(known),
+            Some(Definition { name, .. }) => Err(StreamError::Unknown { name }),
+            // Another node knows it. This one may have lost its disk, and learns of it in a moment.
+            None => Err(StreamError::HomeAway {
+                home: self.node.own().clone(),
+            }),
+        }
+    }
+
+    /// The definition of a stream whose home is this node.
+    pub(crate) fn own_definition(&self, id: StreamId) -> Result<Definition, StreamError> {
+        let known = self.present_definition(id)?;
+        match known.home == *self.node.own() {
+            true => Ok(known),
+            false => Err(StreamError::HomeAway { home: known.home }),
+        }
+    }
+
+    pub(crate) fn list(&self) -> Vec<StreamInfo> {
+        self.table.lock().definitions.present().filter_map(info).collect()
+    }
+
+    pub(crate) fn get(&self, name: &StreamName) -> Option<StreamInfo> {
+        self.table.lock().definitions.get(name).and_then(info)
+    }
+
+    pub(crate) fn stream_of(&self, instance: Instance, topic: &Topic) -> Option<StreamName> {
+        self.table.lock().definitions.stream_of(instance, topic).cloned()
+    }
+
+    /// The node that keeps a stream; `None` if there is no such stream.
+    pub fn home_of(&self, id: StreamId) -> Option<NodeId> {
+        self.with_table(|table| {
+            let known = table.definitions.by_id(id).filter(|known| known.settings.is_some())?;
+            Some(known.home.clone())
+        })
+    }
+
+    /// The node that has kept a stream, if it is deleted.
+    pub fn former_home_of(&self, id: StreamId) -> Option<NodeId> {
+        let deleted = self.by_id(id).filter(|known| known.settings.is_none())?;
+        Some(deleted.home)
+    }
+
+    /// The term of a stream, if this node is its home.
+    pub fn term_here(&self, id: StreamId) -> Option<u64> {
+        self.with_table(|table| {
+            let known = table
+                .definitions
+                .by_id(id)
+                .filter(|known| known.home == *self.node.own())?;
+            Some(known.term)
+        })
+    }
+
+    /// Id and settings of a stream, if this node knows one with this name.
+    pub fn find_by_name(&self, name: &StreamName) -> Option<(StreamId, StreamSettings)> {
+        let known = self.known(name).ok().flatten()?;
+        Some((known.id, known.settings?))
+    }
+
+    /// Name and settings of a stream; `None` if there is no such stream.
+    pub fn settings_of(&self, id: StreamId) -> Option<(StreamName, StreamSettings)> {
+        let known = self.by_id(id)?;
+        Some((known.name, known.settings?))
+    }
+
+    /// The streams that are logs of processes. Branches are none: their topics belong to another stream.
+    pub fn logs_of_processes(&self) -> Vec<Definition> {
+        self.with_table(|table| {
+            let is_log = |settings: &StreamSettings| settings.process.is_some();
+            let all = table.definitions.present().filter(|known| !known.is_branch);
+            let logs = all.filter(|known| known.settings.as_ref().is_some_and(is_log));
+            logs.cloned().collect()
+        })
+    }
+
+    /// Whether a stream has the jobs of a process.
+    pub fn is_log_of_process(&self, id: StreamId) -> bool {
+        self.with_table(|table| {
+            let settings = table.definitions.by_id(id).and_then(|known| known.settings.as_ref());
+            settings.is_some_and(|settings| settings.process.is_some())
+        })
+    }
+
+    /// Notified when a stream was created, changed or deleted.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// Stores a definition. Returns false, and does nothing, if the stream was changed since.
+    pub(crate) async fn store(self: &Arc<Self>, definition: Definition) -> Result<bool, SetStreamError> {
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || this.store_now(definition)).await
+    }
+
+    /// Like [`store`](Self::store), on a thread that may block.
+    pub(crate) fn store_now(&self, definition: Definition) -> Result<bool, SetStreamError> {
+        let mut file = self.file.lock();
+        {
+            let table = self.table.lock();
+            let known = table.definitions.by_id(definition.id);
+            let is_next = known.map_or(0, |known| known.change) + 1 == definition.change
+                && known.is_none_or(|known| known.has_term_of(&definition) || known.term < definition.term);
+            let is_free = known.is_some() || table.definitions.get(&definition.name).is_none();
+            if !is_next || !is_free {
+                return Ok(false);
+            }
+            // A stream that only gets another name keeps its topics, also if an older one has them.
+            let has_changed = known.map_or(!definition.is_branch, |known| known.settings != definition.settings);
+            if let Some(settings) = definition.settings.as_ref().filter(|_| has_changed) {
+                table.definitions.check(&definition.name, settings)?;
+            }
+        }
+        let has_folder = match definition.change {
+            // Without its folder, a stream counts as lost.
+            1 => self.node.disk.create_folder(&self.node.folder_of(definition.id)),
+            _ => Ok(()),
+        };
+        let name = definition.name.clone();
+        has_folder
+            .and_then(|()| usable(&mut file))
+            .and_then(|file| file.store([definition.clone()]))
+            .map_err(|source| StreamError::Storage { name, source })?;
+        let mut table = self.table.lock();
+        table.definitions.learn([definition.clone()]);
+        // Under the lock: an open stream with another definition than the table is opened again.
+        if let Some(stream) = table.followers.get(&definition.id).and_then(Weak::upgrade) {
+            stream.on_definition(&definition);
+        }
+        table.to_publish.push(definition);
+        drop(table);
+        self.changed_here.notify_one();
+        self.changed.send_replace(());
+        Ok(true)
+    }
+
+    /// Stores the definitions of other nodes.
+    pub(crate) fn store_all(&self, definitions: Vec<Definition>) -> io::Result<()> {
+        usable(&mut self.file.lock())?.store(definitions)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.table.lock().is_stopping
+    }
+
+    /// Reads or changes what is known of streams.
+    pub(crate) fn with_table<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
+        change(&mut self.table.lock())
+    }
+
+    /// Why a stream has dropped a request.
+    pub(crate) fn gone(&self, id: StreamId, name: &StreamName) -> StreamError {
+        match self.home_of(id) {
+            _ if self.is_stopping() => StreamError::Stopping,
+            Some(home) => StreamError::HomeAway { home },
+            None => StreamError::Unknown { name: name.clone() },
+        }
+    }
+
+    pub(crate) fn belongs_to_process(&self, name: &StreamName) -> StreamError {
+        self.refusal(name, format!(
+            "`{name}` is the log of a process, which alone adds and removes its messages: change or delete the process"
+        ))
+    }
+
+    pub(crate) fn refusal(&self, name: &StreamName, words: String) -> StreamError {
+        let home = self.get(name).map_or_else(|| self.node.own().clone(), |log| log.home);
+        StreamError::Refused { home, words }
+    }
+}
+
+impl Table {
+    pub(super) fn check_running(&self) -> Result<(), StreamError> {
+        match self.is_stopping {
+            true => Err(StreamError::Stopping),
+            false => Ok(()),
+        }
+    }
+}
+
+pub(super) fn info(definition: &Definition) -> Option<StreamInfo> {
+    Some(StreamInfo {
+        name: definition.name.clone(),
+        home: definition.home.clone(),
+        holders: definition.holders.clone(),
+        created_at: definition.created_at,
+        settings: definition.settings.clone()?,
+    })
+}
+
+/// The file with the definitions, unless it could not be read.
+fn usable(file: &mut io::Result<DefinitionFile>) -> io::Result<&mut DefinitionFile> {
+    file.as_mut().map_err(|err| io::Error::new(err.kind(), err.to_string()))
+}

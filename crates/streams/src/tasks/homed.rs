@@ -1,0 +1,287 @@
+//! The streams whose home is this node: opens, serves and ends them.
+
+mod changes;
+mod following;
+mod keeper;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bellwether_catalogue::spelling::patterns_of_names;
+use bellwether_lock::Mutex;
+use bellwether_mesh::on_disk;
+use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::context::NodeContext;
+use super::copies::Holdings;
+use super::directory::Directory;
+use super::questions::OrRefused;
+use super::refused::Refused;
+use super::stream::Stream;
+use super::{GroupStates, PurgeError, StreamError, StreamFigures};
+use crate::rules::{Definition, Purge, StreamId, StreamName};
+
+/// Longest wait of a stopping node until its last messages are in its streams.
+const FINISH_WITHIN: Duration = Duration::from_secs(1);
+/// Maximum size in bytes of the files of all streams. When it is exceeded, appends are refused, and nothing is deleted.
+pub(super) const HOME_BYTES: u64 = 16 * 1024 * 1024 * 1024;
+
+/// The streams whose home is this node.
+#[derive(Debug)]
+pub struct Homed {
+    pub(super) node: Arc<NodeContext>,
+    pub(super) directory: Arc<Directory>,
+    /// Has the files of a stream before it is opened, and after it has ended.
+    pub(super) holdings: Arc<Holdings>,
+    /// Opened when they are first used: that takes some milliseconds each. Locked before the directory.
+    open: Mutex<BTreeMap<StreamId, Arc<OnceCell<Arc<Stream>>>>>,
+    has_keeper: AtomicBool,
+    groups: OnceLock<GroupsOfStreams>,
+    /// The runtime that has started the node. A request may come from another runtime.
+    runtime: Handle,
+}
+
+/// Returns the progress of the work groups of a stream in a term; `None` if they have not begun that term yet.
+struct GroupsOfStreams(Box<dyn Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync>);
+
+impl fmt::Debug for GroupsOfStreams {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("GroupsOfStreams")
+    }
+}
+
+impl Homed {
+    pub(super) fn new(directory: &Arc<Directory>, holdings: Holdings) -> Self {
+        Self {
+            node: directory.node.clone(),
+            directory: directory.clone(),
+            holdings: Arc::new(holdings),
+            open: Mutex::default(),
+            has_keeper: AtomicBool::new(false),
+            groups: OnceLock::new(),
+            runtime: Handle::current(),
+        }
+    }
+
+    /// A stream that this node serves and has opened. Quicker than [`open`](Self::open), which needs a definition.
+    pub(crate) fn serving(&self, name: &StreamName) -> Option<Arc<Stream>> {
+        let id = self.directory.with_table(|table| {
+            let known = table.check_running().ok().and(table.definitions.get(name))?;
+            (known.home == *self.node.own()).then_some(known.id)
+        });
+        let stream = self.opened(id?)?;
+        Some(stream).filter(|stream| !stream.is_ending())
+    }
+
+    /// Returns a stream if this node serves it. `None` if its home has to be asked: that is another node,
+    /// or the stream is moving.
+    pub(crate) async fn here(self: &Arc<Self>, stream: &Definition) -> Result<Option<Arc<Stream>>, StreamError> {
+        match self.open(stream).await {
+            Err(StreamError::HomeAway { .. }) => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    /// Opens a stream of this node by its id, for another node.
+    pub(crate) async fn open_own(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
+        self.open(&self.directory.own_definition(id)?).await
+    }
+
+    /// Returns a stream of this node, and opens it if necessary. [`StreamError::HomeAway`] if it is not here at present.
+    pub(crate) async fn open(self: &Arc<Self>, definition: &Definition) -> Result<Arc<Stream>, StreamError> {
+        let cell = {
+            // First, so that whoever ends the stream after this check finds the cell.
+            let mut open = self.open.lock();
+            self.directory.with_table(|table| {
+                table.check_running()?;
+                let known = table.definitions.by_id(definition.id);
+                match known.filter(|known| known.settings.is_some()) {
+                    Some(known) if known.home == *self.node.own() => Ok(()),
+                    Some(known) => Err(StreamError::HomeAway {
+                        home: known.home.clone(),
+                    }),
+                    None => Err(StreamError::Unknown {
+                        name: definition.name.clone(),
+                    }),
+                }
+            })?;
+            if !self.has_keeper.swap(true, Ordering::Relaxed) {
+                let keeping = keeper::run(Arc::downgrade(self), self.node.clone());
+                self.node.supervisor.spawn("streams", keeping);
+            }
+            open.entry(definition.id).or_default().clone()
+        };
+        let stream = match cell.get() {
+            Some(stream) => stream.clone(),
+            None => {
+                let (this, id) = (self.clone(), definition.id);
+                // No other thread may open the same files after the caller has gone. Boxed, because this large future would
+                // otherwise be a part of each request.
+                let opening = Box::pin(async move {
+                    let stream = cell.get_or_try_init(|| this.open_first(id)).await?.clone();
+                    if !stream.is_started.swap(true, Ordering::Relaxed) {
+                        this.start_tasks(&stream);
+                    }
+                    Ok::<_, StreamError>(stream)
+                });
+                self.node.complete(opening).await?
+            }
+        };
+        match stream.is_ending() {
+            true => Err(stream.gone()),
+            false => Ok(stream),
+        }
+    }
+
+    async fn open_first(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
+        let (this, definition) = (self.clone(), self.make_complete(id).await?);
+        let name = definition.name.clone();
+        let opened = on_disk(&*self.node.disk, move || this.open_files(&definition)).await;
+        let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
+        self.directory.add_follower(id, &stream.copying);
+        Ok(stream)
+    }
+
+    /// Starts the tasks of a stream, once [it is found](Self::opened).
+    fn start_tasks(self: &Arc<Self>, stream: &Arc<Stream>) {
+        if self.is_outdated_here(stream) {
+            self.directory.changed.send_replace(());
+        }
+        // Otherwise the thread of the listeners would publish all that its clients append.
+        let _runtime = self.runtime.enter();
+        let supervisor = &self.node.supervisor;
+        supervisor.spawn("topics of a stream", stream.clone().run_exchange());
+        supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
+        supervisor.spawn("copies of a stream", self.clone().copy(stream.clone()));
+        self.node.on_stored();
+    }
+
+    /// Whether an open stream has to be closed, because its definition has changed elsewhere: it has another home, or this
+    /// node was started from an older backup.
+    pub(crate) fn is_outdated_here(&self, stream: &Stream) -> bool {
+        self.directory.with_table(|table| {
+            let known = table
+                .definitions
+                .by_id(stream.id)
+                .filter(|known| known.settings.is_some());
+            let open = stream.copying.definition.borrow();
+            known.is_some_and(|known| !known.has_term_of(&open) || known.change != open.change)
+        })
+    }
+
+    /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.
+    pub(crate) fn forget_open(&self, stream: &Arc<Stream>) {
+        let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
+        self.open.lock().retain(|_, cell| !is_it(cell));
+        self.holdings.add(stream.id);
+        self.directory.changed.send_replace(());
+        self.node.on_stored();
+    }
+
+    /// Whether this node has a stream open as its home, or is opening it.
+    pub(crate) fn has_files_open(&self, id: StreamId) -> bool {
+        let open = self.open.lock();
+        // Who opens it holds the cell.
+        let cell = open.get(&id);
+        cell.is_some_and(|cell| cell.initialized() || Arc::strong_count(cell) > 1)
+    }
+
+    /// A stream of this node, if it is open.
+    pub(crate) fn opened(&self, id: StreamId) -> Option<Arc<Stream>> {
+        self.open.lock().get(&id)?.get().cloned()
+    }
+
+    /// The streams that are open.
+    pub(crate) fn all_open(&self) -> Vec<Arc<Stream>> {
+        let open = self.open.lock();
+        open.values().filter_map(|cell| cell.get().cloned()).collect()
+    }
+
+    /// The streams that this node keeps.
+    pub(crate) fn own_streams(&self) -> Vec<StreamId> {
+        self.directory.with_table(|table| {
+            let own = table
+                .definitions
+                .present()
+                .filter(|known| known.home == *self.node.own());
+            own.map(|known| known.id).collect()
+        })
+    }
+
+    /// What each stream of this node has.
+    pub(crate) async fn figures_here(self: &Arc<Self>) -> Vec<(StreamId, OrRefused<StreamFigures>)> {
+        let own = self.own_streams();
+        let mut all = Vec::with_capacity(own.len());
+        for id in own {
+            let figures = self.open_own(id).await.map(|stream| stream.figures());
+            all.push((id, figures.map_err(Refused::from)));
+        }
+        all
+    }
+
+    /// Removes messages of a stream of this node.
+    pub(crate) async fn purge(&self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
+        if stream.settings().process.is_some() {
+            return Err(self.directory.belongs_to_process(&stream.name()).into());
+        }
+        let protections = stream.with_state(|state| state.protections);
+        protections.check_purge(&purge).map_err(|rule| stream.refusal(rule))?;
+        // The ids of captured messages go with their files. Without them, the position has to be on disk.
+        stream.exchange.store().await;
+        let instance = stream.settings().instance;
+        let patterns = match &purge.pattern {
+            Some(pattern) => patterns_of_names(instance, pattern).into_iter().map(Some).collect(),
+            None => vec![None],
+        };
+        let mut purged = 0;
+        for pattern in patterns {
+            let purge = Purge {
+                pattern,
+                ..purge.clone()
+            };
+            purged += stream.purge(purge).await?;
+        }
+        Ok(purged)
+    }
+
+    /// Refuses further requests, and ends all streams once the earlier ones are served and nothing that this node has
+    /// published is missing. It accepts no more messages then.
+    pub(super) async fn stop(self: &Arc<Self>) {
+        let open = self.all_open();
+        let finishing = async {
+            for stream in &open {
+                stream.exchange.finish().await;
+            }
+        };
+        // What is left is read again after the restart, if its instance is on disk.
+        let _ = timeout(FINISH_WITHIN, finishing).await;
+        self.directory.stop();
+        for stream in &open {
+            stream.stop();
+        }
+        for stream in &open {
+            stream.ended().await;
+        }
+        let with_copies = open.into_iter().filter(|stream| stream.copying.is_awaited());
+        let sending: JoinSet<()> = with_copies
+            .map(|stream| self.clone().send_last_progress(stream))
+            .collect();
+        let _ = timeout(FINISH_WITHIN, sending.join_all()).await;
+    }
+
+    /// Tells the streams where they get the progress of their work groups, for their copies.
+    pub fn set_groups(&self, states: impl Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync + 'static) {
+        // There is one caller.
+        let _ = self.groups.set(GroupsOfStreams(Box::new(states)));
+    }
+
+    pub(crate) fn group_states(&self, id: StreamId, term: u64) -> Option<GroupStates> {
+        self.groups.get()?.0(id, term)
+    }
+}

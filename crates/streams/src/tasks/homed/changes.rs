@@ -1,0 +1,207 @@
+//! Creates, changes and deletes the streams of a node, with their definitions and files.
+
+use std::sync::Arc;
+
+use bellwether_mesh::on_disk;
+
+use crate::rules::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
+use crate::tasks::context::new_id;
+use crate::tasks::homed::Homed;
+use crate::tasks::questions::Wanted;
+use crate::tasks::{SetOutcome, SetStreamError, StreamError};
+
+impl Homed {
+    /// Creates a stream of this node with this id, or changes the settings of one.
+    pub(crate) async fn set_here(
+        self: &Arc<Self>,
+        name: &StreamName,
+        id: Option<StreamId>,
+        wanted: Wanted,
+    ) -> Result<SetOutcome, SetStreamError> {
+        let (this, name) = (self.clone(), name.clone());
+        // Otherwise a new stream would not read its topics until somebody uses it.
+        self.node
+            .complete(async move { this.set_to_end(&name, id, &wanted).await })
+            .await
+    }
+
+    async fn set_to_end(
+        self: &Arc<Self>,
+        name: &StreamName,
+        id: Option<StreamId>,
+        wanted: &Wanted,
+    ) -> Result<SetOutcome, SetStreamError> {
+        // Repeated if another caller was faster.
+        loop {
+            let known = self.directory.with_table(|table| {
+                table.check_running()?;
+                table.definitions.check(name, &wanted.settings)?;
+                Ok::<_, SetStreamError>(table.definitions.get(name).cloned())
+            })?;
+            let before = known.as_ref().and_then(|known| known.settings.clone());
+            let settings = match &before {
+                Some(before) => self.next_settings(name, wanted, before)?,
+                None => wanted.settings.clone(),
+            };
+            let (copies, nodes) = (settings.copies, self.node.candidates(StreamId(0)).len());
+            if copies > nodes && copies > before.as_ref().map_or(0, |before| before.copies) {
+                return Err(SetStreamError::TooFewNodes { copies, nodes });
+            }
+            let is_set = match known {
+                Some(known) => {
+                    let stream = self.open(&known).await?;
+                    before.as_ref() == Some(&settings) || stream.change(known.changed(Some(settings.clone()))).await?
+                }
+                None => self.create(name, id.unwrap_or_else(|| new_id(name)), &settings).await?,
+            };
+            if is_set {
+                let is_new = before.is_none();
+                return Ok(SetOutcome {
+                    is_new,
+                    before,
+                    settings,
+                });
+            }
+        }
+    }
+
+    /// The settings that a stream has after a request, with all that stays as it was `before`.
+    fn next_settings(
+        &self,
+        name: &StreamName,
+        wanted: &Wanted,
+        before: &StreamSettings,
+    ) -> Result<StreamSettings, StreamError> {
+        let mut settings = wanted.settings.clone();
+        wanted.keeps.unwrap_or_default().apply(&mut settings, before);
+        settings.additions = match settings.extra {
+            Some(_) => settings.additions.following(&before.additions),
+            None => before.additions.clone(),
+        };
+        self.keep_process(name, &mut settings, before)?;
+        if settings.extra.is_none() {
+            // A client that does not know it keeps it.
+            settings.extra.clone_from(&before.extra);
+        }
+        let checked = Protections::check_change(before, &settings);
+        checked.map_err(|rule| self.directory.refusal(name, rule.to_string()))?;
+        Ok(settings)
+    }
+
+    /// Lets new settings keep the process of a stream. Whoever does not set the process can only change the copies.
+    pub(crate) fn keep_process(
+        &self,
+        name: &StreamName,
+        settings: &mut StreamSettings,
+        before: &StreamSettings,
+    ) -> Result<(), StreamError> {
+        match (&before.process, &settings.process) {
+            (None, Some(_)) => Err(self.directory.refusal(
+                name,
+                format!("`{name}` is a stream: choose another name for the process"),
+            )),
+            (Some(_), None) => {
+                let mut kept = before.clone();
+                (kept.copies, settings.process) = (settings.copies, before.process.clone());
+                match *settings == kept {
+                    true => Ok(()),
+                    false => Err(self.directory.belongs_to_process(name)),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns false if the name is no longer free.
+    async fn create(
+        self: &Arc<Self>,
+        name: &StreamName,
+        id: StreamId,
+        settings: &StreamSettings,
+    ) -> Result<bool, SetStreamError> {
+        let new = Definition::new(name.clone(), id, self.node.own().clone(), self.node.broker.timestamp());
+        let new = new.changed(Some(settings.clone()));
+        if !self.directory.store(new.clone()).await? {
+            return Ok(false);
+        }
+        // From then on, nothing that is published on its topics is missing.
+        self.open(&new).await?.exchange.live().await;
+        Ok(true)
+    }
+
+    /// Has a bucket of this node end its values at their own ages. Returns its definition then.
+    pub(crate) async fn allow_ages(self: &Arc<Self>, id: StreamId) -> Result<Definition, SetStreamError> {
+        loop {
+            let known = self.directory.own_definition(id)?;
+            let Some(mut settings) = known.settings.clone().filter(|has| !has.additions.removes_expired) else {
+                return Ok(known);
+            };
+            settings.additions.removes_expired = true;
+            self.open(&known).await?.change(known.changed(Some(settings))).await?;
+        }
+    }
+
+    /// Deletes a stream by its definition, and the files if they are here. Unless its home `is_gone`, this node must be that.
+    pub(crate) async fn delete_here(self: &Arc<Self>, id: StreamId, is_gone: bool) -> Result<bool, StreamError> {
+        let this = self.clone();
+        let deleting = async move {
+            loop {
+                let definition = match this.directory.present_definition(id) {
+                    Err(StreamError::Unknown { .. }) => return Ok(false),
+                    known => known?,
+                };
+                if definition.home != *this.node.own() && !is_gone {
+                    return Err(StreamError::HomeAway { home: definition.home });
+                }
+                let deleted = definition.changed(None);
+                let is_bucket = |settings| Bucket::of(&definition.name, settings).is_some();
+                let bucket = match definition.settings.as_ref().is_some_and(is_bucket) {
+                    true => this.open(&definition).await.ok(),
+                    false => None,
+                };
+                // From here on it is gone, also if the node ends before its files are.
+                let stored = match bucket {
+                    // Only its writer knows its last revision.
+                    Some(bucket) => bucket.change(deleted.clone()).await,
+                    None => this.directory.store(deleted.clone()).await,
+                };
+                match stored {
+                    Err(SetStreamError::Stream(err)) => return Err(err),
+                    // It was changed or deleted at the same time.
+                    Ok(false) => {}
+                    _ => {
+                        this.end(&deleted).await;
+                        return Ok(true);
+                    }
+                }
+            }
+        };
+        self.node.complete(deleting).await
+    }
+
+    /// Ends a deleted stream, and deletes its files.
+    pub(crate) async fn end(self: &Arc<Self>, deleted: &Definition) {
+        // It stays there, so that whoever deletes the stream at the same time waits, too.
+        let cell = self.open.lock().get(&deleted.id).cloned();
+        let stream = match cell {
+            // Waits while it is being opened.
+            Some(cell) => cell.get_or_try_init(async || Err(())).await.ok().cloned(),
+            None => None,
+        };
+        if let Some(stream) = stream {
+            stream.stop();
+            stream.ended().await;
+        }
+        self.open.lock().remove(&deleted.id);
+        let (this, id) = (self.clone(), deleted.id);
+        let removed = on_disk(&*self.node.disk, move || {
+            this.holdings.close(id, || this.holdings.remove_files(id))
+        });
+        if let Err(err) = removed.await {
+            let folder = self.node.folder_of(id);
+            tracing::warn!(folder = %folder.display(), %err, "the files of a deleted stream cannot be deleted: the next start tries again");
+        }
+        self.holdings.forget(id);
+        self.node.on_stored();
+    }
+}

@@ -1,0 +1,225 @@
+//! Answers the questions of other nodes about streams and their copies.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_mesh::{Mesh, Raw};
+use bellwether_message::Envelope;
+use bytes::Bytes;
+use serde::Serialize;
+
+use crate::rules::{Keeps, StreamId, StreamName};
+use crate::tasks::copies::{COPY, Compare, CopyError, CopyQuestion, Fetch, IsWhole, State, Survey, Update};
+use crate::tasks::questions::{
+    AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find, HandOver, Known,
+    News, OrRefused, Outcomes, PageHead, Purge, Question, Read, Reserve, STREAM, Set, SetAnswer, TakeOver, Topics,
+    WasHome, frame, split_head, unframe,
+};
+use crate::tasks::queue::Waiting;
+use crate::tasks::refused::Refused;
+use crate::tasks::router::Router;
+use crate::tasks::{SetOutcome, StreamError};
+
+impl Router {
+    /// Answers the questions of other nodes.
+    pub(crate) fn answer_nodes(self: &Arc<Self>, mesh: &Mesh) {
+        let this = Arc::downgrade(self);
+        mesh.answer(&STREAM, move |question| {
+            let this = this.upgrade();
+            async move { this?.answer(&question).await }
+        });
+    }
+
+    /// `None` refuses the question: the other node asks again, perhaps elsewhere.
+    pub(super) async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
+        let (question, messages) = unframe::<Question>(&question.0)?;
+        let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
+            let before = set.before.filter(|_| keeps.is_some());
+            SetAnswer(set.is_new, self.directory.known(name).ok().flatten(), before)
+        };
+        match question {
+            Question::Reserve(Reserve(name, id, home)) => reply::<Reserve>(self.directory.on_reserve(&name, id, home)),
+            Question::Find(Find(name)) => reply::<Find>(self.directory.known(&name).ok().flatten()),
+            Question::Known(Known(id)) => reply::<Known>(self.directory.by_id(id)),
+            Question::Set(Set(name, wanted, is_known)) => {
+                let (keeps, is_there) = (
+                    wanted.keeps,
+                    !is_known || matches!(self.directory.known(&name), Ok(Some(_))),
+                );
+                let set = match is_there {
+                    true => self.homed.set_here(&name, None, wanted).await.map_err(Refused::from),
+                    false => Err(Refused::Unknown),
+                };
+                reply::<Set>(set.map(|set| answer_to_set(&name, keeps, set)))
+            }
+            Question::Create(Create(name, wanted)) => {
+                let keeps = wanted.keeps;
+                let set = self.set(&name, wanted, true).await;
+                outcome::<Create, _>(set.map(|set| answer_to_set(&name, keeps, set)), &[])
+            }
+            Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.homed.allow_ages(id).await, &[]),
+            Question::WasHome(WasHome(name)) => {
+                let was_home = self
+                    .directory
+                    .with_table(|table| table.definitions.was_home(self.node.own(), &name));
+                reply::<WasHome>(was_home)
+            }
+            Question::Deleted(Deleted(name)) => {
+                reply::<Deleted>(self.directory.with_table(|table| table.definitions.deleted(&name)))
+            }
+            Question::Delete(Delete(id)) => {
+                let deleted = self.homed.delete_here(id, false).await;
+                outcome::<Delete, _>(
+                    deleted.map(|was_there| self.directory.by_id(id).filter(|_| was_there)),
+                    &[],
+                )
+            }
+            Question::Figures => reply::<Figures>(self.homed.figures_here().await),
+            Question::Purge(Purge(id, purge)) => outcome::<Purge, _>(
+                async { self.homed.purge(&self.homed.open_own(id).await?, purge).await }.await,
+                &[],
+            ),
+            Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
+            Question::Read(Read(id, read)) => {
+                let (page, mut messages) = (
+                    async { self.homed.open_own(id).await?.page(&read).await }.await,
+                    Vec::new(),
+                );
+                let head = page.map(|page| {
+                    messages.extend(page.messages.into_iter().map(|message| message.envelope));
+                    PageHead {
+                        through: page.through,
+                        is_end: page.is_end,
+                        pending: page.pending,
+                        last: page.last,
+                        lineage: page.lineage,
+                        removed: page.removed,
+                    }
+                });
+                outcome::<Read, _>(head, &messages)
+            }
+            Question::Topics(Topics(id, pattern)) => outcome::<Topics, _>(
+                async { self.homed.open_own(id).await?.topics_of(pattern).await }.await,
+                &[],
+            ),
+            Question::Captured(Captured(id, message)) => match self.homed.open_own(id).await {
+                Ok(stream) => reply::<Captured>(stream.exchange.captured(&message).await),
+                Err(StreamError::HomeAway { .. }) => None,
+                Err(_) => reply::<Captured>(false),
+            },
+            Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
+            Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.homed.hand_over(id, to).await, &[]),
+            Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.homed.take_over(id).await, &[]),
+            Question::FiguresOf(FiguresOf(id)) => {
+                outcome::<FiguresOf, _>(self.homed.open_own(id).await.map(|stream| stream.figures()), &[])
+            }
+        }
+    }
+
+    /// Answers the questions of other nodes about copies.
+    pub(crate) fn answer_about_copies(self: &Arc<Self>, mesh: &Mesh) {
+        fn reply<Q: Asks<CopyQuestion>>(answer: Result<Q::Answer, CopyError>) -> Raw {
+            frame(&answer, &[])
+        }
+        let this = Arc::downgrade(self);
+        mesh.answer(&COPY, move |Raw(question)| {
+            let (this, question) = (this.upgrade(), Bytes::from(question));
+            async move {
+                let (this, (head, groups)) = (this?, split_head(&question)?);
+                let groups = question.slice_ref(groups);
+                Some(match head {
+                    CopyQuestion::Survey(Survey(stream)) => {
+                        reply::<Survey>(this.homed.holdings.on_survey(stream).await)
+                    }
+                    CopyQuestion::Update(Update(id, session, update)) => {
+                        reply::<Update>(this.homed.holdings.update_copy(id, session, update, groups).await)
+                    }
+                    CopyQuestion::State(State(id, session)) => {
+                        reply::<State>(this.homed.holdings.state_of_copy(id, session).await)
+                    }
+                    CopyQuestion::Fetch(Fetch(id, session, from)) => {
+                        match this.homed.holdings.read_copy(id, session, from).await {
+                            Ok((is_end, groups)) => Raw([reply::<Fetch>(Ok(is_end)).0, groups].concat()),
+                            Err(err) => reply::<Fetch>(Err(err)),
+                        }
+                    }
+                    CopyQuestion::IsWhole(IsWhole(id)) => {
+                        reply::<IsWhole>(this.homed.holdings.has_whole_copy(id).await)
+                    }
+                    CopyQuestion::Compare(Compare(id, node, log)) => {
+                        reply::<Compare>(this.homed.on_compare(id, &node, &log))
+                    }
+                })
+            }
+        });
+    }
+
+    /// Appends messages for another node. They are stored together.
+    pub(crate) async fn append_for_node(
+        self: &Arc<Self>,
+        id: StreamId,
+        appends: Vec<AppendHead>,
+        messages: Vec<Envelope>,
+    ) -> Outcomes {
+        let stream = match self.homed.open_own(id).await {
+            Ok(stream) => stream,
+            Err(err) => {
+                let refused = Refused::from(err);
+                return appends.iter().map(|_| Err(refused.clone())).collect();
+            }
+        };
+        let (mut messages, settings, name) = (messages.iter(), stream.settings(), stream.name());
+        let (mut requests, mut waiting) = (Vec::with_capacity(appends.len()), Vec::with_capacity(appends.len()));
+        for head in appends {
+            let drafts = messages.by_ref().take(head.expect.len()).map(Envelope::to_draft);
+            let mut append = crate::Append {
+                messages: drafts.zip(head.expect).collect(),
+                key: head.key,
+                first_sent: head.first_sent_ms.map(Duration::from_millis),
+                expect_last: head.expect_last,
+                expect_last_key: head.expect_last_key,
+                expect_newest: head.expect_newest,
+                max_age: head.max_age_ms.map(Duration::from_millis),
+                published_at: None,
+                is_of_process: false,
+            };
+            waiting.push(match self.check(&name, &settings, &mut append) {
+                Ok(bytes) => {
+                    // Its sender has space for it. To wait for space here, too, could block two nodes for good.
+                    let (waiting, answered) = Waiting::new(append, bytes, None);
+                    requests.push(waiting);
+                    Ok(answered)
+                }
+                Err(err) => Err(Refused::from(err)),
+            });
+        }
+        stream.ask_together(requests);
+        let mut outcomes = Vec::with_capacity(waiting.len());
+        for answered in waiting {
+            outcomes.push(match answered {
+                Ok(answered) => match answered.await {
+                    Ok(outcome) => outcome.map_err(Refused::from),
+                    Err(_) => Err(stream.gone().into()),
+                },
+                Err(refused) => Err(refused),
+            });
+        }
+        outcomes
+    }
+}
+
+fn reply<Q: Asks<Question>>(answer: Q::Answer) -> Option<Raw> {
+    Some(frame(&answer, &[]))
+}
+
+/// The answer with an outcome; `None` if this node is not the home of the stream at present.
+fn outcome<Q, T>(outcome: Result<T, impl Into<Refused>>, messages: &[Envelope]) -> Option<Raw>
+where
+    Q: Asks<Question, Answer = OrRefused<T>>,
+    T: Serialize,
+{
+    match outcome.map_err(Into::into) {
+        Err(Refused::Stopping) => None,
+        outcome => Some(frame(&outcome, messages)),
+    }
+}

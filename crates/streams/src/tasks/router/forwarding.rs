@@ -1,0 +1,178 @@
+//! A node that is not the home passes appends on in their order, all that wait together. If the link breaks, it sends them
+//! again: each request has an idempotency key, so nothing is appended twice.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bellwether_mesh::NoAnswer;
+use bellwether_message::{Envelope, Sealer};
+use tokio::time::{Instant, sleep};
+
+use crate::rules::{Definition, StreamId};
+use crate::tasks::questions::{self, AWAY_WITHIN, AppendHead, Outcomes, RETRY_AFTER};
+use crate::tasks::queue::Waiting;
+use crate::tasks::refused::Refused;
+use crate::tasks::router::Router;
+use crate::tasks::{AppendError, StreamError};
+
+/// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
+const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
+
+/// The appends that wait to be passed on to the home of a stream, while some are on their way.
+#[derive(Debug, Default)]
+pub(super) struct Forwarding(BTreeMap<StreamId, VecDeque<Waiting>>);
+
+/// What is known of appends that their home has not answered.
+#[derive(Debug, Clone, Copy)]
+enum Unanswered {
+    NotSent,
+    MayHaveArrived,
+}
+
+impl Router {
+    /// Queues an append for the home of its stream. The first one starts the task that sends the queue.
+    pub(super) fn forward(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
+        // Of a request that was sent before, the home would not know a new key.
+        if waiting.append.first_sent.is_none() {
+            waiting.append.key.get_or_insert_with(|| self.next_key());
+        }
+        let is_first = {
+            let mut forwarding = self.forwarding.lock();
+            let is_first = !forwarding.0.contains_key(&stream.id);
+            forwarding.0.entry(stream.id).or_default().push_back(waiting);
+            is_first
+        };
+        if is_first {
+            let this = self.clone();
+            self.node.supervisor.spawn("appends to other nodes", async move {
+                while let Some(appends) = this.next_to_forward(stream.id) {
+                    this.forward_together(&stream, appends).await;
+                }
+            });
+        }
+    }
+
+    /// An idempotency key for an append without one.
+    pub(crate) fn next_key(&self) -> String {
+        let (random, next) = &self.keys;
+        format!("{random:016x}-{:x}", next.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn next_to_forward(&self, stream: StreamId) -> Option<Vec<Waiting>> {
+        let mut forwarding = self.forwarding.lock();
+        let waiting = forwarding.0.get_mut(&stream)?;
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        while let Some(next) = waiting.front()
+            && (taken.is_empty() || bytes + next.bytes <= TOGETHER_BYTES)
+        {
+            bytes += next.bytes;
+            taken.extend(waiting.pop_front());
+        }
+        if taken.is_empty() {
+            forwarding.0.remove(&stream);
+            return None;
+        }
+        Some(taken)
+    }
+
+    /// Sends appends to the home until it has answered, and answers their senders.
+    async fn forward_together(self: &Arc<Self>, stream: &Definition, appends: Vec<Waiting>) {
+        let Some(settings) = &stream.settings else { return };
+        // Messages need no signature on a link.
+        let sealer = Sealer::new("", None, self.node.broker.source().clone(), settings.instance);
+        let time = self.node.broker.timestamp();
+        let drafts = appends.iter().flat_map(|waiting| &waiting.append.messages);
+        let sealed = drafts
+            .zip(1..)
+            .map(|((draft, _), seq)| sealer.seal_one(draft, seq, time));
+        let messages: Vec<Envelope> = sealed.collect::<Result<_, _>>().expect("a checked draft can be sealed");
+        let answer = self.send_appends(stream, &appends, &messages).await;
+        let (name, home) = (
+            &stream.name,
+            &self.directory.home_of(stream.id).unwrap_or_else(|| stream.home.clone()),
+        );
+        match answer {
+            Ok(outcomes) => {
+                for (waiting, outcome) in appends.into_iter().zip(outcomes) {
+                    // A caller that has gone needs no answer, here and below.
+                    let _ = waiting
+                        .answer
+                        .send(outcome.map_err(|refused| refused.of_append(name, home)));
+                }
+            }
+            Err(unanswered) => {
+                for waiting in appends {
+                    let _ = waiting.answer.send(Err(match unanswered {
+                        Unanswered::MayHaveArrived => AppendError::HomeLost { home: home.clone() },
+                        Unanswered::NotSent => StreamError::HomeAway { home: home.clone() }.into(),
+                    }));
+                }
+            }
+        }
+    }
+
+    /// Returns the outcomes. While the home is away, tries again for some seconds.
+    async fn send_appends(
+        self: &Arc<Self>,
+        stream: &Definition,
+        appends: &[Waiting],
+        messages: &[Envelope],
+    ) -> Result<Outcomes, Unanswered> {
+        let (first_sent, mut may_have_arrived, mut lost_at) = (Instant::now(), false, None);
+        loop {
+            let heads = appends.iter().map(|waiting| {
+                let again = may_have_arrived.then(|| first_sent.elapsed());
+                let earlier = waiting
+                    .append
+                    .first_sent
+                    .map(|ago| ago.saturating_add(first_sent.elapsed()));
+                AppendHead {
+                    expect: waiting.append.messages.iter().map(|(_, expect)| *expect).collect(),
+                    key: waiting.append.key.clone(),
+                    first_sent_ms: earlier.max(again).map(millis),
+                    expect_last: waiting.append.expect_last,
+                    expect_last_key: waiting.append.expect_last_key.clone(),
+                    expect_newest: waiting.append.expect_newest.clone(),
+                    max_age_ms: waiting.append.max_age.map(millis),
+                }
+            });
+            let question = questions::Append(stream.id, heads.collect());
+            let home = self.directory.home_of(stream.id).unwrap_or_else(|| stream.home.clone());
+            match self.ask_with(&home, question, messages).await {
+                Ok(outcomes) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
+                    // With these errors the home could not check for duplicates, so the outcome is unknown.
+                    let is_closed = |outcome: &_| {
+                        matches!(
+                            outcome,
+                            Err(Refused::CopiesAway(..) | Refused::Lost | Refused::Storage(_))
+                        )
+                    };
+                    return match may_have_arrived && outcomes.iter().all(is_closed) {
+                        true => Err(Unanswered::MayHaveArrived),
+                        false => Ok(outcomes),
+                    };
+                }
+                // Some appends were stored before the home stopped.
+                Ok(outcomes) => {
+                    may_have_arrived |= outcomes
+                        .iter()
+                        .any(|outcome| !matches!(outcome, Err(Refused::Stopping)));
+                }
+                Err(err) => may_have_arrived |= err == NoAnswer::Lost,
+            }
+            if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN || self.directory.is_stopping() {
+                return Err(match may_have_arrived {
+                    true => Unanswered::MayHaveArrived,
+                    false => Unanswered::NotSent,
+                });
+            }
+            sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
