@@ -114,6 +114,14 @@ planted! {
     AnsweredBeforeCopied,
     /// The home of a stream that has lost its disk fetches no messages from the copies.
     NumbersFromOneAgain,
+    /// The home of a stream commits by the old list of holders while it stores a new one.
+    CommittedWhileListing,
+    /// The home of a stream lists holders that lack committed messages.
+    ListedWhileBehind,
+    /// A stream is restored although most of its holders are away.
+    RestoredFromMinority,
+    /// A stream is restored from the first copy that answers, not from the longest.
+    RestoredFromAnyCopy,
     /// The condition of an append does not count the messages that are stored together with it.
     NewestMissingInCheck,
     /// The home of a stream stores how far it has read its topics before these messages are in the log.
@@ -187,6 +195,15 @@ impl Planted {
         Self::PositionBeforeMessages,
         Self::RetryAppendedTwice,
         Self::PurgeUndoneByIndex,
+    ];
+
+    /// The bugs that the simulation of replication must find.
+    pub const REPLICATION: [Self; 5] = [
+        Self::AnsweredBeforeCopied,
+        Self::CommittedWhileListing,
+        Self::ListedWhileBehind,
+        Self::RestoredFromMinority,
+        Self::RestoredFromAnyCopy,
     ];
 
     /// The bugs that give a wrong answer or lose work in silence, which the simulation of whole nodes must find.

@@ -7,7 +7,8 @@
 //! - [`Removed`] and [`Usage`]: what purges and limits have removed; [`Protections`]: what must not change.
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
-//! - [`Holders`]: which nodes keep copies, and when enough of them have a message.
+//! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
+//! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
 //!
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
 
@@ -25,7 +26,9 @@ mod position;
 mod protections;
 mod ranges;
 mod removed;
+pub mod replication;
 mod republish;
+mod restoring;
 mod settings;
 mod usage;
 
@@ -44,6 +47,7 @@ pub use self::protections::{Protected, Protections};
 pub use self::ranges::Ranges;
 pub use self::removed::{MAX_PURGES, Purge, Removed, TooManyPurges};
 pub use self::republish::{Level, Republish};
+pub use self::restoring::{Cut, Offer, Restoration};
 pub use self::settings::{
     Keeps, MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, MIN_AGE, SettingsError, StreamSettings, WhenDone,
     WhenFull,

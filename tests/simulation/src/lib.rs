@@ -5,7 +5,7 @@
 //! The same seed gives the same history, byte for byte.
 //!
 //! Start reading at [`Run`], then `world.rs`. Work groups have a simulation of their own, [`WorkRun`], and so
-//! have many zones, [`ZoneCounts`].
+//! have the copies of streams, [`ReplicationRun`], and many zones, [`ZoneCounts`].
 
 mod plan;
 mod random;
@@ -40,10 +40,12 @@ mod workload;
 mod marker;
 mod tally;
 
+mod replication;
 mod work;
 mod zones;
 
 pub use self::marker::{Marker, Markers};
+pub use self::replication::ReplicationRun;
 pub use self::run::{ClusterKeys, Failure, Run, cluster_keys};
 pub use self::tally::Tally;
 pub use self::work::WorkRun;

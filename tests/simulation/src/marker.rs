@@ -93,6 +93,18 @@ markers! {
     Restored => "feeds restored from copies",
     /// A stream continued with another key.
     KeyReplaced => "key rotation mid-stream",
+    /// The writer of a stream waited too long for its copies.
+    CommitOverdue => "commit of a stream overdue",
+    /// The copy of a stream had messages that were never committed.
+    StreamCopyCut => "copy of a stream cut",
+    /// A node deleted a copy of a stream that was no longer needed.
+    StreamCopyGivenUp => "copy of a stream given up",
+    /// A home handed its stream over.
+    StreamHandedOver => "stream handed over",
+    /// A node took a stream over from a lost home.
+    StreamTakenOver => "stream taken over",
+    /// A home fetched its stream from the copies.
+    StreamRestored => "stream restored",
 }
 
 /// How often each marker was reached.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use bellwether_simulation::{Run, WorkRun, cluster_keys};
+use bellwether_simulation::{ReplicationRun, Run, WorkRun, cluster_keys};
 
 /// Seeds that failed before a fix, one per line with the failure.
 const REGRESSIONS: &str = include_str!("../regressions");
@@ -78,4 +78,17 @@ fn work_groups_lose_nothing_and_keep_the_order_of_each_key() {
             Err(failure) => panic!("seed {seed}: {failure}"),
         }
     }
+}
+
+#[test]
+fn a_stream_keeps_what_was_committed_at_every_later_home() {
+    let mut committed = 0;
+    for seed in 0..200 {
+        let run = ReplicationRun::new(seed);
+        if let Err(failure) = run.check() {
+            panic!("seed {seed}: {failure}");
+        }
+        committed += run.committed;
+    }
+    assert!(committed > 1_000, "only {committed} messages were committed");
 }

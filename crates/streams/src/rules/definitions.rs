@@ -139,6 +139,21 @@ impl Definition {
         (self.term, &self.home) == (other.term, &other.home)
     }
 
+    /// Whether this is the change after `known`, by the same home in the same term.
+    pub fn is_next_in_term_of(&self, known: &Self) -> bool {
+        self.has_term_of(known) && self.change == known.change + 1
+    }
+
+    /// Whether a node that has `known` may store this as its own change: no other change has come between.
+    pub fn follows(&self, known: &Self) -> bool {
+        self.change == known.change + 1 && (self.has_term_of(known) || self.term > known.term)
+    }
+
+    /// Whether this counts instead of another definition of the same stream.
+    pub fn replaces(&self, other: &Self) -> bool {
+        other.order() < self.order()
+    }
+
     /// The epoch in which its home writes, which has the epoch `node` itself, after the `newest` one in the files. Logs are
     /// compared by their epochs, so no two writers of a stream with copies may choose the same one. It is raised by up to a
     /// minute, so that its last digits stand for the term, the home and its start.
@@ -228,7 +243,7 @@ impl Definitions {
     pub fn learn(&mut self, definitions: impl IntoIterator<Item = Definition>) -> Vec<Definition> {
         let is_new = |all: &BTreeMap<StreamId, Definition>, definition: &Definition| {
             let known = all.get(&definition.id);
-            known.is_none_or(|known| known.order() < definition.order())
+            known.is_none_or(|known| definition.replaces(known))
         };
         let mut learned = Vec::new();
         for definition in definitions {

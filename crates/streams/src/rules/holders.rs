@@ -1,6 +1,6 @@
 //! Copies of a stream: which nodes keep them, and when enough of these have a message.
 //!
-//! The [definition](crate::Definition) lists the *holders*. One rule makes a lost home harmless: **whatever was answered
+//! The [definition](crate::Definition) lists the *holders*. One rule makes a lost home harmless: **whatever was committed
 //! is on at least half of the listed holders.** So of any [majority](majority) of them, one has everything. The list
 //! changes only in ways that keep this true.
 
@@ -94,7 +94,7 @@ impl Holders {
         Some(now.saturating_sub(self.0.get(node)?.away_since?))
     }
 
-    /// Whether everything up to `written` may be answered: half of the copies have it, rounded up.
+    /// Whether everything up to `written` may be committed: half of the copies have it, rounded up.
     pub fn are_enough(&self, listed: &[NodeId], copies: usize, written: Written) -> bool {
         let have = listed.iter().filter(|node| self.has(node, written)).count();
         have >= copies.max(listed.len()).div_ceil(2) || is_planted(Planted::AnsweredBeforeCopied)
@@ -129,20 +129,20 @@ impl Holders {
         due.filter(|due| *due > now).min()
     }
 
-    /// The list of holders that is to replace `listed`, sorted; `None` if it stays. Everything up to `answered` was
-    /// answered, and nothing more may be until the new list is stored.
-    pub fn next_list(&self, listed: &[NodeId], copies: usize, answered: Written) -> Option<Vec<NodeId>> {
+    /// The list of holders that is to replace `listed`, sorted; `None` if it stays. Half of the new list has
+    /// everything up to `written`. Nothing more may be committed until it is stored.
+    pub fn next_list(&self, listed: &[NodeId], copies: usize, written: Written) -> Option<Vec<NodeId>> {
         let is_away = |node: &NodeId| self.0.get(node).is_some_and(|holder| holder.away_since.is_some());
         let new = self
             .0
             .keys()
             .filter(|node| !listed.contains(node) && self.is_current(node));
         let mut next: Vec<NodeId> = listed.iter().chain(new).cloned().collect();
-        next.sort_by_key(|node| (is_away(node), !listed.contains(node), !self.has(node, answered)));
+        next.sort_by_key(|node| (is_away(node), !listed.contains(node), !self.has(node, written)));
         next.truncate(copies);
         next.sort_unstable();
-        let have = next.iter().filter(|node| self.has(node, answered)).count();
-        (next != listed && have >= next.len().div_ceil(2)).then_some(next)
+        let have = next.iter().filter(|node| self.has(node, written)).count();
+        (next != listed && (have >= next.len().div_ceil(2) || is_planted(Planted::ListedWhileBehind))).then_some(next)
     }
 }
 

@@ -1,11 +1,11 @@
 //! Copies of a stream on other nodes, and how a stream gets another home.
 //!
-//! The home writes a group of messages, [sends](sending) it to the holders, and only when half of them have synced it
-//! are its messages read and answered. Until then it writes nothing more. A [holder](holding) has the log, the purges and
-//! the progress of the exchange in the formats of the home, so to [become the home](moving) it only opens them.
+//! The home writes a batch of messages, [sends](sending) it to the holders, and commits it when half of them have synced
+//! it. Until then it writes nothing more. A [holder](holding) has the log, the purges and the progress of the exchange in
+//! the formats of the home, so to [become the home](moving) it only opens them. `protocol/README.md` has the order of steps.
 //!
 //! ```text
-//! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ groups, see `bellwether_store::StreamCopy`
+//! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ batches, see `bellwether_store::StreamCopy`
 //! ```
 //!
 //! A [survey](Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
@@ -14,6 +14,7 @@
 mod held;
 mod holding;
 mod moving;
+mod replicating;
 mod restoring;
 mod sending;
 
@@ -27,7 +28,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::holding::Holdings;
-pub(super) use self::sending::{Copying, changed};
+pub(super) use self::replicating::Copying;
+pub(super) use self::sending::changed;
 use super::GroupStates;
 use super::directory::Directory;
 use super::exchange::Progress;
@@ -36,7 +38,7 @@ use crate::rules::{Definition, LogOutline, Purge, StreamId};
 
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
 pub(super) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
-/// Groups are sent together up to this size in bytes, and one group more.
+/// Batches are sent together up to this size in bytes, and one batch more.
 const SENT_BYTES: usize = 2 * 1024 * 1024;
 
 questions! {
@@ -121,23 +123,23 @@ impl From<io::Error> for CopyError {
 }
 
 impl Directory {
-    /// Asks another node about a copy, once. Also returns the groups of the answer.
+    /// Asks another node about a copy, once. Also returns the batches of the answer.
     async fn ask_about_copy<Q: Asks<CopyQuestion>>(
         self: &Arc<Self>,
         node: &NodeId,
         question: Q,
-        groups: &[u8],
+        batches: &[u8],
     ) -> Result<(Q::Answer, Bytes), CopyError> {
         let mesh = self.node.mesh.as_ref();
         let mesh = mesh.ok_or_else(|| CopyError::failed("this node is in no mesh"))?;
         let mut question = frame(&question.into(), &[]);
-        question.0.extend_from_slice(groups);
+        question.0.extend_from_slice(batches);
         let answer = Bytes::from(mesh.ask(&COPY, node, &question).await.map_err(CopyError::failed)?.0);
-        let (head, groups) = split_head::<Result<Q::Answer, CopyError>>(&answer)
+        let (head, batches) = split_head::<Result<Q::Answer, CopyError>>(&answer)
             .ok_or_else(|| CopyError::failed("the answer of the node is not understood"))?;
         if let Err(CopyError::Outdated(later)) = &head {
             self.learn([Definition::clone(later)]);
         }
-        Ok((head?, answer.slice_ref(groups)))
+        Ok((head?, answer.slice_ref(batches)))
     }
 }

@@ -194,8 +194,7 @@ impl Directory {
         {
             let table = self.table.lock();
             let known = table.definitions.by_id(definition.id);
-            let is_next = known.map_or(0, |known| known.change) + 1 == definition.change
-                && known.is_none_or(|known| known.has_term_of(&definition) || known.term < definition.term);
+            let is_next = known.map_or(definition.change == 1, |known| definition.follows(known));
             let is_free = known.is_some() || table.definitions.get(&definition.name).is_none();
             if !is_next || !is_free {
                 return Ok(false);

@@ -158,7 +158,7 @@ impl Homed {
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", stream.clone().run_exchange());
         supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
-        supervisor.spawn("copies of a stream", self.clone().copy(stream.clone()));
+        supervisor.spawn("copies of a stream", self.clone().replicate(stream.clone()));
         self.node.on_stored();
     }
 

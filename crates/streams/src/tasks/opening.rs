@@ -16,7 +16,8 @@ use super::removing::{Snapshot, StoredPurge};
 use super::request_key;
 use super::stream::{State, Stream};
 use super::writer::{AwaitingCopies, Writer};
-use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Written};
+use crate::rules::replication::Event;
+use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
@@ -100,8 +101,10 @@ impl Homed {
         stream.with_state(|state| state.last = last);
         stream.apply_limits();
         stream.stored.send_modify(|stored| stored.last = last);
-        let (purges, change) = (stream.with_state(|state| state.purges), definition.change);
-        stream.copying.written.send_replace(Written { last, purges, change });
+        stream.copying.on(Event::Synced(last));
+        stream
+            .copying
+            .on(Event::Purged(stream.with_state(|state| state.purges)));
         // The last messages may have been on their way to the copies when the node ended.
         stream.writer.lock().awaiting_copies = stream.await_copies().then_some(AwaitingCopies::Other);
         Ok(stream)

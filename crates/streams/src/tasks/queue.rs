@@ -8,23 +8,18 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
 
 use super::stream::Stream;
 use super::{Append, AppendError, PurgeError, SetStreamError};
-use crate::rules::{Appended, Definition, Purge, Written};
+use crate::rules::replication::Event;
+use crate::rules::{Appended, Definition, Purge};
 
 /// Appends are stored together up to this size in bytes. One that is larger is stored alone.
-const GROUP_BYTES: usize = 512 * 1024;
-/// Longest wait for copies: a holder that fails is noticed and replaced in this time, unless the stream is large.
-const COPIED_WITHIN: Duration = Duration::from_secs(5);
-/// The same for a stream that is ending.
-const LAST_COPIED_WITHIN: Duration = Duration::from_secs(1);
+const BATCH_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -33,18 +28,13 @@ pub(super) struct Queue {
     is_served: bool,
     /// Whether its last request is in it: further ones are not taken.
     is_ending: bool,
-    awaited: Option<Awaited>,
+    /// Whether nothing is served until the commit of the last write comes, or is overdue.
+    is_held: bool,
+    /// Whether the stream has ended: not even a commit is served.
+    is_closed: bool,
 }
 
-/// What copies have to get before anything more is written.
-#[derive(Debug)]
-struct Awaited {
-    written: Written,
-    /// `None` once it is overdue.
-    since: Option<Instant>,
-}
-
-/// What the thread of a stream is asked for. A request that is dropped is answered by that.
+/// What the thread of a stream is asked for. A caller whose request is dropped sees its channel close.
 #[derive(Debug)]
 pub(super) enum Request {
     Append(Waiting),
@@ -54,8 +44,8 @@ pub(super) enum Request {
     /// Removes messages that have become too old.
     Expire,
     /// Enough copies have what was written last.
-    Copied,
-    /// They have not got it in time.
+    Commit,
+    /// Too few copies have got it in time.
     Overdue,
     /// Marks the end of the log, and closes the stream.
     Stop,
@@ -98,8 +88,7 @@ impl Waiting {
 impl Queue {
     /// Whether the first request can be served now.
     fn has_next(&self) -> bool {
-        let is_held = self.awaited.as_ref().is_some_and(|awaited| awaited.since.is_some());
-        !self.waiting.is_empty() && !is_held
+        !self.waiting.is_empty() && !self.is_held
     }
 
     /// Takes the requests that are served together: appends, or one of another kind.
@@ -110,7 +99,7 @@ impl Queue {
                 taken.extend(self.waiting.pop_front_if(|_| bytes == 0));
                 break;
             };
-            if bytes > 0 && bytes + next.bytes > GROUP_BYTES {
+            if bytes > 0 && bytes + next.bytes > BATCH_BYTES {
                 break;
             }
             bytes += next.bytes.max(1);
@@ -148,7 +137,7 @@ impl Stream {
             None
         });
         if is_last {
-            self.copying.wake.notify_one();
+            self.copying.on(Event::Ending);
         }
         refused
     }
@@ -175,42 +164,29 @@ impl Stream {
         if !self.copying.is_awaited() {
             return false;
         }
-        let (written, since) = (*self.copying.written.borrow(), Some(Instant::now()));
-        self.queue.lock().awaited = Some(Awaited { written, since });
-        self.copying.wake.notify_one();
+        self.queue.lock().is_held = true;
+        self.copying.on(Event::Awaited);
         true
     }
 
-    /// Enough copies have everything up to `written`.
-    pub(super) fn on_copied(self: &Arc<Self>, written: Written) {
-        self.change_queue(|queue| {
-            if queue
-                .awaited
-                .take_if(|awaited| written.covers(awaited.written))
-                .is_some()
-            {
-                queue.waiting.push_front(Request::Copied);
-            }
-        });
+    /// Enough copies have what the writer waits for.
+    pub(super) fn on_commit(self: &Arc<Self>) {
+        self.release(Request::Commit);
     }
 
-    /// Ends a wait for copies that has taken too long. Otherwise returns when that will be so.
-    pub(super) fn check_wait(self: &Arc<Self>) -> Option<Instant> {
+    /// The wait for copies has taken too long.
+    pub(super) fn on_overdue(self: &Arc<Self>) {
+        self.release(Request::Overdue);
+    }
+
+    /// Serves the queue again, beginning with `first`.
+    fn release(self: &Arc<Self>, first: Request) {
         self.change_queue(|queue| {
-            let within = if queue.is_ending {
-                LAST_COPIED_WITHIN
-            } else {
-                COPIED_WITHIN
-            };
-            let awaited = queue.awaited.as_mut()?;
-            let overdue_at = awaited.since? + within;
-            if overdue_at > Instant::now() {
-                return Some(overdue_at);
+            if !queue.is_closed {
+                queue.is_held = false;
+                queue.waiting.push_front(first);
             }
-            awaited.since = None;
-            queue.waiting.push_front(Request::Overdue);
-            None
-        })
+        });
     }
 
     /// Changes the queue, and starts a thread for it if it needs one.
@@ -259,7 +235,7 @@ impl Stream {
     pub(super) fn close(&self) {
         let waiting = {
             let mut queue = self.queue.lock();
-            (queue.is_ending, queue.awaited) = (true, None);
+            (queue.is_ending, queue.is_closed) = (true, true);
             std::mem::take(&mut queue.waiting)
         };
         drop(waiting);

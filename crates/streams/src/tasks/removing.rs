@@ -19,6 +19,7 @@ use super::queue::Request;
 use super::reading::{literal_beginning, version_of};
 use super::stream::{State, Stream};
 use super::writer::Writer;
+use crate::rules::replication::Event;
 use crate::rules::{Protected, Purge, Removed, StreamId, Usage, WhenFull};
 
 /// Rows of a topic that are read together.
@@ -129,7 +130,7 @@ impl Stream {
             (state.purges, state.noted) = (then.purges, then.removed);
             state.usage = state.usage.without(purged);
         });
-        self.copying.written.send_modify(|written| written.purges = then.purges);
+        self.copying.on(Event::Purged(then.purges));
         Ok(())
     }
 

@@ -70,8 +70,7 @@ pub(super) struct Stored {
     pub(super) is_away: bool,
 }
 
-/// What changes with each message. Locked for lines, never while a
-/// file is read.
+/// What changes with each message. Locked only briefly, never while a file is read.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) settings: Arc<StreamSettings>,
@@ -162,7 +161,7 @@ impl Stream {
     }
 
     pub(super) fn figures(&self) -> StreamFigures {
-        let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.missing());
+        let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.with_rule(|rule, _| rule.missing()));
         let moment = self.moment();
         StreamFigures {
             messages: moment.usage.messages,
@@ -251,7 +250,7 @@ impl Stream {
         let needed = self.copying.definition.borrow().copies().div_ceil(2).max(1);
         TooFewCopies {
             name: self.name(),
-            current: self.copying.complete(),
+            current: self.copying.with_rule(|rule, _| rule.complete()),
             needed,
             may_be_stored,
         }

@@ -21,6 +21,7 @@ use super::reading::version_of;
 use super::removing::Oldest;
 use super::stream::Stream;
 use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, TooFewCopies};
+use crate::rules::replication::Event;
 use crate::rules::{
     Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, SteadyClock,
     StreamSettings, Usage,
@@ -50,7 +51,7 @@ pub(super) struct Writer {
 #[derive(Debug)]
 pub(super) enum AwaitingCopies {
     /// Messages, with their places. Nobody can read them yet.
-    Messages(Box<Group>, Vec<BodyPlace>),
+    Messages(Box<WriteBatch>, Vec<BodyPlace>),
     /// A purge, and the number of its messages.
     Purge(oneshot::Sender<Result<u64, PurgeError>>, u64),
     /// Anything that nobody waits for: the files as they were opened, or a purge that is overdue.
@@ -59,23 +60,23 @@ pub(super) enum AwaitingCopies {
 
 /// Messages that are stored together, and the answers that wait for that.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct WriteBatch {
     numbering: Numbering,
     time: Timestamp,
     open: BatchBuilder,
-    batches: Vec<Batch>,
+    sealed: Vec<Batch>,
     placed: Vec<(Topic, Newest)>,
     /// Time and number of the messages that expire.
     expiring: Vec<(Timestamp, u64)>,
     usage: Usage,
-    /// Idempotency key of the last message in this group.
+    /// Idempotency key of the last message in this batch.
     last_key: Option<Option<String>>,
-    /// Keys of the appends in this group.
+    /// Keys of the appends in this batch.
     keys: HashMap<String, Appended>,
     answers: Vec<Answering>,
 }
 
-/// The answer to an append, until its group is stored.
+/// The answer to an append, until its batch is stored.
 #[derive(Debug)]
 struct Answering {
     to: oneshot::Sender<Result<Appended, AppendError>>,
@@ -161,8 +162,8 @@ impl Writer {
                     self.remove_expired(stream);
                     self.apply_limits(stream);
                 }
-                Request::Copied => match self.awaiting_copies.take() {
-                    Some(AwaitingCopies::Messages(group, places)) => self.finish(stream, *group, Ok(places)),
+                Request::Commit => match self.awaiting_copies.take() {
+                    Some(AwaitingCopies::Messages(batch, places)) => self.finish(stream, *batch, Ok(places)),
                     Some(AwaitingCopies::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
                     _ => self.apply_limits(stream),
                 },
@@ -184,9 +185,9 @@ impl Writer {
         let too_few = stream.too_few_copies(true);
         match &mut self.awaiting_copies {
             None => return,
-            Some(AwaitingCopies::Messages(group, _)) => {
+            Some(AwaitingCopies::Messages(batch, _)) => {
                 // Captured messages go on waiting, or they would be added twice.
-                for answer in group.answers.extract_if(.., |answer| answer.is_refused.is_none()) {
+                for answer in batch.answers.extract_if(.., |answer| answer.is_refused.is_none()) {
                     answer.refuse(too_few.clone().into());
                 }
             }
@@ -238,11 +239,11 @@ impl Writer {
         self.renew_sealer(stream, &settings);
         let now = stream.node.uptime();
         let (last, usage) = stream.with_state(|state| (state.last, state.usage));
-        let mut group = Group {
+        let mut batch = WriteBatch {
             numbering: Numbering::after(last),
             time: stream.node.broker.timestamp(),
             open: BatchBuilder::new(self.sealer.source().clone()),
-            batches: Vec::new(),
+            sealed: Vec::new(),
             placed: Vec::with_capacity(appends.len()),
             expiring: Vec::new(),
             usage,
@@ -264,12 +265,12 @@ impl Writer {
                 Some(is_refused) if is_refused.load(Ordering::Relaxed) => {
                     Err(AppendError::NotStored(StorageProblem::Behind))
                 }
-                _ => self.accept(stream, &settings, &mut group, append, (bytes, now)),
+                _ => self.accept(stream, &settings, &mut batch, append, (bytes, now)),
             };
             if let (Some(is_refused), Err(_)) = (&is_refused, &accepted) {
                 is_refused.store(true, Ordering::Relaxed);
             }
-            group.answers.push(Answering {
+            batch.answers.push(Answering {
                 to: answer,
                 outcome: accepted,
                 is_refused,
@@ -277,12 +278,12 @@ impl Writer {
                 _space,
             });
         }
-        group.batches.extend(group.open.finish());
-        match self.write(stream, &settings, &group) {
+        batch.sealed.extend(batch.open.finish());
+        match self.write(stream, &settings, &batch) {
             Ok(places) if !places.is_empty() && stream.await_copies() => {
-                self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(group), places));
+                self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(batch), places));
             }
-            written => self.finish(stream, group, written),
+            written => self.finish(stream, batch, written),
         }
     }
 
@@ -293,7 +294,7 @@ impl Writer {
             // A request that is repeated may be among the messages that wait, also since before a restart.
             let is_known = waiting.append.request_key().is_some_and(|key| {
                 let waits =
-                    matches!(&self.awaiting_copies, Some(AwaitingCopies::Messages(group, _)) if group.keys.contains_key(&key));
+                    matches!(&self.awaiting_copies, Some(AwaitingCopies::Messages(batch, _)) if batch.keys.contains_key(&key));
                 waits || matches!(self.keys.find(&key, None, now), Ok(Some(_)))
             });
             if let Some(is_refused) = waiting.is_refused {
@@ -307,34 +308,34 @@ impl Writer {
         }
     }
 
-    /// Lets the messages of a group be read once they are written, and answers its appends.
-    fn finish(&mut self, stream: &Arc<Stream>, group: Group, written: Result<Vec<BodyPlace>, StorageProblem>) {
-        if let Err(problem) = written.and_then(|places| self.show(stream, &group, places)) {
+    /// Lets the messages of a batch be read once they are written, and answers its appends.
+    fn finish(&mut self, stream: &Arc<Stream>, batch: WriteBatch, written: Result<Vec<BodyPlace>, StorageProblem>) {
+        if let Err(problem) = written.and_then(|places| self.commit(stream, &batch, places)) {
             // All depend on it: a condition that was not met may be met without the messages before.
-            let answers = group.answers.into_iter();
+            let answers = batch.answers.into_iter();
             return answers.for_each(|answer| answer.refuse(AppendError::NotStored(problem)));
         }
         let now = stream.node.uptime();
-        for (key, appended) in &group.keys {
+        for (key, appended) in &batch.keys {
             self.keys.add(key, *appended, now);
         }
-        // First, so that who has the answer finds no more than the stream may have.
+        // Limits apply before the answer, so that the caller never reads more than they allow.
         self.apply_limits(stream);
-        Answers(group.answers).send();
+        Answers(batch.answers).send();
     }
 
-    /// Numbers the messages of an append and adds them to the group, or finds out why not.
+    /// Numbers the messages of an append and adds them to the batch, or finds out why not.
     fn accept(
         &mut self,
         stream: &Arc<Stream>,
         settings: &StreamSettings,
-        group: &mut Group,
+        batch: &mut WriteBatch,
         append: Append,
         (bytes, now): (usize, Duration),
     ) -> Result<Appended, AppendError> {
         let key = append.request_key();
         if let Some(key) = &key {
-            if let Some(known) = group.keys.get(key) {
+            if let Some(known) = batch.keys.get(key) {
                 return Ok(Appended {
                     is_repeated: true,
                     ..*known
@@ -357,26 +358,26 @@ impl Writer {
         for (draft, _) in &append.messages {
             protections.check_message(draft).map_err(|rule| stream.refusal(rule))?;
         }
-        self.check_last(stream, group, &append)?;
-        Self::check_newest(stream, group, &append)?;
+        self.check_last(stream, batch, &append)?;
+        Self::check_newest(stream, batch, &append)?;
         for (draft, expect) in &append.messages {
-            if !group.numbering.knows(&draft.topic) || is_planted(Planted::NewestMissingInCheck) {
+            if !batch.numbering.knows(&draft.topic) || is_planted(Planted::NewestMissingInCheck) {
                 let newest = stream
                     .newest(draft.topic.as_str())
                     .map_err(|err| stream.storage_error(err))?;
-                group.numbering.learn(&draft.topic, newest);
+                batch.numbering.learn(&draft.topic, newest);
             }
             if let Expect::Number(expected) = *expect
                 && ages.is_bucket
                 && ages.has_limit()
             {
-                self.end_key(stream, settings, group, (draft, expected), now)?;
+                self.end_key(stream, settings, batch, (draft, expected), now)?;
             }
         }
         if let Some(limit) = settings
             .max_messages_per_topic
             .filter(|_| settings.additions.refuses_on_full_topic)
-            && Self::would_replace(stream, group, &append, limit).map_err(|err| stream.storage_error(err))?
+            && Self::would_replace(stream, batch, &append, limit).map_err(|err| stream.storage_error(err))?
         {
             return Err(AppendError::Full(Limit::OnTopic(limit)));
         }
@@ -384,7 +385,7 @@ impl Writer {
             messages: append.messages.len() as u64,
             bytes: bytes as u64,
         };
-        let mut has_space = group.usage.check(more, settings).map_err(AppendError::Full);
+        let mut has_space = batch.usage.check(more, settings).map_err(AppendError::Full);
         if has_space.is_err() {
             // A bucket that is full takes removals, and values that replace others.
             let only_removes = append
@@ -395,7 +396,7 @@ impl Writer {
                 true => Ok(()),
                 false => {
                     let replaced = Self::replaced(stream, settings, &append);
-                    let left = group.usage.without(replaced.map_err(|err| stream.storage_error(err))?);
+                    let left = batch.usage.without(replaced.map_err(|err| stream.storage_error(err))?);
                     left.check(more, settings).map_err(AppendError::Full)
                 }
             };
@@ -404,10 +405,10 @@ impl Writer {
             true => Err(AppendError::HomeFull { limit: HOME_BYTES }),
             false => Ok(()),
         });
-        let first = group.numbering.last() + 1;
+        let first = batch.numbering.last() + 1;
         let messages = append.messages.iter().map(|(draft, expect)| (&draft.topic, *expect));
         let placed = match has_space {
-            Ok(()) => group.numbering.append(messages),
+            Ok(()) => batch.numbering.append(messages),
             Err(full) => return Err(full),
         };
         let placed = match placed {
@@ -421,14 +422,14 @@ impl Writer {
         };
         let appended = Appended {
             first,
-            last: group.numbering.last(),
+            last: batch.numbering.last(),
             version: placed.last().map_or(0, |last| last.version),
             is_repeated: false,
         };
-        group.usage.messages += more.messages;
-        group.usage.bytes += more.bytes;
-        let time = append.published_at.unwrap_or(group.time);
-        group.last_key = Some(append.key.clone());
+        batch.usage.messages += more.messages;
+        batch.usage.bytes += more.bytes;
+        let time = append.published_at.unwrap_or(batch.time);
+        batch.last_key = Some(append.key.clone());
         for ((mut draft, _), placed) in append.messages.into_iter().zip(placed) {
             // There is space for it: the request was checked.
             let _ = draft.headers.push(STREAM_VERSION, &placed.version.to_string());
@@ -437,24 +438,24 @@ impl Writer {
                 let _ = draft.headers.replace(EXPIRES_AT, &time.after(age).to_string());
             }
             let is_large = BatchBuilder::is_large(&draft.payload);
-            if is_large || group.open.is_full() {
-                group.batches.extend(group.open.finish());
+            if is_large || batch.open.is_full() {
+                batch.sealed.extend(batch.open.finish());
             }
             let absorbed = self.sealer.absorb(&draft.payload);
-            let sealed = self.sealer.seal(absorbed, &draft, placed.number, time, &mut group.open);
+            let sealed = self.sealer.seal(absorbed, &draft, placed.number, time, &mut batch.open);
             sealed.expect("a checked draft can be sealed");
             if is_large {
-                group.batches.extend(group.open.finish());
+                batch.sealed.extend(batch.open.finish());
             }
             if ages.has_own {
-                group
+                batch
                     .expiring
                     .extend(draft.headers.view().expires_at().map(|time| (time, placed.number)));
             }
-            group.placed.push((draft.topic, placed));
+            batch.placed.push((draft.topic, placed));
         }
         if let Some(key) = key {
-            group.keys.insert(key, appended);
+            batch.keys.insert(key, appended);
         }
         Ok(appended)
     }
@@ -465,27 +466,27 @@ impl Writer {
         &mut self,
         stream: &Arc<Stream>,
         settings: &StreamSettings,
-        group: &mut Group,
+        batch: &mut WriteBatch,
         (next, expected): (&Draft, u64),
         now: Duration,
     ) -> Result<(), AppendError> {
         let topic = &next.topic;
-        let newest = stream.stored_on(topic, group.numbering.newest(topic).number);
+        let newest = stream.stored_on(topic, batch.numbering.newest(topic).number);
         let Some(newest) = newest.map_err(|err| stream.storage_error(err))? else {
             return Ok(());
         };
         let ages = stream.with_state(|state| state.ages);
-        if ages.hides(&newest, group.time) {
-            let marker = ages.marker_for(&newest, group.time);
+        if ages.hides(&newest, batch.time) {
+            let marker = ages.marker_for(&newest, batch.time);
             if let Some(marker) = marker.filter(|_| sets_value(next.headers.view())) {
-                let (append, bytes) = marker_append(marker, topic.clone(), Expect::Any, group.time);
-                self.accept(stream, settings, group, append, (bytes, now))?;
+                let (append, bytes) = marker_append(marker, topic.clone(), Expect::Any, batch.time);
+                self.accept(stream, settings, batch, append, (bytes, now))?;
             }
         } else if expected != 0 || !Marker::is_of_key(&newest) {
             return Ok(());
         }
-        let version = group.numbering.newest(topic).version;
-        group.numbering.learn(topic, Newest { number: 0, version });
+        let version = batch.numbering.newest(topic).version;
+        batch.numbering.learn(topic, Newest { number: 0, version });
         Ok(())
     }
 
@@ -512,13 +513,13 @@ impl Writer {
         Ok(replaced)
     }
 
-    /// Whether an append removes a message by the limit for each topic, also one of the same group.
-    fn would_replace(stream: &Stream, group: &Group, append: &Append, limit: u64) -> io::Result<bool> {
+    /// Whether an append removes a message by the limit for each topic, also one of the same batch.
+    fn would_replace(stream: &Stream, batch: &WriteBatch, append: &Append, limit: u64) -> io::Result<bool> {
         let mut versions = HashMap::new();
         for (Draft { topic, .. }, _) in &append.messages {
             let version = versions
                 .entry(topic)
-                .or_insert_with(|| group.numbering.newest(topic).version);
+                .or_insert_with(|| batch.numbering.newest(topic).version);
             *version += 1;
             let (topic, replaced) = (topic.as_str(), version.saturating_sub(limit));
             if replaced > stream.newest(topic)?.version {
@@ -535,12 +536,12 @@ impl Writer {
     }
 
     /// Checks what an append expects of the newest message on some topics.
-    fn check_newest(stream: &Stream, group: &Group, append: &Append) -> Result<(), AppendError> {
+    fn check_newest(stream: &Stream, batch: &WriteBatch, append: &Append) -> Result<(), AppendError> {
         let Some((patterns, expected)) = &append.expect_newest else {
             return Ok(());
         };
         let read = ReadStream::new(patterns.iter().cloned()).with_names(stream.settings().instance);
-        let last = match group.placed.iter().rfind(|(topic, _)| read.selects(topic.as_str())) {
+        let last = match batch.placed.iter().rfind(|(topic, _)| read.selects(topic.as_str())) {
             Some((_, placed)) => placed.number,
             None => {
                 let found = stream.moment().newest_of_topics(&read, usize::MAX);
@@ -555,12 +556,12 @@ impl Writer {
     }
 
     /// Checks what an append expects of the last message of the stream.
-    fn check_last(&self, stream: &Arc<Stream>, group: &Group, append: &Append) -> Result<(), AppendError> {
-        let last = group.numbering.last();
+    fn check_last(&self, stream: &Arc<Stream>, batch: &WriteBatch, append: &Append) -> Result<(), AppendError> {
+        let last = batch.numbering.last();
         if append.expect_last_key.is_none() && append.expect_last.is_none_or(|expected| expected == last) {
             return Ok(());
         }
-        let key = match &group.last_key {
+        let key = match &batch.last_key {
             Some(key) => key.clone(),
             None => {
                 let message = stream.log.find(last).map_err(|err| stream.storage_error(err))?;
@@ -614,14 +615,14 @@ impl Writer {
         Ok(row.map(|row| row.number))
     }
 
-    /// Writes and syncs the messages of a group. Returns their places.
+    /// Writes and syncs the messages of a batch. Returns their places.
     fn write(
         &mut self,
         stream: &Arc<Stream>,
         settings: &StreamSettings,
-        group: &Group,
+        batch: &WriteBatch,
     ) -> Result<Vec<BodyPlace>, StorageProblem> {
-        if group.batches.is_empty() {
+        if batch.sealed.is_empty() {
             return Ok(Vec::new());
         }
         if self.has_failed {
@@ -631,20 +632,24 @@ impl Writer {
             tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be written; appending fails");
             return Err(StorageProblem::Unwritable);
         }
-        let places = self.log.append(&group.batches, group.time, settings.max_bytes);
+        let places = self.log.append(&batch.sealed, batch.time, settings.max_bytes);
         let places = places.map_err(|err| self.on_error(stream, &err))?;
-        let last = group.numbering.last();
-        stream.copying.written.send_modify(|written| written.last = last);
+        stream.copying.on(Event::Synced(batch.numbering.last()));
         Ok(places)
     }
 
-    /// Lets the messages of a group be read.
-    fn show(&mut self, stream: &Arc<Stream>, group: &Group, places: Vec<BodyPlace>) -> Result<(), StorageProblem> {
+    /// Lets the messages of a batch be read.
+    fn commit(
+        &mut self,
+        stream: &Arc<Stream>,
+        batch: &WriteBatch,
+        places: Vec<BodyPlace>,
+    ) -> Result<(), StorageProblem> {
         if places.is_empty() {
             return Ok(());
         }
         stream.with_state(|state| state.before_batch = Some(state.readable()));
-        for ((topic, placed), place) in group.placed.iter().zip(places) {
+        for ((topic, placed), place) in batch.placed.iter().zip(places) {
             let row = place.row(placed.number, placed.version);
             if let Err(err) = stream.add(topic.as_str(), row) {
                 tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be read: the stream stops until the node is restarted");
@@ -652,15 +657,15 @@ impl Writer {
                 return Err(StorageProblem::Failed);
             }
         }
-        for (time, number) in &group.expiring {
+        for (time, number) in &batch.expiring {
             self.expiring.add(*time, *number);
             stream.expire_by(*time);
         }
         stream.with_state(|state| {
-            state.keep(group.batches.clone());
+            state.keep(batch.sealed.clone());
             state.before_batch = None;
         });
-        let last = group.numbering.last();
+        let last = batch.numbering.last();
         stream.stored.send_modify(|stored| stored.last = last);
         stream.node.on_stored();
         Ok(())

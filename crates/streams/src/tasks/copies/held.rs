@@ -149,18 +149,18 @@ impl Held {
         }
     }
 
-    /// The groups from a number on, and whether they are the last ones.
+    /// The batches from a number on, and whether they are the last ones.
     pub(super) fn read(&mut self, from: u64) -> io::Result<(bool, Vec<u8>)> {
         let scan = self.scan.take().filter(|scan| scan.next_number() == from);
         let mut scan = scan.unwrap_or_else(|| StreamScan::new(self.log(), from));
-        let mut groups = Vec::new();
-        let is_end = scan.copy_next(&mut groups, SENT_BYTES, u64::MAX)?;
+        let mut batches = Vec::new();
+        let is_end = scan.copy_next(&mut batches, SENT_BYTES, u64::MAX)?;
         self.scan = (!is_end).then_some(scan);
-        Ok((is_end, groups))
+        Ok((is_end, batches))
     }
 
     /// Applies an update. When it returns, its messages and purges survive a power failure.
-    pub(super) fn apply(&mut self, update: CopyUpdate, groups: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
+    pub(super) fn apply(&mut self, update: CopyUpdate, batches: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
         if let Some(last) = update.cut {
             self.cut(last)?;
             if update.empties {
@@ -185,7 +185,7 @@ impl Held {
             })?;
         }
         self.log.delete_before(update.first.min(self.removed.through() + 1))?;
-        self.log.append(groups, max_bytes)?;
+        self.log.append(batches, max_bytes)?;
         if update.groups.is_none() && update.home_in.is_none() && update.is_whole == self.is_whole() {
             return Ok(());
         }

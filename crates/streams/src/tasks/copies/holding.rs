@@ -173,7 +173,7 @@ impl Holdings {
         id: StreamId,
         session: u64,
         mut update: CopyUpdate,
-        groups: Bytes,
+        batches: Bytes,
     ) -> Result<u64, CopyError> {
         if let Some(stream) = update.definition.take() {
             self.accept_definition(&stream).await?;
@@ -183,7 +183,7 @@ impl Holdings {
         }
         self.in_session((id, session), move |held, _, stream| {
             let max_bytes = stream.settings.as_ref().and_then(|settings| settings.max_bytes);
-            held.apply(update, groups, max_bytes).map(|()| held.last())
+            held.apply(update, batches, max_bytes).map(|()| held.last())
         })
         .await
     }

@@ -15,17 +15,17 @@ use super::held::CopyState;
 use super::restoring::{storage, too_few};
 use super::sending::Session;
 use super::{CopyError, IsWhole};
+use crate::rules::replication::{Event, Succession};
 use crate::rules::{Definition, StreamId, majority};
 use crate::tasks::MoveError;
 use crate::tasks::homed::Homed;
-use crate::tasks::questions::AWAY_WITHIN;
 use crate::tasks::stream::Stream;
 
 /// Pause before the definitions are written again after an error.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl Homed {
-    /// Hands a stream of this node over to another one. It is served until that one has nearly everything.
+    /// Hands a stream of this node over to another one. It is served until the successor has nearly everything.
     pub(crate) async fn hand_over(self: &Arc<Self>, id: StreamId, to: NodeId) -> Result<Definition, MoveError> {
         let (this, stream) = (self.clone(), self.open_own(id).await?);
         if to == *self.node.own() {
@@ -34,18 +34,18 @@ impl Homed {
         self.node
             .complete(async move {
                 let copying = &stream.copying;
-                let other = copying.successor.lock().get_or_insert(to.clone()).clone();
-                if other != to {
+                copying.on(Event::Successor(to.clone()));
+                if let Some(other) =
+                    copying.with_rule(|rule, _| rule.successor().filter(|other| **other != to).cloned())
+                {
                     return Err(MoveError::Failed(format!("it is being moved to `{other}`")));
                 }
-                copying.wake.notify_one();
                 let moved = match this.wait_for_successor(&stream, &to).await {
                     // Of several callers, one goes on. The others ask again.
                     Ok(()) if !stream.stop() => return Err(stream.gone().into()),
                     Ok(()) => this.finish_hand_over(&stream, &to).await,
                     Err(err) => {
-                        *copying.successor.lock() = None;
-                        copying.wake.notify_one();
+                        copying.on(Event::NoSuccessor);
                         return Err(err);
                     }
                 };
@@ -57,26 +57,20 @@ impl Homed {
     }
 
     async fn wait_for_successor(&self, stream: &Stream, to: &NodeId) -> Result<(), MoveError> {
-        let mut rounds = stream.copying.targets.subscribe();
+        let mut events = stream.copying.events.subscribe();
         let mut stored = stream.stored.subscribe();
         loop {
-            let (is_current, away) = {
-                let holders = stream.copying.holders.lock();
-                (holders.is_current(to), holders.away_for(to, stream.node.uptime()))
-            };
-            if is_current {
-                return Ok(());
-            }
-            let is_given_up = stream.copying.successor.lock().as_ref() != Some(to);
-            if is_given_up || away.is_some_and(|away| away >= AWAY_WITHIN) {
-                let why = format!(
-                    "`{to}` takes no copy of it: see the log of `{}` for the reason",
-                    self.node.own()
-                );
-                return Err(MoveError::Failed(why));
+            match stream.copying.with_rule(|rule, now| rule.succession(to, now)) {
+                Succession::CatchingUp => {}
+                Succession::Ready => return Ok(()),
+                Succession::Failed => {
+                    let own = self.node.own();
+                    let why = format!("`{to}` takes no copy of it: see the log of `{own}` for the reason");
+                    return Err(MoveError::Failed(why));
+                }
             }
             tokio::select! {
-                _ = rounds.changed() => {}
+                _ = events.changed() => {}
                 _ = stored.wait_for(|stored| stored.has_ended) => return Err(stream.gone().into()),
             }
         }
@@ -100,12 +94,7 @@ impl Homed {
             })
         };
         on_disk(&*stream.node.disk, keep_as_copy).await?;
-        let known = stream.copying.definition.borrow().clone();
-        let mut holders = known.holders.clone();
-        holders.retain(|node| node != to && stream.copying.holders.lock().has(node, written));
-        holders.push(self.node.own().clone());
-        holders.truncate(known.copies());
-        let moved = known.moved(to.clone(), holders, written.last);
+        let moved = stream.copying.with_rule(|rule, _| rule.handed_over(to, written));
         match self.directory.store(moved.clone()).await {
             Ok(true) => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
             Ok(false) => return Err(CopyError::failed("the stream was changed at the same time")),
@@ -126,11 +115,11 @@ impl Homed {
 
     /// Gives the holders of a stream that has ended how far its topics and work groups have come. The node may not return.
     pub(crate) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
-        let holders = stream.copying.definition.borrow().holders.clone();
+        let holders: Vec<_> = stream
+            .copying
+            .with_rule(|rule, _| rule.current_holders().cloned().collect());
         for node in &holders {
-            if stream.copying.holders.lock().is_current(node)
-                && let Ok(mut session) = Session::begin(&self, &stream, node).await
-            {
+            if let Ok(mut session) = Session::begin(&self, &stream, node).await {
                 // Otherwise the last second is done again.
                 let _ = session.send_next(true, None).await;
             }

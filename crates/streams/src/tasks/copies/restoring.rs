@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::held::CopyState;
 use super::{CopyError, CopyUpdate, Fetch, State, Survey, Surveyed};
-use crate::rules::{Definition, Removed, StreamId, majority};
+use crate::rules::{Cut, Definition, Offer, Removed, Restoration, StreamId};
 use crate::tasks::StreamError;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
@@ -21,19 +21,13 @@ use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
 /// Longest wait for a holder to say what it has.
 const SURVEY_WITHIN: Duration = Duration::from_secs(5);
 
-/// What a holder has for a node that restores a stream.
-struct Offer {
-    node: NodeId,
-    surveyed: Surveyed,
+/// What a node has, and the session in which it can be fetched.
+struct Source {
+    offer: Offer,
+    session: u64,
+    is_whole: bool,
+    /// Without the purges, which are in the offer.
     state: CopyUpdate,
-    removed: Removed,
-}
-
-impl Offer {
-    /// Number of its last message, which may be removed.
-    fn last(&self) -> u64 {
-        self.surveyed.log.last.max(self.removed.through())
-    }
 }
 
 impl Homed {
@@ -54,18 +48,13 @@ impl Homed {
             let own = own.map_err(|err| storage(&stream, io::Error::other(err.to_string())))?;
             // This also tells a home that was replaced while it was away.
             let offers = self.offers(&stream).await;
-            let has_more = |offer: &Offer| {
-                let log = &offer.surveyed.log;
-                log.last > own.surveyed.log.agreed_with(log).max(own.removed.through())
-                    || !own.removed.covers(&offer.removed)
-            };
-            if !offers.iter().any(has_more) {
+            if !offers.iter().any(|holder| holder.offer.has_more_than(&own.offer)) {
                 return self
                     .directory
                     .own_definition(id)
                     .and_then(|now| same_term(now, &stream));
             }
-            removed = own.removed;
+            removed = own.offer.removed;
         }
         self.directory.latest(id).await?;
         let stream = self.directory.own_definition(id)?;
@@ -77,14 +66,19 @@ impl Homed {
         if is_planted(Planted::NumbersFromOneAgain) {
             offers
                 .iter_mut()
-                .for_each(|offer| offer.surveyed.log = Default::default());
+                .for_each(|holder| holder.offer.log = Default::default());
         }
-        if offers.len() < majority(stream.holders.len()) {
+        let plan = Restoration::plan(
+            &stream,
+            &offers.iter().map(|holder| &holder.offer).collect::<Vec<_>>(),
+            removed,
+        );
+        let Some(plan) = plan else {
             // They may have named a later home.
             self.directory.own_definition(id)?;
             return Err(too_few(&stream, offers.len()));
-        }
-        let restored = self.restore(&stream, offers, removed).await;
+        };
+        let restored = self.restore(&stream, offers, plan).await;
         restored.map_err(|err| match self.directory.own_definition(id) {
             Ok(_) => storage(
                 &stream,
@@ -96,14 +90,14 @@ impl Homed {
 
     /// What the holders of a stream have, as far as they answer and their copies are whole. A node that has just started
     /// waits a moment for its links.
-    async fn offers(self: &Arc<Self>, stream: &Definition) -> Vec<Offer> {
+    async fn offers(self: &Arc<Self>, stream: &Definition) -> Vec<Source> {
         let mut asked = JoinSet::new();
         for node in stream.holders.clone() {
             let (this, stream) = (self.clone(), stream.clone());
             asked.spawn(async move {
                 loop {
                     match timeout(SURVEY_WITHIN, this.offer(node.clone(), &stream)).await {
-                        Ok(Ok(offer)) => return offer.surveyed.is_whole.then_some(offer),
+                        Ok(Ok(offer)) => return offer.is_whole.then_some(offer),
                         Ok(Err(CopyError::Failed(_))) if this.node.uptime() < AWAY_WITHIN => {
                             sleep(RETRY_AFTER).await;
                         }
@@ -116,7 +110,7 @@ impl Homed {
     }
 
     /// Begins a session with a node, which may be this one, and asks what it has.
-    async fn offer(self: &Arc<Self>, node: NodeId, stream: &Definition) -> Result<Offer, CopyError> {
+    async fn offer(self: &Arc<Self>, node: NodeId, stream: &Definition) -> Result<Source, CopyError> {
         let surveyed: Surveyed = match node == *self.node.own() {
             true => self.holdings.begin_session(stream.clone()).await?,
             false => {
@@ -137,11 +131,13 @@ impl Homed {
         };
         let mut removed = Removed::default();
         state.purges.drain(..).for_each(|purge| removed.add(purge));
-        Ok(Offer {
-            node,
-            surveyed,
+        let Surveyed { session, log, is_whole } = surveyed;
+        let offer = Offer { node, log, removed };
+        Ok(Source {
+            offer,
+            session,
+            is_whole,
             state,
-            removed,
         })
     }
 
@@ -154,41 +150,22 @@ impl Homed {
     async fn restore(
         self: &Arc<Self>,
         stream: &Definition,
-        mut offers: Vec<Offer>,
-        mut removed: Removed,
+        offers: Vec<Source>,
+        plan: Restoration,
     ) -> Result<Definition, CopyError> {
         let id = stream.id;
-        offers.sort_by_key(|offer| (offer.surveyed.log.last, offer.node == *self.node.own()));
-        let purges = offers.iter().flat_map(|offer| offer.removed.purges());
-        purges.for_each(|purge| removed.add(purge));
-        let progress = offers.iter().filter_map(|offer| offer.state.progress.clone());
+        let progress = offers.iter().filter_map(|holder| holder.state.progress.clone());
         let progress = progress.max_by_key(|progress| progress.order());
-        let last = offers.iter().map(Offer::last).max().unwrap_or_default();
-        let longest = &offers
-            .last()
-            .ok_or_else(|| CopyError::failed("there is no copy"))?
-            .surveyed
-            .log;
-        let is_complete = |offer: &&Offer| {
-            let is_equal = offer.surveyed.log.agreed_with(longest) == offer.surveyed.log.last && offer.last() >= last;
-            offer.node != *self.node.own() && is_equal && offer.removed.covers(&removed)
-        };
-        let holders = offers
-            .iter()
-            .filter(is_complete)
-            .map(|offer| offer.node.clone())
-            .collect();
-        let source = offers.swap_remove(offers.len() - 1);
+        let source = offers.into_iter().find(|holder| holder.offer.node == plan.source);
+        let source = source.ok_or_else(|| CopyError::failed("there is no copy"))?;
 
         let own = self.holdings.begin_session(stream.clone()).await?;
-        let (first, agreed) = (source.state.first, own.log.agreed_with(&source.surveyed.log));
-        // Files with removed messages are deleted, not saved in a branch.
-        let is_removed = agreed < own.log.last && own.log.last <= removed.through();
+        let cut = Cut::of_home(&own.log, &source.offer.log, plan.removed.through());
         let beginning = CopyUpdate {
-            cut: Some(if is_removed { own.log.last } else { agreed }),
-            empties: is_removed || own.log.lacks_beginning_of(&source.surveyed.log, removed.through()),
-            first,
-            purges: removed.purges().collect(),
+            cut: Some(cut.last),
+            empties: cut.empties,
+            first: source.state.first,
+            purges: plan.removed.purges().collect(),
             progress,
             groups: source.state.groups,
             ..CopyUpdate::default()
@@ -198,12 +175,12 @@ impl Homed {
             .update_copy(id, own.session, beginning, Bytes::new())
             .await?
             + 1;
-        while next <= source.surveyed.log.last {
-            let question = Fetch(id, source.surveyed.session, next);
-            let (is_end, groups) = self.directory.ask_about_copy(&source.node, question, &[]).await?;
+        while next <= source.offer.log.last {
+            let question = Fetch(id, source.session, next);
+            let (is_end, batches) = self.directory.ask_about_copy(&plan.source, question, &[]).await?;
             next = self
                 .holdings
-                .update_copy(id, own.session, CopyUpdate::default(), groups)
+                .update_copy(id, own.session, CopyUpdate::default(), batches)
                 .await?
                 + 1;
             if is_end {
@@ -217,19 +194,18 @@ impl Homed {
         };
         self.holdings.update_copy(id, own.session, end, Bytes::new()).await?;
         self.close_copy(id).await;
-        let restored = stream.moved(self.node.own().clone(), holders, last);
         match self
             .directory
-            .store(restored.clone())
+            .store(plan.next.clone())
             .await
             .map_err(CopyError::failed)?
         {
             true => {
-                tracing::warn!(stream = %stream.name, from = %source.node, last, "a stream was restored from its copies")
+                tracing::warn!(stream = %stream.name, from = %plan.source, last = plan.last, "a stream was restored from its copies")
             }
             false => return Err(CopyError::failed("the stream was changed at the same time")),
         }
-        Ok(restored)
+        Ok(plan.next)
     }
 }
 

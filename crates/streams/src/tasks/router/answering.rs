@@ -125,21 +125,21 @@ impl Router {
         mesh.answer(&COPY, move |Raw(question)| {
             let (this, question) = (this.upgrade(), Bytes::from(question));
             async move {
-                let (this, (head, groups)) = (this?, split_head(&question)?);
-                let groups = question.slice_ref(groups);
+                let (this, (head, batches)) = (this?, split_head(&question)?);
+                let batches = question.slice_ref(batches);
                 Some(match head {
                     CopyQuestion::Survey(Survey(stream)) => {
                         reply::<Survey>(this.homed.holdings.on_survey(stream).await)
                     }
                     CopyQuestion::Update(Update(id, session, update)) => {
-                        reply::<Update>(this.homed.holdings.update_copy(id, session, update, groups).await)
+                        reply::<Update>(this.homed.holdings.update_copy(id, session, update, batches).await)
                     }
                     CopyQuestion::State(State(id, session)) => {
                         reply::<State>(this.homed.holdings.state_of_copy(id, session).await)
                     }
                     CopyQuestion::Fetch(Fetch(id, session, from)) => {
                         match this.homed.holdings.read_copy(id, session, from).await {
-                            Ok((is_end, groups)) => Raw([reply::<Fetch>(Ok(is_end)).0, groups].concat()),
+                            Ok((is_end, batches)) => Raw([reply::<Fetch>(Ok(is_end)).0, batches].concat()),
                             Err(err) => reply::<Fetch>(Err(err)),
                         }
                     }

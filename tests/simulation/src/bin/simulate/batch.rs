@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bellwether_history::Report;
-use bellwether_simulation::{Markers, Run, Tally, WorkRun, cluster_keys};
+use bellwether_simulation::{Markers, ReplicationRun, Run, Tally, WorkRun, cluster_keys};
 
 /// The results of many seeds.
 #[derive(Default)]
@@ -11,10 +11,8 @@ pub(crate) struct Batch {
     pub(crate) tally: Tally,
     pub(crate) report: Report,
     pub(crate) markers: Markers,
-    /// The seeds that failed, with the reason, by seed.
-    pub(crate) failed: Vec<(u64, String)>,
-    /// The seeds whose work group failed.
-    pub(crate) failed_work: Vec<(u64, String)>,
+    /// The seeds that failed, by seed: each with the flag that selects the failing simulation, and the reason.
+    pub(crate) failed: Vec<(u64, &'static str, String)>,
 }
 
 impl Batch {
@@ -34,7 +32,6 @@ impl Batch {
             }
         });
         all.failed.sort_unstable();
-        all.failed_work.sort_unstable();
         all
     }
 
@@ -51,11 +48,18 @@ impl Batch {
             batch.markers.add(&run.markers);
             match run.check() {
                 Ok(report) => batch.report += &report,
-                Err(failure) => batch.failed.push((seed, format!("{}: {failure}", failure.name()))),
+                Err(failure) => batch.failed.push((seed, "", format!("{}: {failure}", failure.name()))),
             }
             match WorkRun::new(seed).check() {
                 Ok(report) => batch.report += &report,
-                Err(failure) => batch.failed_work.push((seed, format!("{}: {failure}", failure.name()))),
+                Err(failure) => batch
+                    .failed
+                    .push((seed, "--work ", format!("{}: {failure}", failure.name()))),
+            }
+            let run = ReplicationRun::new(seed);
+            batch.markers.add(&run.markers);
+            if let Err(failure) = run.check() {
+                batch.failed.push((seed, "--replication ", failure.to_string()));
             }
         }
     }
@@ -65,6 +69,5 @@ impl Batch {
         self.report += &other.report;
         self.markers.add(&other.markers);
         self.failed.extend(other.failed);
-        self.failed_work.extend(other.failed_work);
     }
 }

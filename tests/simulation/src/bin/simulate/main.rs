@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use bellwether_history::{Event, Report};
-use bellwether_simulation::{Failure, Run, WorkRun, ZoneCounts, cluster_keys};
+use bellwether_simulation::{Failure, ReplicationRun, Run, WorkRun, ZoneCounts, cluster_keys};
 use clap::Parser;
 
 use self::batch::Batch;
@@ -43,6 +43,9 @@ struct Arguments {
     /// Run the work group of the seed, not its mesh
     #[arg(long, requires = "seed")]
     work: bool,
+    /// Run the stream with copies of the seed, not its mesh
+    #[arg(long, requires = "seed", conflicts_with_all = ["work", "events"])]
+    replication: bool,
     /// Write the seed's history to this file, one event per line
     #[arg(long, value_name = "FILE", requires = "seed")]
     events: Option<PathBuf>,
@@ -53,6 +56,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let (seeds, events) = (arguments.seeds, arguments.events.as_deref());
     match arguments.seed {
         Some(seed) if arguments.work => run_one_of_work(seed, events),
+        Some(seed) if arguments.replication => Ok(run_one_of_replication(seed)),
         Some(seed) => run_one(seed, events),
         None if arguments.zones => {
             print!("{}", ZoneCounts::run(20, 50, &cluster_keys()[0])?);
@@ -71,17 +75,15 @@ fn run_many(from: u64, seeds: u64, threads: usize) -> anyhow::Result<ExitCode> {
     println!(
         "{seeds} seeds from {from} in {took:.1} s on {threads} threads: {:.0} seeds/s, {} failed",
         seeds as f64 / took,
-        batch.failed.len() + batch.failed_work.len()
+        batch.failed.len()
     );
-    let mut is_good = batch.failed.is_empty() && batch.failed_work.is_empty();
-    for (failed, flag) in [(&batch.failed, ""), (&batch.failed_work, "--work ")] {
-        for (nth, (seed, failure)) in failed.iter().enumerate() {
-            if nth < SHOWN {
-                println!("\nseed {seed} failed:\n{}", first_lines(failure));
-                println!("again: cargo run -p bellwether-simulation -- {flag}--seed {seed} --events FILE");
-            } else {
-                println!("seed {seed} failed: {}", failure.lines().next().unwrap_or_default());
-            }
+    let mut is_good = batch.failed.is_empty();
+    for (nth, (seed, flag, failure)) in batch.failed.iter().enumerate() {
+        if nth < SHOWN {
+            println!("\nseed {seed} failed:\n{}", first_lines(failure));
+            println!("again: cargo run -p bellwether-simulation -- {flag}--seed {seed}");
+        } else {
+            println!("seed {seed} failed: {}", failure.lines().next().unwrap_or_default());
         }
     }
     if seeds >= MARKED_FROM {
@@ -104,6 +106,13 @@ fn run_one_of_work(seed: u64, events: Option<&Path>) -> anyhow::Result<ExitCode>
     let run = WorkRun::new(seed);
     write_events(&run.events, events)?;
     Ok(print_result("", run.check()))
+}
+
+fn run_one_of_replication(seed: u64) -> ExitCode {
+    let run = ReplicationRun::new(seed);
+    println!("{} messages committed", run.committed);
+    run.check()
+        .map_or_else(|failure| print_result("", Err(failure)), |()| ExitCode::SUCCESS)
 }
 
 /// Prints what happened in a run, or how it failed.

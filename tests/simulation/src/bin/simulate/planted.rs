@@ -3,9 +3,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
-use bellwether_history::Report;
 use bellwether_message::planted::{Planted, plant};
-use bellwether_simulation::{Failure, Run, WorkRun, cluster_keys};
+use bellwether_simulation::{Failure, ReplicationRun, Run, WorkRun, cluster_keys};
 
 /// Runs seeds with each bug in force until one of them fails.
 pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
@@ -31,10 +30,16 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
         ];
         others.contains(bug) || of_whole_nodes.concat().contains(bug)
     };
-    for bug in Planted::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
+    for bug in Planted::ALL
+        .iter()
+        .filter(|bug| Planted::REPLICATION.contains(bug) || !is_elsewhere(bug))
+    {
         plant(Some(*bug));
         let found = match Planted::WORK.contains(bug) {
             true => first_failure(seeds, |seed| WorkRun::new(seed).check()),
+            false if Planted::REPLICATION.contains(bug) => {
+                first_failure(seeds, |seed| ReplicationRun::new(seed).check())
+            }
             false => first_failure(seeds, |seed| Run::new(seed, &keys).check()),
         };
         plant(None);
@@ -50,7 +55,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
 }
 
 /// The first seed that fails, and how. A bug can also end the simulation with a panic.
-fn first_failure(seeds: u64, check: impl Fn(u64) -> Result<Report, Failure>) -> Option<(u64, String)> {
+fn first_failure<T>(seeds: u64, check: impl Fn(u64) -> Result<T, Failure>) -> Option<(u64, String)> {
     (0..seeds).find_map(|seed| {
         let text = match catch_unwind(AssertUnwindSafe(|| check(seed))) {
             Ok(checked) => checked.err()?.to_string(),

@@ -1,0 +1,173 @@
+//! Runs the [rule of replication](Replication) for an open stream: any thread reports events, and one task takes the steps.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_lock::Mutex;
+use bellwether_mesh::Mesh;
+use bellwether_message::NodeId;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::DropGuard;
+
+use super::changed;
+use crate::rules::replication::{Event, Replication, Step};
+use crate::rules::{Definition, Written};
+use crate::tasks::homed::Homed;
+use crate::tasks::stream::Stream;
+
+/// Type of the alert about missing copies.
+const MISSING: &str = "stream_copies_missing";
+
+/// What the tasks that copy a stream share with the stream.
+#[derive(Debug)]
+pub(crate) struct Copying {
+    /// The definition of the stream in the term in which it was opened.
+    pub(crate) definition: watch::Sender<Definition>,
+    /// What the disk of the home has, committed or not.
+    pub(crate) written: watch::Sender<Written>,
+    /// Notified when the exchange or a work group has made progress.
+    pub(crate) progressed: watch::Sender<()>,
+    /// Wakes the task that takes the steps.
+    pub(crate) wake: Notify,
+    /// Notified after each event.
+    pub(super) events: watch::Sender<()>,
+    /// The rule counts time from here.
+    opened_at: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    rule: Replication,
+    /// Steps that are not taken yet. Only a store takes time, and the rule asks for few steps during a store.
+    steps: Vec<Step>,
+    /// When the rule wants its next tick.
+    due: Option<Duration>,
+}
+
+impl Copying {
+    pub(crate) fn new(definition: Definition) -> Self {
+        let rule = Replication::new(definition.clone(), Duration::ZERO);
+        Self {
+            definition: watch::Sender::new(definition),
+            written: watch::Sender::new(rule.written()),
+            progressed: watch::Sender::new(()),
+            wake: Notify::new(),
+            events: watch::Sender::new(()),
+            opened_at: Instant::now(),
+            state: Mutex::new(State {
+                rule,
+                steps: Vec::new(),
+                due: None,
+            }),
+        }
+    }
+
+    /// Reports an event to the rule.
+    pub(crate) fn on(&self, event: Event) {
+        let mut state = self.state.lock();
+        let now = self.opened_at.elapsed();
+        let steps = state.rule.on(event, now);
+        let (written, due) = (state.rule.written(), state.rule.next_due(now));
+        // After the rule, so that no sender acknowledges what the rule does not know.
+        self.written
+            .send_if_modified(|known| std::mem::replace(known, written) != written);
+        let has_work = !steps.is_empty() || due != state.due;
+        state.steps.extend(steps);
+        state.due = due;
+        drop(state);
+        self.events.send_replace(());
+        if has_work {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Takes a definition that this node has stored, if it follows the present one in the same term. The directory is
+    /// locked, so calls do not overlap.
+    pub(crate) fn on_definition(&self, next: &Definition) {
+        if next.is_next_in_term_of(&self.definition.borrow()) && next.settings.is_some() {
+            // First: a sender that is woken by the event has to find it.
+            self.definition.send_replace(next.clone());
+            self.on(Event::Defined(Box::new(next.clone())));
+        }
+    }
+
+    /// Asks the rule, with the present time.
+    pub(crate) fn with_rule<T>(&self, ask: impl FnOnce(&Replication, Duration) -> T) -> T {
+        ask(&self.state.lock().rule, self.opened_at.elapsed())
+    }
+
+    /// Whether answers wait for copies.
+    pub(crate) fn is_awaited(&self) -> bool {
+        let definition = self.definition.borrow();
+        definition.copies() > 0 || !definition.holders.is_empty()
+    }
+}
+
+impl Homed {
+    /// Takes the steps of the rule until the stream ends.
+    pub(crate) async fn replicate(self: Arc<Self>, stream: Arc<Stream>) {
+        let (copying, host) = (&stream.copying, self.node.host());
+        let mut members = self.node.mesh.as_ref().map(Mesh::watch_members);
+        let mut definition = copying.definition.subscribe();
+        let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
+        let mut has_alert = false;
+        self.rank_candidates(&stream);
+        while !stream.stored.borrow().has_ended {
+            let steps = std::mem::take(&mut copying.state.lock().steps);
+            for step in steps {
+                match step {
+                    Step::Commit(_) => stream.on_commit(),
+                    Step::Overdue => stream.on_overdue(),
+                    Step::Store(next) => {
+                        self.list_holders(*next).await;
+                        copying.on(Event::StoreEnded);
+                    }
+                    Step::Start(sender) => drop(senders.insert(sender.to.clone(), self.spawn_sender(&stream, sender))),
+                    Step::Stop(node) => drop(senders.remove(&node)),
+                    Step::RaiseAlert(missing) => {
+                        let (name, home) = (stream.name(), self.node.own());
+                        let message =
+                            format!("{missing} of the copies of the stream {name} on {home} are missing or behind");
+                        host.raise_alert(MISSING, &name, &message);
+                        has_alert = true;
+                    }
+                    Step::EndAlert => {
+                        let name = stream.name();
+                        host.end_alert(MISSING, &name, &format!("the stream {name} has all its copies"));
+                        has_alert = false;
+                    }
+                }
+            }
+            let due = copying.state.lock().due;
+            let has_copies = definition.borrow().copies() > 0;
+            tokio::select! {
+                () = copying.wake.notified() => {}
+                _ = definition.changed() => self.rank_candidates(&stream),
+                () = changed(&mut members), if has_copies => self.rank_candidates(&stream),
+                () = sleep_until(copying.opened_at + due.unwrap_or_default()), if due.is_some() => copying.on(Event::Tick),
+            }
+        }
+        if has_alert && self.directory.home_of(stream.id).is_none() {
+            host.end_alert(MISSING, &stream.name(), "the stream is deleted");
+        }
+    }
+
+    /// A stream without copies has no candidates, since it does not follow the members.
+    fn rank_candidates(&self, stream: &Stream) {
+        let has_copies = stream.copying.definition.borrow().copies() > 0;
+        let candidates = has_copies.then(|| self.node.candidates(stream.id));
+        stream.copying.on(Event::Candidates(candidates.unwrap_or_default()));
+    }
+
+    async fn list_holders(&self, next: Definition) {
+        let (name, holders) = (next.name.clone(), next.holders.clone());
+        match self.directory.store(next).await {
+            Ok(true) => tracing::info!(stream = %name, ?holders, "other nodes keep the copies of a stream"),
+            Ok(false) => {}
+            Err(err) => tracing::warn!(stream = %name, %err, "cannot store which nodes keep the copies of a stream"),
+        }
+    }
+}
