@@ -140,7 +140,7 @@ impl Nats {
         let connections = Connections::new("NATS", access.clone(), self.settings.max_idle);
         let within = self.settings.drain + STOP_WAIT;
         let server = Arc::new(ServerContext::new(node, access, self.settings, self.local_addr, urls));
-        let journal = exchange::load(&server);
+        exchange::load(&server);
         server
             .node
             .streams()
@@ -167,7 +167,7 @@ impl Nats {
         tokio::join!(
             serving,
             stop.run_until_cancelled(announcing),
-            exchange::run(&shared, journal, &served)
+            exchange::run(&shared, &served)
         );
         Ok(())
     }

@@ -3,14 +3,15 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
 use bellwether::audit::Change;
 use bellwether::{Node, Timestamp};
 use bellwether_access::Access;
 use bellwether_delivery::LogThrottle;
-use bellwether_lock::Mutex;
+use bellwether_mesh::records::stored_register::StoredRegister;
+use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -38,9 +39,7 @@ pub(crate) struct ServerContext {
     /// Number of names given to consumers.
     names: AtomicU64,
     random: RandomState,
-    definitions: Mutex<Definitions>,
-    /// Notified when they have changed.
-    definitions_changed: watch::Sender<()>,
+    pub(crate) definitions: Arc<StoredRegister<Definitions>>,
     /// The positions at which consumers that only read have ended.
     pub(crate) positions: Positions,
     pub(crate) described: Described,
@@ -54,11 +53,11 @@ impl ServerContext {
         local: SocketAddr,
         urls: watch::Receiver<Urls>,
     ) -> Self {
+        let folder = StateFolder::nats(node.data_dir(), node.id());
         Self {
             names: AtomicU64::new(0),
             random: RandomState::default(),
-            definitions: Mutex::new(Definitions::new(node.id().clone())),
-            definitions_changed: watch::Sender::new(()),
+            definitions: StoredRegister::new(Definitions::new(node.id().clone()), node.disk().clone(), folder),
             positions: Positions::default(),
             described: Described::default(),
             node,
@@ -79,20 +78,15 @@ impl ServerContext {
     }
 
     /// The streams and consumers of NATS clients.
-    pub(crate) fn definitions(&self) -> MutexGuard<'_, Definitions> {
-        self.definitions.lock()
+    pub(crate) fn definitions(&self) -> RwLockReadGuard<'_, Definitions> {
+        self.definitions.read()
     }
 
     /// Changes the streams and consumers, on all nodes.
     pub(crate) fn change_definitions<T>(&self, change: impl FnOnce(&mut Definitions) -> T) -> T {
-        let result = change(&mut self.definitions());
-        self.definitions_changed.send_replace(());
+        let result = change(&mut self.definitions.write());
+        self.definitions.notify();
         result
-    }
-
-    /// Notified of every change of the streams and consumers.
-    pub(crate) fn definition_changes(&self) -> watch::Receiver<()> {
-        self.definitions_changed.subscribe()
     }
 
     /// Deletes a consumer that is a work group. `by` is the name of the client, or of this node.

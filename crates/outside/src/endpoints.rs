@@ -64,10 +64,9 @@ impl Endpoints {
 
     /// Starts like [`start`](Self::start), with names and connections of another network.
     pub fn start_on(node: &Node, settings: Settings, network: Arc<dyn Network>) -> Self {
-        let (shared, journal) = Shared::open(node);
         let inner = Arc::new(Inner {
             node: node.clone(),
-            shared: Arc::new(shared),
+            shared: Arc::new(Shared::open(node)),
             transport: Arc::new(Transport {
                 network,
                 tls: TlsClient::default(),
@@ -80,7 +79,7 @@ impl Endpoints {
             end: CancellationToken::new(),
         });
         let (shared, end) = (inner.shared.clone(), inner.end.clone());
-        inner.services.spawn(async move { shared.store(journal, &end).await });
+        inner.services.spawn(async move { shared.store(&end).await });
         let (shared, end) = (inner.shared.clone(), inner.end.clone());
         inner.services.spawn(async move {
             end.run_until_cancelled(shared.agree()).await;

@@ -13,12 +13,8 @@ mod format;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 use self::files::{EXTENSION, UNREAD, numbers, path, read_state};
 use self::format::{new_file, put_record};
@@ -29,8 +25,6 @@ use crate::states::StateFolder;
 const MAX_UNREAD: usize = 8;
 /// A file is rewritten when it has twice the size of its first records, but not while it is smaller than this.
 const KEPT_BYTES: u64 = 1024 * 1024;
-/// Pause after an error of the disk.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// A state on disk, as records whose meaning only the owner knows. There is one owner for each name in a folder.
 #[derive(Debug)]
@@ -207,44 +201,6 @@ impl Journal {
             true => spawn_blocking(write).await.map_err(io::Error::other),
             // A simulation needs one order for everything.
             false => Ok(write()),
-        }
-    }
-
-    /// Writes a state whenever `changes` is notified, until `stop` is cancelled and the last change is written.
-    ///
-    /// `unstored` returns the number of the last change, and the records that have changed since the last call, or all
-    /// if it is passed `true`; `None` if nothing has changed. `on_written` gets this number and the result. After an
-    /// error, `unstored` is called again a few seconds later, or at the stop, and must not return `None`.
-    ///
-    /// # Errors
-    /// The last changes cannot be written.
-    pub async fn keep(
-        self,
-        mut changes: watch::Receiver<()>,
-        unstored: impl Fn(bool) -> Option<(u64, Vec<Vec<u8>>)>,
-        on_written: impl Fn(u64, &io::Result<()>),
-        stop: &CancellationToken,
-    ) -> io::Result<()> {
-        let mut journal = self;
-        loop {
-            let is_last = stop.is_cancelled();
-            if let Some((change, records)) = unstored(journal.wants_rewrite()) {
-                let (returned, written) = journal.write(records).await?;
-                journal = returned;
-                on_written(change, &written);
-                if let Err(err) = written {
-                    tracing::warn!(folder = %journal.folder.display(), %err, will_retry = !is_last, "changes cannot be stored");
-                    if is_last {
-                        return Err(err);
-                    }
-                    let _ = stop.run_until_cancelled(sleep(RETRY_AFTER)).await;
-                    continue;
-                }
-            }
-            if is_last {
-                return Ok(());
-            }
-            let _ = stop.run_until_cancelled(changes.changed()).await;
         }
     }
 

@@ -96,6 +96,15 @@ impl Register {
         true
     }
 
+    /// Adds the records of another node. Returns whether any is new.
+    pub fn learn_all(&mut self, records: Vec<Record>) -> bool {
+        let before = self.changes;
+        for record in records {
+            self.learn(record);
+        }
+        self.changes != before
+    }
+
     /// All records, for other nodes and for the disk.
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.records.values()
@@ -129,7 +138,7 @@ impl Register {
 
     /// Takes the records to write to the disk, as JSON, with the number of the last change: the records that have
     /// changed since the last call, or `all`. `None` if nothing has changed.
-    pub fn take_unstored(&mut self, all: bool) -> Option<(u64, Vec<Vec<u8>>)> {
+    pub(super) fn take_unstored(&mut self, all: bool) -> Option<(u64, Vec<Vec<u8>>)> {
         if self.unstored.is_empty() {
             return None;
         }
@@ -139,9 +148,18 @@ impl Register {
         Some((self.changes, records.collect()))
     }
 
-    /// Records that the taken changes could not be written.
+    /// Marks all records as not on disk, so that they are written again.
     pub fn set_unstored(&mut self) {
         self.unstored.extend(self.records.keys().cloned());
+    }
+
+    /// Marks all records as on disk.
+    pub(super) fn set_stored(&mut self) {
+        self.unstored.clear();
+    }
+
+    pub(super) fn has_unstored(&self) -> bool {
+        !self.unstored.is_empty()
     }
 
     fn forget_removed(&mut self, kind_of: &str) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bellwether::{Instance, NodeId, Timestamp};
 use bellwether_mesh::records::register::{Record, Register};
+use bellwether_mesh::records::stored_register::RegisterState;
 use serde::{Deserialize, Serialize};
 
 use crate::jetstream::config::{ConsumerConfig, StreamConfig, StreamStorage, stream_name};
@@ -234,18 +235,8 @@ impl Definitions {
         }
     }
 
-    /// Adds the records of another node or the disk.
-    pub(crate) fn learn(&mut self, records: impl IntoIterator<Item = Record>) {
-        for record in records {
-            let key = record.key.clone();
-            if self.register.learn(record) {
-                self.on_changed(&key);
-            }
-        }
-    }
-
     fn on_changed(&mut self, key: &str) {
-        // One of a later version that cannot be read is passed on, but not used.
+        // A record of a later version that cannot be read is passed on, but not used.
         if key.starts_with(STREAM) {
             replace(&mut self.streams, key, self.register.get(key).map(Arc::new));
         } else if key.starts_with(CONSUMER) {
@@ -259,6 +250,30 @@ impl Definitions {
     pub(crate) fn take_unsent(&mut self) -> Vec<Record> {
         let keys = std::mem::take(&mut self.unsent).into_iter();
         keys.filter_map(|key| self.register.record(&key).cloned()).collect()
+    }
+}
+
+impl RegisterState for Definitions {
+    const JOURNAL: &'static str = "definitions";
+    const LIST: &'static str = "records";
+
+    fn register(&self) -> &Register {
+        &self.register
+    }
+
+    fn register_mut(&mut self) -> &mut Register {
+        &mut self.register
+    }
+
+    fn learn(&mut self, records: Vec<Record>) -> bool {
+        let before = self.register.changes();
+        for record in records {
+            let key = record.key.clone();
+            if self.register.learn(record) {
+                self.on_changed(&key);
+            }
+        }
+        self.register.changes() != before
     }
 }
 
@@ -374,7 +389,7 @@ mod tests {
         assert_ne!(a.register.digest(), b.register.digest());
         let from_a = a.take_unsent();
         b.learn(from_a.clone());
-        a.learn(b.register.records().cloned());
+        a.learn(b.register.records().cloned().collect());
         assert_eq!(a.register.digest(), b.register.digest());
         assert_eq!(a.streams(), b.streams());
         assert!(a.take_unsent().is_empty());

@@ -3,66 +3,42 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::io;
 use std::time::Duration;
 
 use bellwether::messages::Source;
 use bellwether::{NodeId, Timestamp};
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, TICK};
-use bellwether_mesh::records::register::Record;
-use bellwether_store::Journal;
-use bellwether_store::states::StateFolder;
+use bellwether_mesh::records::stored_register::RegisterState;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::jetstream::definitions::Consumer;
+use crate::jetstream::definitions::{Consumer, Definitions};
 use crate::server_context::ServerContext;
 
-/// Name of the list of definitions.
-const RECORDS: &str = "records";
-
-/// Reads the definitions that earlier epochs of the node have stored. Returns the journal for later changes.
-pub(crate) fn load(server: &ServerContext) -> Option<Journal> {
-    let node = &server.node;
-    let folder = StateFolder::nats(node.data_dir(), node.id());
-    let read = |record: &[u8]| serde_json::from_slice(record).ok();
-    match Journal::open(node.disk().clone(), folder, "definitions", read) {
-        Ok((journal, records)) => {
-            server.definitions().learn(records);
-            Some(journal)
-        }
+/// Reads the definitions that earlier epochs of the node have stored.
+pub(crate) fn load(server: &ServerContext) {
+    match server.definitions.load() {
+        // Each start writes a new file, which also replaces a damaged file.
+        Ok(()) => server.definitions.write().register.set_unstored(),
         Err(err) => {
             tracing::warn!(%err, "streams and consumers of NATS clients cannot be kept on disk: after a restart of all nodes they are gone");
-            None
         }
     }
 }
 
 /// Keeps the definitions the same as on other nodes, and on disk, until `stop` is cancelled.
-pub(crate) async fn run(server: &ServerContext, journal: Option<Journal>, stop: &CancellationToken) {
+pub(crate) async fn run(server: &ServerContext, stop: &CancellationToken) {
     let sharing = async {
         // A node without a secret has no mesh.
         if let Some(mesh) = server.node.mesh() {
             mesh.share(server).await;
         }
     };
-    let storing = async {
-        let Some(journal) = journal else { return };
-        let unstored = |all| server.definitions().register.take_unstored(all);
-        let on_written = |_, written: &io::Result<()>| {
-            if written.is_err() {
-                server.definitions().register.set_unstored();
-            }
-        };
-        let changes = server.definition_changes();
-        // Errors are logged.
-        let _ = journal.keep(changes, unstored, on_written, stop).await;
-    };
     tokio::join!(
         stop.run_until_cancelled(sharing),
         stop.run_until_cancelled(delete_unused(server)),
         stop.run_until_cancelled(keep_on_disk(server)),
-        storing
+        server.definitions.keep_stored(stop)
     );
 }
 
@@ -73,21 +49,15 @@ impl SharedRecords for ServerContext {
     const WAITS: bool = false;
 
     fn digest(&self) -> (u64, bool) {
-        let register = &self.definitions().register;
-        (register.digest(), register.is_empty())
+        self.definitions.digest()
     }
 
     fn add_all(&self, parts: &mut Parts) -> u64 {
-        let (records, digest) = {
-            let register = &self.definitions().register;
-            (register.records().cloned().collect::<Vec<_>>(), register.digest())
-        };
-        parts.add(RECORDS, records);
-        digest
+        self.definitions.add_all(parts)
     }
 
     fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
-        let records: Vec<Record> = part.take(RECORDS);
+        let records = part.take(Definitions::LIST);
         self.change_definitions(|definitions| {
             definitions.learn(records);
             definitions.register.digest()
@@ -95,11 +65,11 @@ impl SharedRecords for ServerContext {
     }
 
     async fn changed(&self, mut parts: Parts) -> Vec<Part> {
-        let mut changes = self.definition_changes();
+        let mut changes = self.definitions.changes();
         loop {
-            let unsent = self.definitions().take_unsent();
+            let unsent = self.definitions.write().take_unsent();
             if !unsent.is_empty() {
-                parts.add(RECORDS, unsent);
+                parts.add(Definitions::LIST, unsent);
                 return parts.finish(None, self.definitions().register.digest());
             }
             // Cannot fail: the sender is in `self`.
@@ -110,7 +80,7 @@ impl SharedRecords for ServerContext {
 
 /// Keeps the instances on disk whose streams are to be there, also those that were created on other nodes.
 async fn keep_on_disk(server: &ServerContext) {
-    let mut changes = server.definition_changes();
+    let mut changes = server.definitions.changes();
     let mut impossible = BTreeSet::new();
     loop {
         let wanted = server.definitions().on_disk();
@@ -204,7 +174,7 @@ mod tests {
     async fn what_clients_have_created_is_there_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let server = server(directory.path()).await;
-        let journal = load(&server);
+        load(&server);
         let request = serde_json::from_str(r#"{"name": "ORDERS"}"#).unwrap();
         let (config, instance) = StreamConfig::read(request).unwrap();
         let created =
@@ -212,7 +182,7 @@ mod tests {
         assert_eq!(created, Ok(true));
         let stop = CancellationToken::new();
         stop.cancel();
-        run(&server, journal, &stop).await;
+        run(&server, &stop).await;
         server.node.shutdown().await;
         let again = self::server(directory.path()).await;
         assert!(again.definitions().stream("ORDERS").is_err());

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bellwether_mesh::records::register::{Record, Register};
+use bellwether_mesh::records::stored_register::RegisterState;
 use bellwether_message::{NodeId, Pattern, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -49,7 +50,7 @@ pub(super) struct Changes {
 /// The records that one node knows.
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    pub(super) register: Register,
+    register: Register,
     types: BTreeMap<String, Arc<EventType>>,
 }
 
@@ -107,19 +108,6 @@ impl Records {
         self.types.remove(name).ok_or_else(unknown)?;
         self.remove_records(name, by);
         Ok(())
-    }
-
-    /// Adds the records of another node, or from the disk. Returns whether any was new.
-    pub(super) fn learn(&mut self, records: impl IntoIterator<Item = Record>) -> bool {
-        let mut changed = BTreeSet::new();
-        for record in records {
-            let name = name_in(&record).to_owned();
-            if self.register.learn(record) {
-                changed.insert(name);
-            }
-        }
-        changed.iter().for_each(|name| self.derive(name));
-        !changed.is_empty()
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Arc<EventType>> {
@@ -217,6 +205,31 @@ impl Records {
     }
 }
 
+impl RegisterState for Records {
+    const JOURNAL: &'static str = "types";
+    const LIST: &'static str = "types";
+
+    fn register(&self) -> &Register {
+        &self.register
+    }
+
+    fn register_mut(&mut self) -> &mut Register {
+        &mut self.register
+    }
+
+    fn learn(&mut self, records: Vec<Record>) -> bool {
+        let mut changed = BTreeSet::new();
+        for record in records {
+            let name = name_in(&record).to_owned();
+            if self.register.learn(record) {
+                changed.insert(name);
+            }
+        }
+        changed.iter().for_each(|name| self.derive(name));
+        !changed.is_empty()
+    }
+}
+
 impl Added {
     /// The schema. Nothing matches a schema that cannot be read.
     fn json(&self) -> Value {
@@ -300,7 +313,9 @@ mod tests {
         for (value, ms) in [("x", 1), ("y", 2), ("z", 3)] {
             set(&mut a, "t", value, ("a", ms)).unwrap();
         }
-        b.learn(a.about("t").into_iter().filter(|record| record.key != "version/t/2-a"));
+        let mut records = a.about("t");
+        records.retain(|record| record.key != "version/t/2-a");
+        b.learn(records);
         assert_eq!(versions(&b), "1x3z");
     }
 

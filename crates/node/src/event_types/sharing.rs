@@ -4,20 +4,19 @@
 //! versions even if it has just joined, and of two nodes that add a version at the same time, each knows the other's
 //! before it answers. Members that are away learn of the change like of all shared records.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
-use bellwether_lock::{Mutex, RwLock};
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
 use bellwether_mesh::records::register::Record;
+use bellwether_mesh::records::stored_register::{RegisterState, StoredRegister};
 use bellwether_mesh::{Lane, MemberState, Mesh, Supervisor, living};
 use bellwether_message::{Instance, NodeId, Source};
+use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Disk, Journal};
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
@@ -26,7 +25,7 @@ use super::ahead::Verdicts;
 use super::records::{Author, Records};
 use super::{EventTypes, Schema, TypeError};
 
-/// Subject of the questions between nodes, and name of the journal and of the list of records in a message.
+/// Subject of the questions between nodes.
 const TYPES: &str = "types";
 /// Longest wait for the first join of this node before a change. Without others, this node knows all there is.
 const JOINED_WITHIN: Duration = Duration::from_secs(3);
@@ -44,12 +43,10 @@ struct Question {
 
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) records: RwLock<Records>,
+    pub(super) records: Arc<StoredRegister<Records>>,
     /// Spares publishers the lock while there are no types.
     pub(super) has_types: AtomicBool,
     pub(super) verdicts: Arc<Verdicts>,
-    /// Locked before `records`, and only off the runtime. An error if the files cannot be read.
-    journal: Mutex<io::Result<Journal>>,
     may_block: bool,
     is_stopping: AtomicBool,
     broker: Broker,
@@ -66,23 +63,15 @@ impl EventTypes {
         supervisor: &Supervisor,
     ) -> Self {
         let (may_block, folder) = (disk.may_block(), StateFolder::event_types(data_dir));
-        let mut records = Records::default();
-        let opened = Journal::open_if_there(disk, folder, TYPES, |record| serde_json::from_slice(record).ok());
-        let journal = opened.map(|(journal, stored)| {
-            records.learn(stored);
-            // They are on disk.
-            records.register.take_unstored(true);
-            journal
-        });
-        if let Err(err) = &journal {
+        let records = StoredRegister::new(Records::default(), disk, folder);
+        if let Err(err) = records.load_if_there() {
             tracing::error!(%err, "cannot read the event types: this node checks messages once others have sent them");
         }
-        let has_types = records.types().next().is_some();
+        let has_types = records.read().types().next().is_some();
         let shared = Arc::new(Shared {
             has_types: AtomicBool::new(has_types),
-            records: RwLock::new(records),
+            records,
             verdicts: Verdicts::new(),
-            journal: Mutex::new(journal),
             may_block,
             is_stopping: AtomicBool::new(false),
             broker: broker.clone(),
@@ -102,11 +91,11 @@ impl EventTypes {
     pub(crate) async fn stop(&self) {
         self.0.is_stopping.store(true, Ordering::Release);
         let this = self.0.clone();
-        if this.records.read().register.is_empty() {
-            return this.close();
+        if this.records.read().register().is_empty() {
+            return this.records.close();
         }
         this.store_or_warn().await;
-        self.0.off_runtime(move || this.close()).await;
+        self.0.off_runtime(move || this.records.close()).await;
     }
 }
 
@@ -126,7 +115,7 @@ impl Shared {
         }
         let by = (&self.broker.source().node, self.broker.timestamp());
         let changed = self.write(|records| change(records, by))?;
-        let (stored, unconfirmed) = tokio::join!(self.store(), self.exchange(name));
+        let (stored, unconfirmed) = tokio::join!(self.records.store(), self.exchange(name));
         stored.map_err(|source| TypeError::Storage { source })?;
         Ok((changed, unconfirmed))
     }
@@ -180,7 +169,7 @@ impl Shared {
         let Question { name, records } = serde_json::from_slice(&question).ok()?;
         self.learn(records);
         // A node that has confirmed a type checks its messages after a crash, too.
-        self.store().await.ok()?;
+        self.records.store().await.ok()?;
         serde_json::to_vec(&self.records.read().about(&name)).ok()
     }
 
@@ -200,33 +189,10 @@ impl Shared {
         changed
     }
 
-    async fn store_or_warn(self: &Arc<Self>) {
-        if let Err(err) = self.store().await {
+    async fn store_or_warn(&self) {
+        if let Err(err) = self.records.store().await {
             tracing::warn!(%err, "event types cannot be stored: after a restart, this node asks others for them");
         }
-    }
-
-    /// Waits until all changes so far are on disk.
-    async fn store(self: &Arc<Self>) -> io::Result<()> {
-        let this = self.clone();
-        let stored = self.off_runtime(move || this.store_now()).await;
-        stored.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into()))
-    }
-
-    fn store_now(&self) -> io::Result<()> {
-        let mut journal = self.journal.lock();
-        let journal = journal.as_mut().map_err(|err| io::Error::other(err.to_string()))?;
-        let is_whole = journal.wants_rewrite();
-        let Some((_, records)) = self.records.write().register.take_unstored(is_whole) else {
-            return Ok(());
-        };
-        journal
-            .store(records)
-            .inspect_err(|_| self.records.write().register.set_unstored())
-    }
-
-    fn close(&self) {
-        *self.journal.lock() = Err(io::Error::other("the node has stopped"));
     }
 }
 
@@ -240,18 +206,15 @@ impl SharedRecords for Sharing {
     const WAITS: bool = true;
 
     fn digest(&self) -> (u64, bool) {
-        let register = &self.0.records.read().register;
-        (register.digest(), register.is_empty())
+        self.0.records.digest()
     }
 
     fn add_all(&self, parts: &mut Parts) -> u64 {
-        let register = &self.0.records.read().register;
-        parts.add(TYPES, register.records());
-        register.digest()
+        self.0.records.add_all(parts)
     }
 
     fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
-        self.0.learn(part.take(TYPES));
+        self.0.learn(part.take(Records::LIST));
         self.digest().0
     }
 }

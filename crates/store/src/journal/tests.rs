@@ -1,5 +1,3 @@
-use std::cell::Cell;
-
 use super::files::unread_files;
 use super::format::{MAGIC, RECORD_HEADER_BYTES};
 use super::*;
@@ -215,27 +213,6 @@ fn a_file_that_exists_is_not_written_over() {
     journal.rewrite(["a"]).unwrap();
     assert!(disk.exists(&next).unwrap());
     assert_eq!(open(&disk).1, ["a"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_change_that_the_disk_has_refused_is_written_later_or_at_the_stop() {
-    for stops_meanwhile in [false, true] {
-        let disk = RecordedDisk::default();
-        let (journal, _) = open(&disk);
-        disk.set_full(true);
-        let (changes, stop, is_stored) = (watch::Sender::new(()), CancellationToken::new(), Cell::new(false));
-        let unstored = |_| (!is_stored.get()).then(|| (1, vec![b"change".to_vec()]));
-        let on_written = |_, written: &io::Result<()>| {
-            is_stored.set(written.is_ok());
-            disk.set_full(false);
-            if stops_meanwhile || is_stored.get() {
-                stop.cancel();
-            }
-        };
-        let kept = journal.keep(changes.subscribe(), unstored, on_written, &stop).await;
-        assert!(kept.is_ok(), "{kept:?}");
-        assert_eq!(open(&disk).1, ["change"]);
-    }
 }
 
 #[test]
