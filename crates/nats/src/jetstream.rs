@@ -1,13 +1,10 @@
 //! The part of the JetStream API that consumers use, on top of work groups.
 //!
-//! Clients create streams [with a home](home). Two other kinds of [stream] are views: the instances, and what clients of
-//! earlier versions have created. There each node numbers its own messages, so the stream has no numbering: see
-//! [`sequence`].
+//! A [stream] has a [home], or is a [view] of an instance. Clients that create a stream normally get a home for it.
 //!
 //! A [consumer] that acknowledges is a work group; one that only reads is a reader of the stream, or a subscription with a
 //! replay. [`api`] carries out the requests of clients.
 
-pub(crate) mod sequence;
 pub(crate) mod subjects;
 
 pub(crate) mod config;
@@ -21,10 +18,9 @@ pub(crate) mod pull;
 pub(crate) mod push;
 
 pub(crate) mod home;
+pub(crate) mod view;
 
 mod advisories;
 pub(crate) mod api;
 pub(crate) mod consumer;
-pub(crate) mod reader;
 pub(crate) mod source;
-pub(crate) mod survey;

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 
 use crate::jetstream::definitions::Definitions;
 use crate::jetstream::home::Described;
-use crate::jetstream::reader::Positions;
 use crate::jetstream::stream::Stream;
+use crate::jetstream::view::reader::Positions;
 use crate::listener::NatsSettings;
 
 /// Type of a consumer on `audit`.

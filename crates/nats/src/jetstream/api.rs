@@ -20,13 +20,14 @@ pub(crate) use self::messages::{check_last, direct_headers, publish_answer, publ
 pub(crate) use self::rights::may_purge;
 pub(crate) use self::stream_consumer::{GroupConsumer, NewConsumer, StreamConsumer};
 use crate::client::info::API_LEVEL;
-use crate::jetstream::config::{StreamConfig, StreamStorage, patterns_of};
+use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Frame, Response};
-use crate::jetstream::sequence::sequence_of;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
-use crate::jetstream::survey::{READ_WITHIN, Selection, Survey, count, newest};
+use crate::jetstream::view::config::{StreamConfig, StreamStorage};
+use crate::jetstream::view::sequence::sequence_of;
+use crate::jetstream::view::survey::{READ_WITHIN, Selection, Survey, count, newest};
 use crate::server_context::ServerContext;
 use crate::subject::write_subject;
 use crate::subject_pattern::overlap;

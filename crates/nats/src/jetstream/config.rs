@@ -3,15 +3,12 @@
 //! Unsupported features are refused, by the name of the field. Fields that clients send without a value are ignored.
 
 mod consumer;
-mod stream;
 
-use bellwether::Pattern;
+use bellwether::{Instance, Pattern};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 pub(crate) use self::consumer::{AckPolicy, ConsumerConfig, DeliverPolicy, SHORTEST_HEARTBEAT};
-pub(super) use self::stream::common_instance;
-pub(crate) use self::stream::{StreamConfig, StreamStorage, stream_name};
 use crate::jetstream::error::ApiError;
 use crate::subject::prefix_len;
 use crate::subject_pattern::SubjectPattern;
@@ -34,8 +31,38 @@ pub(crate) fn patterns_of(subjects: &[String]) -> Vec<Pattern> {
     patterns
 }
 
+/// The instance in which all these subjects lie.
+pub(super) fn common_instance(subjects: &[String]) -> Result<Instance, ApiError> {
+    let refused = |subject: &str, why: &str| {
+        let subject = subject.escape_debug();
+        Err(ApiError::stream_config(format!("subject `{subject}`: {why}")))
+    };
+    if subjects.len() > MAX_SUBJECTS {
+        return Err(ApiError::stream_config(format!(
+            "a stream has at most {MAX_SUBJECTS} subjects"
+        )));
+    }
+    let mut common = None;
+    for subject in subjects {
+        let patterns = match SubjectPattern::parse(subject.as_bytes()) {
+            Ok(pattern) => pattern.instance_patterns(),
+            Err(err) => return refused(subject, &err.to_string()),
+        };
+        let [part] = patterns.as_slice() else {
+            return refused(
+                subject,
+                "a stream lies in one instance, so its subjects do not begin with a wildcard",
+            );
+        };
+        if *common.get_or_insert(part.instance) != part.instance {
+            return refused(subject, "all subjects of a stream must lie in the same instance");
+        }
+    }
+    common.ok_or_else(|| ApiError::stream_config("the stream has no subjects"))
+}
+
 /// Reads a configuration. Any of the `other` fields that has a value is refused, unless it is `harmless`.
-fn read<T: DeserializeOwned>(
+pub(super) fn read<T: DeserializeOwned>(
     mut request: Map<String, Value>,
     harmless: &[&str],
     refused: fn(String) -> ApiError,

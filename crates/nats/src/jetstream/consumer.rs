@@ -20,10 +20,10 @@ use crate::jetstream::frames::{Command, Frame, Message, Target};
 use crate::jetstream::home::adopting::goes_on_at_home;
 use crate::jetstream::pull::{PullRequests, Status};
 use crate::jetstream::push::{Control, PushFlow};
-use crate::jetstream::sequence::sequence_of;
 use crate::jetstream::source::{Found, Source, UnsentJob, has_more};
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::AckSubject;
+use crate::jetstream::view::sequence::sequence_of;
 use crate::server_context::ServerContext;
 use crate::subject::{is_under, write_subject};
 

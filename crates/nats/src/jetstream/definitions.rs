@@ -11,9 +11,10 @@ use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::records::stored_register::RegisterState;
 use serde::{Deserialize, Serialize};
 
-use crate::jetstream::config::{ConsumerConfig, StreamConfig, StreamStorage, stream_name};
+use crate::jetstream::config::ConsumerConfig;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::stream::Stream;
+use crate::jetstream::view::config::{StreamConfig, StreamStorage, stream_name};
 use crate::subject_pattern::overlap;
 
 /// Streams and consumers together. Beyond that, none can be created.

@@ -159,7 +159,8 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::jetstream::config::{ConsumerConfig, StreamConfig};
+    use crate::jetstream::config::ConsumerConfig;
+    use crate::jetstream::view::config::StreamConfig;
     use crate::listener::NatsSettings;
 
     async fn server(data_dir: &Path) -> ServerContext {

@@ -9,8 +9,8 @@ use bellwether_delivery::{ClientWorker, MAX_CAPACITY, Reason};
 use tokio::time::sleep;
 
 use crate::jetstream::home::reader::HomeReader;
-use crate::jetstream::reader::Reader;
-use crate::jetstream::sequence::is_before;
+use crate::jetstream::view::reader::Reader;
+use crate::jetstream::view::sequence::is_before;
 
 /// How long a message may take from the group to a client that does not want to wait.
 const SETTLE: Duration = Duration::from_millis(10);

@@ -7,8 +7,9 @@ use bellwether_delivery::check_has_own_settings;
 use bellwether_message::Digest;
 use serde::{Deserialize, Serialize};
 
-use crate::jetstream::config::{StreamConfig, patterns_of, stream_name};
+use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
+use crate::jetstream::view::config::{StreamConfig, stream_name};
 use crate::subject_pattern::is_subset;
 
 /// A stream, as requests refer to it.

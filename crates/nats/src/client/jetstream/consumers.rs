@@ -20,10 +20,10 @@ use crate::jetstream::frames::{Command, MAX_COMMANDS, Target};
 use crate::jetstream::home::reader::HomeReader;
 use crate::jetstream::pull::{PullRequest, PullRequests, Status};
 use crate::jetstream::push::PushFlow;
-use crate::jetstream::reader::{Reader, Start};
-use crate::jetstream::sequence::time_of;
 use crate::jetstream::source::Source;
 use crate::jetstream::stream::Stream;
+use crate::jetstream::view::reader::{Reader, Start};
+use crate::jetstream::view::sequence::time_of;
 use crate::subject_pattern::SubjectPattern;
 
 /// Consumers of a client that only read. When there are more, the oldest unused one is deleted.

@@ -10,10 +10,10 @@ use tokio::time::timeout;
 use super::super::{Client, Hold, Outcome};
 use crate::headers::{self, Line};
 use crate::jetstream::api::{check_last, publish_answer, publish_error};
-use crate::jetstream::config::StreamStorage;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::publishing::Target;
 use crate::jetstream::stream::Stream;
+use crate::jetstream::view::config::StreamStorage;
 use crate::operation::Publish;
 use crate::subject::{place_of, without_prefix};
 
@@ -162,7 +162,7 @@ mod tests {
     use bellwether::Instance;
 
     use super::*;
-    use crate::jetstream::config::StreamConfig;
+    use crate::jetstream::view::config::StreamConfig;
 
     #[test]
     fn expectations_that_no_node_can_check_are_refused() {

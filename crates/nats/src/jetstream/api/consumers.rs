@@ -13,9 +13,9 @@ use super::{Call, PAGE, offset, page, read, text};
 use crate::jetstream::config::{AckPolicy, ConsumerConfig, DeliverPolicy};
 use crate::jetstream::definitions::Consumer;
 use crate::jetstream::error::ApiError;
-use crate::jetstream::sequence::sequence;
 use crate::jetstream::stream::Stream;
-use crate::jetstream::survey::{Selection, newest};
+use crate::jetstream::view::sequence::sequence;
+use crate::jetstream::view::survey::{Selection, newest};
 use crate::server_context::WORK_GROUP;
 use crate::subject_pattern::overlap;
 

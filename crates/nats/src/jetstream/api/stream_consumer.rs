@@ -17,10 +17,10 @@ use super::{read, started, subject_in, text};
 use crate::jetstream::config::{ConsumerConfig, patterns_of};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::reading::HomeStart;
-use crate::jetstream::sequence::is_before;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
-use crate::jetstream::survey::{READ_WITHIN, Selection, count};
+use crate::jetstream::view::sequence::is_before;
+use crate::jetstream::view::survey::{READ_WITHIN, Selection, count};
 use crate::server_context::ServerContext;
 
 /// Maximum number of messages that are counted to describe a consumer that only reads. Clients create one for each

@@ -12,8 +12,8 @@ use super::{MAX_SUBJECTS, read, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::config::HomeConfig;
 use crate::jetstream::pull::{MAX_WAITING, PullLimits};
-use crate::jetstream::sequence::time_of;
 use crate::jetstream::subjects::is_name;
+use crate::jetstream::view::sequence::time_of;
 use crate::subject::place_of;
 use crate::subject_pattern::{SubjectPattern, is_subset, overlap};
 

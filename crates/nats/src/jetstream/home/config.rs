@@ -7,9 +7,10 @@ use bellwether::{Instance, NodeId, Pattern};
 use serde_json::{Map, Value, json};
 
 use super::republish;
-use crate::jetstream::config::{StreamConfig, common_instance, is_empty, patterns_of, remove_prefix};
+use crate::jetstream::config::{common_instance, is_empty, patterns_of, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
+use crate::jetstream::view::config::StreamConfig;
 use crate::subject_pattern::subject_of;
 
 /// How long a repeated publish with the same `Nats-Msg-Id` is recognised, in nanoseconds.

@@ -5,7 +5,7 @@ use bellwether::{Pattern, Timestamp};
 
 use crate::jetstream::config::{ConsumerConfig, DeliverPolicy};
 use crate::jetstream::error::ApiError;
-use crate::jetstream::sequence::{sequence, time_of};
+use crate::jetstream::view::sequence::{sequence, time_of};
 use crate::server_context::ServerContext;
 
 /// Messages that are read together to find one of them.

@@ -1,4 +1,4 @@
-//! The configuration of a stream.
+//! The configuration of a view.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,9 @@ use bellwether::Instance;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{MAX_SUBJECTS, read, remove_prefix};
+use crate::jetstream::config::{common_instance, read, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
-use crate::subject_pattern::SubjectPattern;
 
 /// How long a repeated publish with the same `Nats-Msg-Id` may be recognised: the default of clients.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
@@ -169,36 +168,6 @@ impl StreamConfig {
 /// Name of the stream that an instance is.
 pub(crate) fn stream_name(instance: Instance) -> String {
     instance.name().to_uppercase()
-}
-
-/// The instance in which all these subjects lie.
-pub(in crate::jetstream) fn common_instance(subjects: &[String]) -> Result<Instance, ApiError> {
-    let refused = |subject: &str, why: &str| {
-        let subject = subject.escape_debug();
-        Err(ApiError::stream_config(format!("subject `{subject}`: {why}")))
-    };
-    if subjects.len() > MAX_SUBJECTS {
-        return Err(ApiError::stream_config(format!(
-            "a stream has at most {MAX_SUBJECTS} subjects"
-        )));
-    }
-    let mut common = None;
-    for subject in subjects {
-        let patterns = match SubjectPattern::parse(subject.as_bytes()) {
-            Ok(pattern) => pattern.instance_patterns(),
-            Err(err) => return refused(subject, &err.to_string()),
-        };
-        let [part] = patterns.as_slice() else {
-            return refused(
-                subject,
-                "a stream lies in one instance, so its subjects do not begin with a wildcard",
-            );
-        };
-        if *common.get_or_insert(part.instance) != part.instance {
-            return refused(subject, "all subjects of a stream must lie in the same instance");
-        }
-    }
-    common.ok_or_else(|| ApiError::stream_config("the stream has no subjects"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use bellwether_access::Session;
 use bellwether_delivery::{Beginning, ClientSubscription, Refusal, SubscriptionEvent, SubscriptionFilter};
 use bellwether_lock::Mutex;
 
-use crate::jetstream::sequence::{is_before, sequence_of};
+use crate::jetstream::view::sequence::{is_before, sequence_of};
 use crate::server_context::ServerContext;
 
 /// Ends of readers that are remembered. When full, the oldest is forgotten. A consumer that continues there then begins
