@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::jetstream::definitions::Definitions;
-use crate::jetstream::home::Described;
+use crate::jetstream::home::HomeCache;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::reader::Positions;
 use crate::listener::NatsSettings;
@@ -40,9 +40,9 @@ pub(crate) struct ServerContext {
     names: AtomicU64,
     random: RandomState,
     pub(crate) definitions: Arc<StoredRegister<Definitions>>,
-    /// The positions at which consumers that only read have ended.
+    /// The positions at which readers of views have ended.
     pub(crate) positions: Positions,
-    pub(crate) described: Described,
+    pub(crate) home_cache: HomeCache,
 }
 
 impl ServerContext {
@@ -59,7 +59,7 @@ impl ServerContext {
             random: RandomState::default(),
             definitions: StoredRegister::new(Definitions::new(node.id().clone()), node.disk().clone(), folder),
             positions: Positions::default(),
-            described: Described::default(),
+            home_cache: HomeCache::default(),
             node,
             access,
             settings,

@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use self::answers::Answered;
 use self::appending::OpenBatch;
 use self::consumers::{OwnReader, Running};
-pub(super) use self::publishing::{expected_last, has_condition};
+pub(super) use self::publishing::has_condition;
 use super::{Client, Hold, Outcome};
 use crate::fault::Fault;
 use crate::jetstream::api::{Call, NewConsumer, StreamConsumer, refusal, response};

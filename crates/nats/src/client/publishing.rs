@@ -13,11 +13,12 @@ use bellwether_access::LimitExceeded;
 use bellwether_delivery::{check_json_depth, check_not_of_process};
 use bellwether_message::copy::is_of_processes;
 
-use super::jetstream::{expected_last, has_condition};
+use super::jetstream::has_condition;
 use super::{Client, Hold, Outcome, Storing};
 use crate::fault::{Fault, Quoted};
 use crate::jetstream::error::ApiError;
-use crate::jetstream::stream::Stream;
+use crate::jetstream::view::View;
+use crate::jetstream::view::publishing::expected_last;
 use crate::operation::Publish;
 use crate::parser::parse_publish_to;
 use crate::subject::without_prefix;
@@ -41,12 +42,12 @@ impl Client {
         {
             return Ok(outcome);
         }
-        let stream = self.answering_stream(message);
-        let published = self.publish(message, stream.as_ref());
+        let view = self.answering_view(message);
+        let published = self.publish(message, view.as_ref());
         if let (Err(fault), Some(reply)) = (&published, message.reply) {
             // Its publisher waits for an answer, and most libraries do not relate the error to the message.
-            let name = match &stream {
-                Some(stream) => Some(stream.name().to_owned()),
+            let name = match &view {
+                Some(view) => Some(view.name().to_owned()),
                 None => self.target_of(message.subject).map(|target| target.name.to_string()),
             };
             if let Some(name) = name {
@@ -56,16 +57,16 @@ impl Client {
         published
     }
 
-    /// Publishes a message, for the stream that answers its publisher.
-    fn publish(&mut self, message: &Publish<'_>, stream: Option<&Arc<Stream>>) -> Result<Outcome, Fault> {
+    /// Publishes a message, for the view that answers its publisher, if any.
+    fn publish(&mut self, message: &Publish<'_>, view: Option<&Arc<View>>) -> Result<Outcome, Fault> {
         // It is about this message, so the next one must not find it.
         let last_checked = self.last_checked.take();
-        let expected = match stream.map(|stream| expected_last(message, stream)) {
-            Some(Err(err)) => return Ok(self.refuse_publisher(message, stream, &err)),
+        let expected = match view.map(|view| expected_last(message, view)) {
+            Some(Err(err)) => return Ok(self.refuse_publisher(message, view, &err)),
             Some(Ok(expected)) => expected,
             None => None,
         };
-        let wants_answer = stream.is_some() && message.reply.is_some();
+        let wants_answer = view.is_some() && message.reply.is_some();
         if wants_answer && self.jetstream.as_ref().is_some_and(|jetstream| !jetstream.may_call()) {
             // The answers wait for the disk.
             return Ok(Outcome::Retry(Hold::Calls));
@@ -76,13 +77,13 @@ impl Client {
             Ahead::Done(checked) => self.verdict = checked,
             Ahead::Slow(checking) => return Ok(Outcome::Retry(Hold::Verdict(checking))),
         }
-        let target = match stream {
+        let target = match view {
             Some(_) => None,
             None => self.targets.find(&self.server, instance, self.drafts.topic()),
         };
         let is_appended = target.as_ref().is_some_and(|target| target.appends(message));
         if message.reply.is_some()
-            && stream.is_none()
+            && view.is_none()
             && !is_appended
             && let Some(wait) = self.confirmations.wait_for_request()
         {
@@ -98,13 +99,13 @@ impl Client {
         }
         let mut newest_seen = None;
         // One that was published before is a duplicate, whatever has followed it.
-        if let (Some(stream), Some(expected)) = (stream, expected)
+        if let (Some(view), Some(expected)) = (view, expected)
             && !self.drafts.is_published(&self.server.node, instance)
         {
             match last_checked {
-                None => return Ok(Outcome::Retry(self.check_last(stream, expected))),
+                None => return Ok(Outcome::Retry(self.check_last(view, expected))),
                 Some(Ok(seen)) => newest_seen = Some(seen),
-                Some(Err(err)) => return Ok(self.refuse_publisher(message, Some(stream), &err)),
+                Some(Err(err)) => return Ok(self.refuse_publisher(message, Some(view), &err)),
             }
         }
         if is_appended {
@@ -122,7 +123,7 @@ impl Client {
             return Ok(self.append(message, target));
         }
         if let Some(reply) = message.reply
-            && stream.is_none()
+            && view.is_none()
             && self.options.no_responders
             && !self.server.node.is_wanted(instance, self.drafts.topic().as_str())
         {
@@ -132,7 +133,7 @@ impl Client {
         }
         let (mut draft, mut marked) = (self.drafts.complete(message.payload), None);
         // A node that has just started may not know the stream yet. Its home would add the message without the condition.
-        if stream.is_none() && has_condition(message) {
+        if view.is_none() && has_condition(message) {
             let marked = marked.insert(draft.clone());
             let pushed = marked.headers.push(UNCHECKED, "true");
             pushed.map_err(|err| Fault::not_published(message.subject, &err.to_string()))?;
@@ -154,19 +155,19 @@ impl Client {
             Ok(published) => published,
             // The reason is in the answer of the stream: after an error, many libraries end the connection.
             Err(err @ (PublishError::Excluded { .. } | PublishError::Storage(_))) if wants_answer => {
-                return Ok(self.refuse_publisher(message, stream, &ApiError::unavailable(err.to_string())));
+                return Ok(self.refuse_publisher(message, view, &ApiError::unavailable(err.to_string())));
             }
             Err(PublishError::Overtaken) => {
                 let err = ApiError::wrong_last("another message was published just now");
-                return Ok(self.refuse_publisher(message, stream, &err));
+                return Ok(self.refuse_publisher(message, view, &err));
             }
             Err(err) => return fault_of(message.subject, &err).map_or_else(|| Ok(self.acknowledge()), Err),
         };
         if !self.options.echo && !is_duplicate {
             self.own_messages.record(instance, id.seq);
         }
-        if let (Some(stream), Some(reply)) = (stream, message.reply) {
-            self.answer_publisher(stream, reply, id, is_duplicate);
+        if let (Some(view), Some(reply)) = (view, message.reply) {
+            self.answer_publisher(view, reply, id, is_duplicate);
             return Ok(self.acknowledge());
         }
         if let Some(target) = target {

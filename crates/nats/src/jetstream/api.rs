@@ -1,4 +1,5 @@
-//! Carries out the requests of the JetStream API: requests about streams here, all others in the modules.
+//! Carries out the requests of the JetStream API. The steps for only one kind of stream are in [`home`](super::home) and
+//! [`view`](super::view).
 
 mod consumers;
 mod messages;
@@ -6,34 +7,29 @@ mod rights;
 mod stream_consumer;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether::audit::Change;
 use bellwether::streams::{StreamError, StreamName};
-use bellwether::{Envelope, Node, ReplayFrom, Timestamp};
+use bellwether::{Node, Timestamp};
 use bellwether_access::Session;
-use bellwether_delivery::may_receive_all;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-pub(crate) use self::messages::{check_last, direct_headers, publish_answer, publish_error};
+pub(crate) use self::messages::{direct_headers, publish_error};
 pub(crate) use self::rights::may_purge;
 pub(crate) use self::stream_consumer::{GroupConsumer, NewConsumer, StreamConsumer};
 use crate::client::info::API_LEVEL;
-use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Frame, Response};
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
-use crate::jetstream::view::config::{StreamConfig, StreamStorage};
-use crate::jetstream::view::sequence::sequence_of;
-use crate::jetstream::view::survey::{READ_WITHIN, Selection, Survey, count, newest};
 use crate::server_context::ServerContext;
-use crate::subject::write_subject;
 use crate::subject_pattern::overlap;
 
-/// Maximum number of messages that are counted to describe a stream. For a stream with more, this number is reported.
-const MAX_COUNTED: u64 = 10_000;
+/// Time for all reading for one request. Messages that were not read by then are left out.
+pub(super) const READ_WITHIN: Duration = Duration::from_secs(2);
 /// Streams or consumers in one response with their state, and in one with names only.
 const PAGE: usize = 256;
 const NAMES_PAGE: usize = 1024;
@@ -53,7 +49,7 @@ pub(crate) struct Call {
     /// The consumer to create.
     new: Option<NewConsumer>,
     /// Nothing is read for it after this time.
-    until: Instant,
+    pub(super) until: Instant,
 }
 
 /// Headers and payload of the response to a request that fails.
@@ -122,11 +118,7 @@ impl Call {
         let answered = match kind {
             _ if let Err(err) = self.look_for_stream().await.and_then(|()| self.check_rights()) => Err(err),
             Kind::DirectGet => match self.stream() {
-                Ok(
-                    ref stream @ Stream {
-                        home: Some(ref name), ..
-                    },
-                ) => self.get_from_home(name, stream, &to, &frames).await,
+                Ok(ref stream @ Stream::Home(ref home)) => self.get_from_home(&home.name, stream, &to, &frames).await,
                 _ => self.get_directly().await,
             },
             _ => self
@@ -157,23 +149,16 @@ impl Call {
     }
 
     async fn result(&self) -> Result<Value, ApiError> {
-        if let Kind::StreamInfo | Kind::StreamPurge | Kind::MessageDelete = self.request.kind {
-            let stream = self.stream()?;
-            if let Some(name) = &stream.home {
-                return match self.request.kind {
-                    Kind::StreamPurge => self.purge(&stream).await,
-                    Kind::MessageDelete => self.delete_message(&stream).await,
-                    _ => self.home_info(name, &read(&self.payload)?).await,
-                };
-            }
-        }
         match self.request.kind {
             Kind::StreamCreate | Kind::StreamUpdate if self.is_for_home() => self.set_home_stream().await,
             Kind::AccountInfo => Ok(self.account()),
             Kind::StreamNames => self.stream_names(),
             Kind::StreamList => self.stream_list().await,
-            Kind::StreamCreate | Kind::StreamUpdate => self.set_stream().await,
-            Kind::StreamInfo => self.stream_info(&self.stream()?).await,
+            Kind::StreamCreate | Kind::StreamUpdate => self.set_view().await,
+            Kind::StreamInfo => match self.stream()? {
+                Stream::Home(home) => self.home_info(&home.name, &read(&self.payload)?).await,
+                Stream::View(view) => self.view_info(&view).await,
+            },
             Kind::StreamDelete => self.delete_stream().await.inspect(|_| self.release_stream()),
             Kind::MessageGet => self.get_message().await,
             Kind::ConsumerCreate | Kind::DurableCreate => self.create_consumer().await,
@@ -182,9 +167,13 @@ impl Call {
             Kind::ConsumerPause => self.pause_consumer(),
             Kind::ConsumerNames => self.consumer_names(),
             Kind::ConsumerList => self.consumer_list().await,
-            Kind::StreamPurge | Kind::MessageDelete => Err(ApiError::bad_request(
-                "messages cannot be deleted: the nodes keep them for as long as their instance is configured",
-            )),
+            Kind::StreamPurge | Kind::MessageDelete => match self.stream()? {
+                Stream::Home(home) if self.request.kind == Kind::StreamPurge => self.purge(&home.name).await,
+                Stream::Home(home) => self.delete_message(&home.name).await,
+                Stream::View(_) => Err(ApiError::bad_request(
+                    "messages cannot be deleted: the nodes keep them for as long as their instance is configured",
+                )),
+            },
             Kind::ConsumerReset => self.reset_consumer().await,
             Kind::Next | Kind::DirectGet => Err(ApiError::bad_request("not supported")),
         }
@@ -205,16 +194,6 @@ impl Call {
 
     fn stream(&self) -> Result<Stream, ApiError> {
         self.server.stream(self.request.stream())
-    }
-
-    /// Selects the messages of a stream.
-    fn selection(&self, stream: &Stream) -> Selection {
-        Selection {
-            instance: stream.instance,
-            patterns: stream.patterns(),
-            from: stream.begin().map_or(ReplayFrom::Earliest, ReplayFrom::Time),
-            until: self.until,
-        }
     }
 
     fn account(&self) -> Value {
@@ -240,7 +219,7 @@ impl Call {
     fn streams(&self, request: &Map<String, Value>) -> Vec<Stream> {
         let mut streams = self.server.streams();
         if let Some(subject) = text(request, "subject") {
-            streams.retain(|stream| stream.config.subjects.iter().any(|own| overlap(own, subject)));
+            streams.retain(|stream| stream.subjects().iter().any(|own| overlap(own, subject)));
         }
         streams
     }
@@ -257,140 +236,32 @@ impl Call {
         let streams = self.streams(&request);
         let mut infos = Vec::new();
         for stream in streams.iter().skip(offset(&request)).take(PAGE) {
-            infos.push(match &stream.home {
-                // One that was deleted meanwhile, or whose home is away, is left out.
-                Some(name) => match self.home_info(name, &request).await {
+            infos.push(match stream {
+                // A stream that was deleted meanwhile, or whose home is away, is left out.
+                Stream::Home(home) => match self.home_info(&home.name, &request).await {
                     Ok(info) => info,
                     Err(_) => continue,
                 },
-                None => self.stream_info(stream).await?,
+                Stream::View(view) => self.view_info(view).await?,
             });
         }
         Ok(json!({"total": streams.len(), "offset": offset(&request), "limit": PAGE, "streams": infos}))
     }
 
-    async fn set_stream(&self) -> Result<Value, ApiError> {
-        let (config, instance) = StreamConfig::read(read(&self.payload)?)?;
-        if config.name != self.request.stream() {
-            return Err(ApiError::STREAM_NAME);
-        }
-        let is_update = self.request.kind == Kind::StreamUpdate;
-        let known = self.server.definitions().check_stream(&config, instance, is_update)?;
-        let known = known.filter(|known| known.created.is_some());
-        // Programs that only read create their stream at each start, which changes nothing.
-        if is_update || known.as_ref().is_none_or(|known| known.config.storage < config.storage) {
-            self.may_store(instance, &patterns_of(&config.subjects))?;
-        }
-        let _claim = known.is_none().then(|| self.claim_stream()).transpose()?;
-        let before = json!(self.stream().ok().map(|stream| stream.config));
-        if config.storage != StreamStorage::Memory
-            && let Err(err) = self.server.node.keep_on_disk(instance).await
-            && config.storage == StreamStorage::File
-        {
-            return Err(ApiError::stream_config(format!(
-                "storage `file` is not possible: {err}"
-            )));
-        }
-        let is_new = self
-            .server
-            .change_definitions(|definitions| definitions.set_stream(config, instance, is_update, Timestamp::now()))?;
-        let stream = self.stream()?;
-        if is_new || is_update {
-            let before = if is_new { &Value::Null } else { &before };
-            self.audit(Change::between(STREAM, stream.name(), before, &json!(stream.config)));
-        }
-        if is_update {
-            self.update_patterns(&stream);
-        }
-        let mut info = self.stream_info(&stream).await?;
-        if let (Value::Object(info), false) = (&mut info, is_update) {
-            info.insert("did_create".to_owned(), is_new.into());
-        }
-        Ok(info)
-    }
-
-    async fn stream_info(&self, stream: &Stream) -> Result<Value, ApiError> {
-        let node = &self.server.node;
-        let selection = self.selection(stream);
-        let mut survey = Survey::default();
-        if may_receive_all(self.session.caller(), stream.instance, &selection.patterns).is_ok() {
-            let is_inside = |envelope: &Envelope| subject_in(stream, envelope).is_some();
-            survey = count(node, selection.clone(), MAX_COUNTED, is_inside).await?;
-            if survey.messages >= MAX_COUNTED {
-                survey.last = newest(node, selection).await.ok().flatten().or(survey.last);
-            }
-        }
-        let place = |envelope: &Option<Envelope>| match envelope {
-            Some(envelope) => (sequence_of(envelope), envelope.timestamp().to_string()),
-            None => (0, NEVER.to_owned()),
-        };
-        let ((first_seq, first_ts), (last_seq, last_ts)) = (place(&survey.first), place(&survey.last));
-        let mut config = stream.config.clone();
-        config.storage = match node.is_on_disk(stream.instance) {
-            true => StreamStorage::File,
-            false => StreamStorage::Memory,
-        };
-        let created = stream.created.unwrap_or_else(|| started(node));
-        Ok(json!({
-            "config": config, "created": created.to_string(), "ts": Timestamp::now().to_string(),
-            "state": {
-                "messages": survey.messages, "bytes": survey.bytes, "first_seq": first_seq, "first_ts": first_ts,
-                "last_seq": last_seq, "last_ts": last_ts, "consumer_count": self.consumers(stream).len(),
-            },
-        }))
-    }
-
     /// Deletes a stream with the consumers that clients have created there.
     async fn delete_stream(&self) -> Result<Value, ApiError> {
         let stream = self.stream()?;
-        let consumers: Vec<String> = {
-            let definitions = self.server.definitions();
-            let of_stream = definitions
-                .consumers()
-                .filter(|consumer| consumer.stream == stream.name());
-            of_stream.map(|consumer| consumer.name.clone()).collect()
-        };
-        if let Some(home) = &stream.home {
-            let before = json!(self.server.home_config(home).ok().map(|config| config.into_json()));
-            let is_deleted = self.server.node.streams().delete(home).await;
-            if !is_deleted.map_err(ApiError::of_stream)? {
-                return Err(ApiError::STREAM_NOT_FOUND);
-            }
-            self.audit_stream(home, &before, &Value::Null);
+        match &stream {
+            Stream::Home(home) => self.delete_home_stream(&home.name, &stream).await?,
+            Stream::View(view) => self.delete_view(view)?,
         }
-        if stream.created.is_some() || stream.home.is_some() {
-            for name in consumers {
-                self.server
-                    .delete_consumer(&stream, &name, self.session.caller().name());
-            }
-        }
-        if stream.home.is_some() {
-            return Ok(json!({"success": true}));
-        }
-        self.server
-            .change_definitions(|definitions| definitions.delete_stream(stream.name(), Timestamp::now()))?;
-        self.audit(Change::between(
-            STREAM,
-            stream.name(),
-            &json!(stream.config),
-            &Value::Null,
-        ));
         Ok(json!({"success": true}))
     }
 }
 
 /// When a node has started.
-fn started(node: &Node) -> Timestamp {
+pub(super) fn started(node: &Node) -> Timestamp {
     i64::try_from(node.epoch().0).map_or(Timestamp::from_millis(0), Timestamp::from_millis)
-}
-
-/// The subject of a message, if the stream has it.
-fn subject_in(stream: &Stream, envelope: &Envelope) -> Option<String> {
-    let mut subject = Vec::new();
-    let is_inside = stream.reaches_back_to(envelope.timestamp())
-        && write_subject(envelope.instance(), envelope.topic(), &mut subject)
-        && stream.matches(&subject);
-    String::from_utf8(subject).ok().filter(|_| is_inside)
 }
 
 fn offset(request: &Map<String, Value>) -> usize {

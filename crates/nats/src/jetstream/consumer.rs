@@ -21,9 +21,8 @@ use crate::jetstream::home::adopting::goes_on_at_home;
 use crate::jetstream::pull::{PullRequests, Status};
 use crate::jetstream::push::{Control, PushFlow};
 use crate::jetstream::source::{Found, Source, UnsentJob, has_more};
-use crate::jetstream::stream::Stream;
+use crate::jetstream::stream::{Stream, sequence_of};
 use crate::jetstream::subjects::AckSubject;
-use crate::jetstream::view::sequence::sequence_of;
 use crate::server_context::ServerContext;
 use crate::subject::{is_under, write_subject};
 
@@ -70,7 +69,7 @@ impl ConsumerTask {
     pub(crate) async fn run(mut self) {
         let max_idle = match &self.source {
             Source::Group { .. } => IDLE,
-            Source::Reader(_) | Source::Home(_) => self.consumer.config.inactive_after().unwrap_or(IDLE),
+            Source::View(_) | Source::Home(_) => self.consumer.config.inactive_after().unwrap_or(IDLE),
         };
         let mut progress = Progress::default();
         let (mut statuses, mut asked, mut idle_since) = (Vec::new(), 0, Instant::now());

@@ -1,4 +1,4 @@
-//! The streams that clients have created, and how they have configured their consumers: the same on all nodes.
+//! The views that clients have created, the configurations of consumers and the owners of streams: the same on all nodes.
 //!
 //! Each is a record of a [`Register`]. [`exchange`](super::exchange) shares the records with other nodes, and keeps
 //! them on disk.
@@ -6,16 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bellwether::{Instance, NodeId, Timestamp};
+use bellwether::{NodeId, Timestamp};
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::records::stored_register::RegisterState;
 use serde::{Deserialize, Serialize};
 
 use crate::jetstream::config::ConsumerConfig;
 use crate::jetstream::error::ApiError;
-use crate::jetstream::stream::Stream;
-use crate::jetstream::view::config::{StreamConfig, StreamStorage, stream_name};
-use crate::subject_pattern::overlap;
+use crate::jetstream::view::View;
 
 /// Streams and consumers together. Beyond that, none can be created.
 pub(crate) const MAX_DEFINITIONS: usize = 2_000;
@@ -46,10 +44,10 @@ struct Owner {
 #[derive(Debug)]
 pub(crate) struct Definitions {
     node: NodeId,
-    /// The definitions as shared records. They are changed only here, since `streams` and `consumers` follow them.
+    /// The definitions as shared records. They are changed only here, since `views` and `consumers` follow them.
     pub(crate) register: Register,
-    /// The streams and consumers of the register, by their keys.
-    streams: BTreeMap<String, Arc<Stream>>,
+    /// The values of the register, by their keys.
+    pub(super) views: BTreeMap<String, Arc<View>>,
     consumers: BTreeMap<String, Consumer>,
     owners: BTreeMap<String, Owner>,
     /// Keys of records that were changed on this node, and have not been sent to others.
@@ -61,113 +59,11 @@ impl Definitions {
         Self {
             node,
             register: Register::default(),
-            streams: BTreeMap::new(),
+            views: BTreeMap::new(),
             consumers: BTreeMap::new(),
             owners: BTreeMap::new(),
             unsent: BTreeSet::new(),
         }
-    }
-
-    /// The stream with a name: one that was created, or an instance.
-    pub(crate) fn stream(&self, name: &str) -> Result<Stream, ApiError> {
-        if let Some(created) = self.streams.get(&stream_key(name)) {
-            return Ok(created.as_ref().clone());
-        }
-        let mut all = Instance::ALL.into_iter();
-        let instance = all.find(|instance| stream_name(*instance) == name);
-        instance.map(Stream::of_instance).ok_or(ApiError::STREAM_NOT_FOUND)
-    }
-
-    /// All streams by name.
-    pub(crate) fn streams(&self) -> Vec<Stream> {
-        let instances = Instance::ALL.into_iter().map(Stream::of_instance);
-        // One that was created replaces the instance with its name.
-        let all = instances.chain(self.streams.values().map(|stream| stream.as_ref().clone()));
-        let by_name: BTreeMap<String, Stream> = all.map(|stream| (stream.name().to_owned(), stream)).collect();
-        by_name.into_values().collect()
-    }
-
-    /// The stream that answers publishers on a subject: one that a client has created. An instance does not, because
-    /// programs send requests there.
-    pub(crate) fn answers(&self, subject: &[u8]) -> Option<&Arc<Stream>> {
-        let mut answering = self.streams.values().filter(|stream| !stream.config.no_ack);
-        answering.find(|stream| stream.matches(subject))
-    }
-
-    /// Creates a stream, or changes the one with this name. Creating the same one again changes nothing. Returns
-    /// whether it is new.
-    pub(crate) fn set_stream(
-        &mut self,
-        config: StreamConfig,
-        instance: Instance,
-        is_update: bool,
-        now: Timestamp,
-    ) -> Result<bool, ApiError> {
-        let known = self.check_stream(&config, instance, is_update)?;
-        let created = known.as_ref().and_then(|known| known.created);
-        if let Some(known) = &known
-            && created.is_some()
-            && !is_update
-            && known.config.storage >= config.storage
-        {
-            return Ok(false);
-        }
-        let key = stream_key(&config.name);
-        let stream = Stream {
-            config,
-            instance,
-            created: created.or(Some(now)),
-            home: None,
-        };
-        self.create(&key, &stream, now)?;
-        Ok(created.is_none())
-    }
-
-    /// Checks that a stream can be created or changed like that, and returns the present stream of that name.
-    pub(crate) fn check_stream(
-        &self,
-        config: &StreamConfig,
-        instance: Instance,
-        is_update: bool,
-    ) -> Result<Option<Stream>, ApiError> {
-        let known = self.stream(&config.name).ok();
-        match &known {
-            None if is_update => return Err(ApiError::STREAM_NOT_FOUND),
-            Some(created) if created.config.suits(config) && created.created.is_some() && !is_update => {
-                return Ok(known);
-            }
-            Some(known) if known.config.suits(config) => {}
-            Some(known) if !is_update || known.is_instance() || known.instance != instance => {
-                return Err(ApiError::NAME_IN_USE);
-            }
-            _ => {}
-        }
-        let overlaps = |other: &Stream| {
-            let pairs = |own: &String| other.config.subjects.iter().any(|their| overlap(own, their));
-            other.name() != config.name && config.subjects.iter().any(pairs)
-        };
-        match self.streams.values().any(|other| overlaps(other)) {
-            true => Err(ApiError::SUBJECTS_OVERLAP),
-            false => Ok(known),
-        }
-    }
-
-    /// The instances that are to be on disk, because a stream in them is.
-    pub(crate) fn on_disk(&self) -> BTreeSet<Instance> {
-        let streams = self.streams.values();
-        let on_disk = streams.filter(|stream| stream.config.storage != StreamStorage::Memory);
-        on_disk.map(|stream| stream.instance).collect()
-    }
-
-    /// Deletes a stream that was created. Its consumers have to be deleted, too.
-    pub(crate) fn delete_stream(&mut self, name: &str, now: Timestamp) -> Result<(), ApiError> {
-        if self.stream(name)?.created.is_none() {
-            return Err(ApiError::bad_request(
-                "this stream is an instance, which cannot be deleted",
-            ));
-        }
-        self.write(&stream_key(name), None, now);
-        Ok(())
     }
 
     /// The names of the streams that count for a principal, and since when.
@@ -217,9 +113,9 @@ impl Definitions {
         self.write(&consumer_key(stream, name), None, now);
     }
 
-    fn create(&mut self, key: &str, value: &impl Serialize, now: Timestamp) -> Result<(), ApiError> {
-        let is_known = self.streams.contains_key(key) || self.consumers.contains_key(key);
-        if !is_known && self.streams.len() + self.consumers.len() >= MAX_DEFINITIONS {
+    pub(super) fn create(&mut self, key: &str, value: &impl Serialize, now: Timestamp) -> Result<(), ApiError> {
+        let is_known = self.views.contains_key(key) || self.consumers.contains_key(key);
+        if !is_known && self.views.len() + self.consumers.len() >= MAX_DEFINITIONS {
             return Err(ApiError::unavailable(format!(
                 "there are {MAX_DEFINITIONS} streams and consumers, which is the maximum: delete some"
             )));
@@ -229,7 +125,7 @@ impl Definitions {
         Ok(())
     }
 
-    fn write(&mut self, key: &str, value: Option<serde_json::Value>, now: Timestamp) {
+    pub(super) fn write(&mut self, key: &str, value: Option<serde_json::Value>, now: Timestamp) {
         if self.register.set(key, value, &self.node, now).is_some() {
             self.unsent.insert(key.to_owned());
             self.on_changed(key);
@@ -239,7 +135,7 @@ impl Definitions {
     fn on_changed(&mut self, key: &str) {
         // A record of a later version that cannot be read is passed on, but not used.
         if key.starts_with(STREAM) {
-            replace(&mut self.streams, key, self.register.get(key).map(Arc::new));
+            replace(&mut self.views, key, self.register.get(key).map(Arc::new));
         } else if key.starts_with(CONSUMER) {
             replace(&mut self.consumers, key, self.register.get(key));
         } else if key.starts_with(OWNER) {
@@ -278,7 +174,7 @@ impl RegisterState for Definitions {
     }
 }
 
-fn stream_key(name: &str) -> String {
+pub(super) fn view_key(name: &str) -> String {
     format!("{STREAM}{name}")
 }
 
@@ -295,25 +191,10 @@ fn replace<T>(all: &mut BTreeMap<String, T>, key: &str, value: Option<T>) {
 
 #[cfg(test)]
 mod tests {
-    use bellwether_tests::json::AssertHas;
     use serde_json::{Value, json};
 
     use super::*;
-
-    const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
-
-    fn definitions(node: &str) -> Definitions {
-        Definitions::new(NodeId::new(node).unwrap())
-    }
-
-    fn set(definitions: &mut Definitions, request: Value, is_update: bool) -> Result<bool, ApiError> {
-        let (config, instance) = StreamConfig::read(serde_json::from_value(request).unwrap())?;
-        definitions.set_stream(config, instance, is_update, NOW)
-    }
-
-    fn create(definitions: &mut Definitions, name: &str, subjects: &[&str]) -> Result<bool, ApiError> {
-        set(definitions, json!({"name": name, "subjects": subjects}), false)
-    }
+    use crate::jetstream::view::definitions::tests::{NOW, create, definitions};
 
     fn consumer(name: &str, config: Value) -> Consumer {
         Consumer {
@@ -327,62 +208,6 @@ mod tests {
     }
 
     #[test]
-    fn instances_are_streams_that_answer_publishers_once_they_were_created() {
-        let mut definitions = definitions("a");
-        assert_eq!(definitions.streams().len(), Instance::COUNT);
-        assert!(definitions.stream("ALERTS").unwrap().matches(b"alerts.a"));
-        assert_eq!(definitions.answers(b"events.a"), None);
-        assert_eq!(create(&mut definitions, "EVENTS", &["events.>"]), Ok(true));
-        assert_eq!(create(&mut definitions, "EVENTS", &["events.>"]), Ok(false));
-        assert_eq!(definitions.answers(b"events.a").unwrap().name(), "EVENTS");
-        let in_use = create(&mut definitions, "ALERTS", &["orders.>"]);
-        assert_eq!(in_use, Err(ApiError::NAME_IN_USE));
-        assert_eq!(create(&mut definitions, "ORDERS", &["orders.>"]), Ok(true));
-        let overlapping = create(&mut definitions, "OTHERS", &["orders.new"]);
-        assert_eq!(overlapping, Err(ApiError::SUBJECTS_OVERLAP));
-        for (stream, group) in [("EVENTS", "billing"), ("ORDERS", "ORDERS-billing")] {
-            let stream = definitions.stream(stream).unwrap();
-            assert_eq!(stream.group("billing").unwrap().as_str(), group);
-        }
-        assert!(definitions.delete_stream("ALERTS", NOW).is_err());
-        definitions.delete_stream("ORDERS", NOW).unwrap();
-        assert_eq!(definitions.stream("ORDERS"), Err(ApiError::STREAM_NOT_FOUND));
-    }
-
-    #[test]
-    fn a_stream_stays_on_disk_once_a_client_wants_that() {
-        let mut definitions = definitions("a");
-        let streams: [(&str, &[Instance]); 3] = [
-            ("memory", &[]),
-            ("file", &[Instance::Events]),
-            ("memory", &[Instance::Events]),
-        ];
-        for (index, (storage, on_disk)) in streams.into_iter().enumerate() {
-            let request = json!({"name": "ORDERS", "subjects": ["orders.>"], "storage": storage});
-            assert_eq!(set(&mut definitions, request, false), Ok(index == 0));
-            assert!(definitions.on_disk().iter().eq(on_disk), "{storage}");
-        }
-    }
-
-    #[test]
-    fn an_update_changes_every_field_but_not_the_instance() {
-        let mut definitions = definitions("a");
-        create(&mut definitions, "ORDERS", &["orders.>"]).unwrap();
-        let update = |definitions: &mut Definitions, request| set(definitions, request, true);
-        for request in [
-            json!({"name": "ORDERS", "subjects": ["orders.>"], "description": "all"}),
-            json!({"name": "ORDERS", "subjects": ["orders.>", "returns"], "description": "all"}),
-        ] {
-            assert_eq!(update(&mut definitions, request.clone()), Ok(false));
-            json!(definitions.stream("ORDERS").unwrap().config).assert_has(request);
-        }
-        let elsewhere = json!({"name": "ORDERS", "subjects": ["alerts.a"]});
-        assert_eq!(update(&mut definitions, elsewhere), Err(ApiError::NAME_IN_USE));
-        let unknown = json!({"name": "OTHERS"});
-        assert_eq!(update(&mut definitions, unknown), Err(ApiError::STREAM_NOT_FOUND));
-    }
-
-    #[test]
     fn nodes_that_exchange_their_records_agree() {
         let (mut a, mut b) = (definitions("a"), definitions("b"));
         create(&mut a, "ONE", &["one.>"]).unwrap();
@@ -392,12 +217,12 @@ mod tests {
         b.learn(from_a.clone());
         a.learn(b.register.records().cloned().collect());
         assert_eq!(a.register.digest(), b.register.digest());
-        assert_eq!(a.streams(), b.streams());
+        assert_eq!(a.views(), b.views());
         assert!(a.take_unsent().is_empty());
-        b.delete_stream("ONE", NOW).unwrap();
+        b.delete_view("ONE", NOW).unwrap();
         a.learn(b.take_unsent());
         b.learn(from_a);
-        assert!(a.stream("ONE").is_err() && b.stream("ONE").is_err());
+        assert!(a.view("ONE").is_err() && b.view("ONE").is_err());
     }
 
     /// Libraries create a temporary consumer for each subscription, so thousands may be deleted within a day.

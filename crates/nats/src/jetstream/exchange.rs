@@ -2,7 +2,6 @@
 //! While no client uses JetStream, nothing is published.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
 use std::time::Duration;
 
 use bellwether::messages::Source;
@@ -13,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::jetstream::definitions::{Consumer, Definitions};
+use crate::jetstream::view::keep_on_disk;
 use crate::server_context::ServerContext;
 
 /// Reads the definitions that earlier epochs of the node have stored.
@@ -78,28 +78,6 @@ impl SharedRecords for ServerContext {
     }
 }
 
-/// Keeps the instances on disk whose streams are to be there, also those that were created on other nodes.
-async fn keep_on_disk(server: &ServerContext) {
-    let mut changes = server.definitions.changes();
-    let mut impossible = BTreeSet::new();
-    loop {
-        let wanted = server.definitions().on_disk();
-        for instance in wanted {
-            if let Err(err) = server.node.keep_on_disk(instance).await
-                && impossible.insert(instance)
-            {
-                tracing::warn!(
-                    %instance, err = &err as &dyn Error,
-                    "messages in streams of NATS clients are lost with this node, although they are to be on disk"
-                );
-            }
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
 /// Deletes the consumers that are not durable once they have had no workers for their time. The node on which one was
 /// created does that, or any other once that is gone.
 async fn delete_unused(server: &ServerContext) {
@@ -160,7 +138,7 @@ mod tests {
 
     use super::*;
     use crate::jetstream::config::ConsumerConfig;
-    use crate::jetstream::view::config::StreamConfig;
+    use crate::jetstream::view::config::ViewConfig;
     use crate::listener::NatsSettings;
 
     async fn server(data_dir: &Path) -> ServerContext {
@@ -177,18 +155,18 @@ mod tests {
         let server = server(directory.path()).await;
         load(&server);
         let request = serde_json::from_str(r#"{"name": "ORDERS"}"#).unwrap();
-        let (config, instance) = StreamConfig::read(request).unwrap();
+        let (config, instance) = ViewConfig::read(request).unwrap();
         let created =
-            server.change_definitions(|definitions| definitions.set_stream(config, instance, false, Timestamp::now()));
+            server.change_definitions(|definitions| definitions.set_view(config, instance, false, Timestamp::now()));
         assert_eq!(created, Ok(true));
         let stop = CancellationToken::new();
         stop.cancel();
         run(&server, &stop).await;
         server.node.shutdown().await;
         let again = self::server(directory.path()).await;
-        assert!(again.definitions().stream("ORDERS").is_err());
+        assert!(again.definitions().view("ORDERS").is_err());
         load(&again);
-        let stream = |server: &ServerContext| server.definitions().stream("ORDERS");
+        let stream = |server: &ServerContext| server.definitions().view("ORDERS");
         assert_eq!(stream(&again), stream(&server));
     }
 

@@ -17,10 +17,12 @@ pub(crate) mod requests;
 
 use std::collections::HashMap;
 use std::error::Error;
+use std::sync::Arc;
 
 use bellwether::streams::{
     AppendError, DefinitionError, Limit, MAX_STREAMS, PurgeError, SetStreamError, StreamError, StreamInfo, StreamName,
 };
+use bellwether::{Instance, Timestamp};
 use bellwether_delivery::Refusal;
 use bellwether_lock::Mutex;
 use bellwether_text::with_causes;
@@ -30,28 +32,31 @@ use super::error::ApiError;
 use super::stream::Stream;
 use crate::server_context::ServerContext;
 
-/// The streams that requests have named, each with what it was made from. To read the configuration of a stream costs more
-/// than to get a value. When full, all are made again.
+/// A stream with a home. [`HomeConfig`] has the rest of its configuration.
+#[derive(Debug)]
+pub(crate) struct HomeStream {
+    pub(crate) name: StreamName,
+    pub(crate) instance: Instance,
+    pub(crate) subjects: Vec<String>,
+    pub(crate) created: Timestamp,
+}
+
+/// The streams that requests have named, each with the definition that it was made from: parsing the configuration costs
+/// more than getting a value. Cleared when full.
 #[derive(Debug, Default)]
-pub(crate) struct Described(Mutex<HashMap<StreamName, (StreamInfo, Stream)>>);
+pub(crate) struct HomeCache(Mutex<HashMap<StreamName, (StreamInfo, Arc<HomeStream>)>>);
 
 impl ServerContext {
-    /// The stream with a name: one that clients of an earlier version have created, an instance, or one with a home.
-    pub(crate) fn stream(&self, name: &str) -> Result<Stream, ApiError> {
-        let known = self.definitions().stream(name);
-        known.or_else(|err| self.stream_with_home(name).ok_or(err))
-    }
-
-    fn stream_with_home(&self, name: &str) -> Option<Stream> {
+    pub(super) fn home_stream(&self, name: &str) -> Option<Arc<HomeStream>> {
         let info = self.node.streams().get(&StreamName::new(name).ok()?)?;
-        let mut known = self.described.0.lock();
+        let mut known = self.home_cache.0.lock();
         if let Some((_, stream)) = known.get(&info.name).filter(|(before, _)| *before == info) {
             return Some(stream.clone());
         }
         if known.len() >= MAX_STREAMS {
             known.clear();
         }
-        let stream = Stream::with_home(&info);
+        let stream = Arc::new(HomeStream::of(&info));
         known.insert(info.name.clone(), (info, stream.clone()));
         Some(stream)
     }
@@ -66,29 +71,22 @@ impl ServerContext {
     pub(crate) fn is_alone(&self) -> bool {
         self.node.members().len() <= 1
     }
+}
 
-    /// All streams by name, the instances last: a client that looks for the stream of a subject takes the first one.
-    pub(crate) fn streams(&self) -> Vec<Stream> {
-        let mut streams = self.definitions().streams();
-        let others = self.node.streams().list();
-        let others = others
-            .iter()
-            .filter(|info| streams.iter().all(|known| known.name() != info.name.as_str()));
-        let others: Vec<Stream> = others.map(Stream::with_home).collect();
-        streams.extend(others);
-        streams.sort_by(|one, other| (one.created.is_none(), one.name()).cmp(&(other.created.is_none(), other.name())));
-        streams
+impl HomeStream {
+    fn of(info: &StreamInfo) -> Self {
+        Self {
+            name: info.name.clone(),
+            instance: info.settings.instance,
+            subjects: HomeConfig::of(info).subjects(),
+            created: info.created_at,
+        }
     }
 }
 
 impl Stream {
     pub(crate) fn with_home(info: &StreamInfo) -> Self {
-        Self {
-            config: HomeConfig::of(info).summary(),
-            instance: info.settings.instance,
-            created: Some(info.created_at),
-            home: Some(info.name.clone()),
-        }
+        Self::Home(Arc::new(HomeStream::of(info)))
     }
 }
 

@@ -9,7 +9,7 @@ use bellwether_delivery::{ClientWorker, MAX_CAPACITY, Reason};
 use tokio::time::sleep;
 
 use crate::jetstream::home::reader::HomeReader;
-use crate::jetstream::view::reader::Reader;
+use crate::jetstream::view::reader::ViewReader;
 use crate::jetstream::view::sequence::is_before;
 
 /// How long a message may take from the group to a client that does not want to wait.
@@ -26,8 +26,7 @@ pub(crate) enum Source {
         /// Number of the first message for the consumer, if it begins with one. Its group begins with the time of that.
         first: Option<u64>,
     },
-    Reader(Box<Reader>),
-    /// Reads a stream with a home.
+    View(Box<ViewReader>),
     Home(Box<HomeReader>),
 }
 
@@ -93,7 +92,7 @@ impl Source {
                     }
                 }
             },
-            Self::Reader(reader) => ready!(reader.poll_next(context)).map(|(envelope, has_more)| Found {
+            Self::View(reader) => ready!(reader.poll_next(context)).map(|(envelope, has_more)| Found {
                 envelope,
                 topic: None,
                 delivery: 1,
@@ -117,7 +116,7 @@ impl Source {
     pub(super) fn group(&self) -> Option<&GroupName> {
         match self {
             Self::Group { worker, .. } => Some(worker.group()),
-            Self::Reader(_) | Self::Home(_) => None,
+            Self::View(_) | Self::Home(_) => None,
         }
     }
 
@@ -128,7 +127,7 @@ impl Source {
     pub(super) fn is_at_end(&self) -> bool {
         match self {
             Self::Group { .. } => false,
-            Self::Reader(reader) => reader.is_at_end(),
+            Self::View(reader) => reader.is_at_end(),
             Self::Home(reader) => reader.is_at_end(),
         }
     }
@@ -137,7 +136,7 @@ impl Source {
     pub(super) fn put_back(&mut self, envelope: Envelope, pending: u64) {
         match self {
             Self::Group { .. } => {}
-            Self::Reader(reader) => reader.put_back(envelope),
+            Self::View(reader) => reader.put_back(envelope),
             Self::Home(reader) => reader.put_back(envelope, pending),
         }
     }

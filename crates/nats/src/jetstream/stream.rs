@@ -1,86 +1,91 @@
-//! A stream: one with a home, an instance, or the messages on some subjects of an instance.
+//! A stream as requests name it, with or without a home, and what both kinds have in common.
 
-use bellwether::streams::StreamName;
+use std::sync::Arc;
+
+use bellwether::streams::{StreamName, is_of_stream};
 use bellwether::work::{GroupName, MAX_GROUP_NAME_BYTES};
-use bellwether::{Instance, Pattern, Timestamp};
+use bellwether::{Envelope, Instance, Pattern, Timestamp};
 use bellwether_delivery::check_has_own_settings;
 use bellwether_message::Digest;
-use serde::{Deserialize, Serialize};
 
 use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
-use crate::jetstream::view::config::{StreamConfig, stream_name};
+use crate::jetstream::home::HomeStream;
+use crate::jetstream::view::View;
+use crate::jetstream::view::sequence::sequence;
+use crate::server_context::ServerContext;
 use crate::subject_pattern::is_subset;
 
 /// A stream, as requests refer to it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stream {
-    pub(crate) config: StreamConfig,
-    pub(crate) instance: Instance,
-    /// When a client has created it. `None`: it is an instance, and has always been there.
-    pub(crate) created: Option<Timestamp>,
-    /// Its name, if it has a [home](super::home). Others are views of an instance.
-    #[serde(skip)]
-    pub(crate) home: Option<StreamName>,
+#[derive(Debug, Clone)]
+pub(crate) enum Stream {
+    Home(Arc<HomeStream>),
+    View(Arc<View>),
 }
 
 impl Stream {
-    /// The stream that an instance is by itself.
-    pub(crate) fn of_instance(instance: Instance) -> Self {
-        Self {
-            config: StreamConfig::of_instance(instance),
-            instance,
-            created: None,
-            home: None,
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Home(home) => home.name.as_str(),
+            Self::View(view) => view.name(),
         }
     }
 
-    pub(crate) fn name(&self) -> &str {
-        &self.config.name
+    pub(crate) fn instance(&self) -> Instance {
+        match self {
+            Self::Home(home) => home.instance,
+            Self::View(view) => view.instance,
+        }
     }
 
-    /// Whether it is a whole instance.
-    pub(crate) fn is_instance(&self) -> bool {
-        self.config.name == stream_name(self.instance)
+    pub(crate) fn subjects(&self) -> &[String] {
+        match self {
+            Self::Home(home) => &home.subjects,
+            Self::View(view) => &view.config.subjects,
+        }
+    }
+
+    /// When it was created. `None` for an instance that no client has created as a stream.
+    pub(crate) fn created(&self) -> Option<Timestamp> {
+        match self {
+            Self::Home(home) => Some(home.created),
+            Self::View(view) => view.created,
+        }
+    }
+
+    /// Its name in [`Streams`](bellwether::streams::Streams) and in the settings of work groups. A view has none.
+    pub(crate) fn home_name(&self) -> Option<&StreamName> {
+        match self {
+            Self::Home(home) => Some(&home.name),
+            Self::View(_) => None,
+        }
+    }
+
+    /// Whether work groups that were created over other protocols count as its consumers.
+    pub(crate) fn has_foreign_groups(&self) -> bool {
+        match self {
+            Self::Home(_) => true,
+            Self::View(view) => view.is_instance(),
+        }
     }
 
     pub(crate) fn matches(&self, subject: &[u8]) -> bool {
-        let mut patterns = self.config.subjects.iter();
-        patterns.any(|pattern| is_subset(subject, pattern.as_bytes()))
+        matches_any(self.subjects(), subject)
     }
 
     pub(crate) fn patterns(&self) -> Vec<Pattern> {
-        patterns_of(&self.config.subjects)
-    }
-
-    /// The time of its first message. A stream that is an instance has everything that the instance keeps.
-    pub(crate) fn begin(&self) -> Option<Timestamp> {
-        self.created.filter(|_| !self.is_instance() && self.home.is_none())
-    }
-
-    /// Whether the stream can have a message of this time.
-    pub(crate) fn reaches_back_to(&self, time: Timestamp) -> bool {
-        self.begin().is_none_or(|begin| time >= begin)
+        patterns_of(self.subjects())
     }
 
     /// Name of the work group behind a consumer of this stream. The groups of an instance have the same names for all
     /// protocols. The group of a webhook cannot be a consumer, because a client that works on it or changes it would
     /// change the deliveries to the webhook.
     pub(crate) fn group(&self, consumer: &str) -> Result<GroupName, ApiError> {
-        let mut name = match self.is_instance() && self.home.is_none() {
-            true => consumer.to_owned(),
-            false => group_name(self.name(), consumer),
+        let name = match self {
+            Self::Home(home) => shortened(group_name(home.name.as_str(), consumer)),
+            Self::View(view) if view.is_instance() => consumer.to_owned(),
+            Self::View(view) => group_name(view.name(), consumer),
         };
-        if self.home.is_some() && name.len() > MAX_GROUP_NAME_BYTES {
-            // Clients choose long names for consumers that nobody looks at.
-            let mut digest = Digest::default();
-            digest.text(&name);
-            name = format!(
-                "{}-{:016x}",
-                name.get(..MAX_GROUP_NAME_BYTES - 17).unwrap_or_default(),
-                digest.value()
-            );
-        }
         let refused = |why: &str| ApiError::consumer_config(format!("work group `{}`: {why}", name.escape_debug()));
         let group = GroupName::new(&name).map_err(|err| refused(&err.to_string()))?;
         match check_has_own_settings(&group) {
@@ -88,6 +93,52 @@ impl Stream {
             Err(_) => Err(refused("this name is for webhooks")),
         }
     }
+}
+
+impl ServerContext {
+    /// The stream with a name. While a view is being adopted, both kinds have its name, and the view is returned.
+    pub(crate) fn stream(&self, name: &str) -> Result<Stream, ApiError> {
+        let view = self.definitions().view(name);
+        view.map(Stream::View)
+            .or_else(|err| self.home_stream(name).map(Stream::Home).ok_or(err))
+    }
+
+    /// All streams by name, the instances last: a client that looks for the stream of a subject takes the first match.
+    pub(crate) fn streams(&self) -> Vec<Stream> {
+        let views = self.definitions().views();
+        let mut homes = self.node.streams().list();
+        homes.retain(|info| views.iter().all(|view| view.name() != info.name.as_str()));
+        let views = views.into_iter().map(Stream::View);
+        let mut streams: Vec<Stream> = views.chain(homes.iter().map(Stream::with_home)).collect();
+        streams.sort_by(|one, other| {
+            (one.created().is_none(), one.name()).cmp(&(other.created().is_none(), other.name()))
+        });
+        streams
+    }
+}
+
+/// The number of a message in its stream. A stream with a home has numbered its messages itself.
+pub(crate) fn sequence_of(envelope: &Envelope) -> u64 {
+    match is_of_stream(envelope) {
+        true => envelope.seq(),
+        false => sequence(envelope.timestamp(), envelope.seq()),
+    }
+}
+
+/// Whether a subject is among the subjects of a stream.
+pub(super) fn matches_any(subjects: &[String], subject: &[u8]) -> bool {
+    subjects.iter().any(|pattern| is_subset(subject, pattern.as_bytes()))
+}
+
+/// Replaces the end of a name that is too long for a work group by a hash. Libraries generate long names for consumers.
+fn shortened(name: String) -> String {
+    if name.len() <= MAX_GROUP_NAME_BYTES {
+        return name;
+    }
+    let mut digest = Digest::default();
+    digest.text(&name);
+    let kept = name.get(..MAX_GROUP_NAME_BYTES - 17).unwrap_or_default();
+    format!("{kept}-{:016x}", digest.value())
 }
 
 /// Name of the work group of a consumer in a stream that is not an instance: `STREAM-CONSUMER`. The first odd number of
@@ -111,9 +162,9 @@ mod tests {
     #[test]
     fn no_two_consumers_have_the_same_work_group() {
         let group = |stream: &str, consumer: &str| {
-            let mut created = Stream::of_instance(Instance::Events);
+            let mut created = View::of_instance(Instance::Events);
             created.config.name = stream.to_owned();
-            created.group(consumer).unwrap().to_string()
+            Stream::View(created.into()).group(consumer).unwrap().to_string()
         };
         assert_eq!(group("A-B", "C"), "A--B-C");
         assert_eq!(group("A", "B-C"), "A-B-C");

@@ -170,14 +170,14 @@ impl Client {
             return Ok(None);
         };
         found.consumer.check_access(session)?;
-        let name = found.consumer.stream.home.as_ref();
+        let name = found.consumer.stream.home_name();
         let info = name.and_then(|name| streams.get(name));
         Ok(Some(Answered {
             stream: ack.stream.to_owned(),
             consumer: ack.consumer.to_owned(),
             policy: self.rights.version,
             streams_changed,
-            instance: found.consumer.stream.instance,
+            instance: found.consumer.stream.instance(),
             of_stream: name.and_then(|name| streams.message_id(name, 0)),
             is_home: info.is_some_and(|info| info.home == *self.server.node.id()),
             ack_policy: found.consumer.config.ack_policy,

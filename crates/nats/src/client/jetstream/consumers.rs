@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bellwether::Timestamp;
 use bellwether::work::GroupBegin;
-use bellwether_delivery::{Beginning, ClientWorker};
+use bellwether_delivery::ClientWorker;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -13,7 +12,7 @@ use super::super::Client;
 use super::{ClientJetStream, Task};
 use crate::fault::Fault;
 use crate::jetstream::api::{GroupConsumer, StreamConsumer};
-use crate::jetstream::config::{ConsumerConfig, DeliverPolicy};
+use crate::jetstream::config::ConsumerConfig;
 use crate::jetstream::consumer::{ConsumerTask, Demand};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Command, MAX_COMMANDS, Target};
@@ -22,7 +21,7 @@ use crate::jetstream::pull::{PullRequest, PullRequests, Status};
 use crate::jetstream::push::PushFlow;
 use crate::jetstream::source::Source;
 use crate::jetstream::stream::Stream;
-use crate::jetstream::view::reader::{Reader, Start};
+use crate::jetstream::view::reader::ViewReader;
 use crate::jetstream::view::sequence::time_of;
 use crate::subject_pattern::SubjectPattern;
 
@@ -67,7 +66,7 @@ impl ClientJetStream {
             consumer, subscription, ..
         } = self.consumers.swap_remove(index);
         self.remove_reader(consumer.stream.name(), &consumer.name);
-        subscription.is_some() && consumer.stream.home.is_none()
+        subscription.is_some() && matches!(consumer.stream, Stream::View(_))
     }
 
     /// Forgets consumers that are deleted. Their tasks end the requests that wait, and then themselves.
@@ -106,13 +105,14 @@ impl Client {
         consumer.check_access(&session)?;
         let consumer = Arc::new(consumer);
         let server = self.server.clone();
-        let reader = match consumer.stream.home.clone() {
-            Some(home) => Source::Home(Box::new(HomeReader::new(server, session, home, consumer.clone()))),
-            None => {
-                let selected = [(consumer.stream.instance, consumer.patterns.clone())].into();
-                let start = start(&consumer.config, &consumer.stream);
-                Source::Reader(Box::new(Reader::new(server, session, selected, start)))
-            }
+        let reader = match &consumer.stream {
+            Stream::Home(home) => Source::Home(Box::new(HomeReader::new(
+                server,
+                session,
+                home.name.clone(),
+                consumer.clone(),
+            ))),
+            Stream::View(view) => Source::View(Box::new(ViewReader::new(server, session, view, &consumer))),
         };
         let (stream, name) = (consumer.stream.name(), &*consumer.name);
         let jetstream = self.jetstream();
@@ -143,9 +143,11 @@ impl Client {
             .get_or_insert_with(|| server.node.streams().changes());
         if changes.has_changed().unwrap_or(false) {
             changes.mark_unchanged();
-            jetstream.delete(|StreamConsumer { stream, .. }| {
-                let is_gone = |name| server.node.streams().get(name).map(|info| info.created_at) != stream.created;
-                stream.home.as_ref().is_some_and(is_gone)
+            jetstream.delete(|consumer| match &consumer.stream {
+                Stream::Home(home) => {
+                    server.node.streams().get(&home.name).map(|info| info.created_at) != Some(home.created)
+                }
+                Stream::View(_) => false,
             });
         }
     }
@@ -375,20 +377,5 @@ impl Client {
         for (subscription, err) in denied {
             self.refuse_push(subscription, &err);
         }
-    }
-}
-
-/// Where a consumer that only reads begins.
-fn start(config: &ConsumerConfig, stream: &Stream) -> Start {
-    let begin = match config.begin(stream.begin(), None) {
-        // Not `live`: it may begin to read only when the client asks for something.
-        GroupBegin::Now => GroupBegin::Time(Timestamp::now()),
-        begin => begin,
-    };
-    let beginning = begin.to_string().parse::<Beginning>().unwrap_or_default();
-    match (config.deliver_policy, config.opt_start_seq) {
-        (DeliverPolicy::ByStartSequence, Some(sequence)) => Start::Sequence(sequence, beginning),
-        (DeliverPolicy::Last, _) => Start::Last(stream.begin()),
-        _ => Start::At(beginning),
     }
 }

@@ -8,63 +8,47 @@ use bellwether::{MessageId, Timestamp};
 use tokio::time::timeout;
 
 use super::super::{Client, Hold, Outcome};
-use crate::headers::{self, Line};
-use crate::jetstream::api::{check_last, publish_answer, publish_error};
+use crate::jetstream::api::publish_error;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::publishing::Target;
-use crate::jetstream::stream::Stream;
+use crate::jetstream::view::View;
 use crate::jetstream::view::config::StreamStorage;
+use crate::jetstream::view::publishing::{check_last, publish_answer};
 use crate::operation::Publish;
 use crate::subject::{place_of, without_prefix};
 
 /// Longest wait until a stream with a home has what a client has published.
 const CAPTURED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Beginnings of the headers by which a publisher asks for more than storing its message. Such messages are refused,
-/// except for headers that [`expected_last`] can check.
-const EXPECTATIONS: [&str; 5] = [
-    "Nats-Expected-",
-    "Nats-Rollup",
-    "Nats-Schedule",
-    "Nats-Incr",
-    "Nats-Batch-",
-];
-
 impl Client {
-    /// The stream that has a message, if its publisher wants an answer or may expect something.
-    pub(in crate::client) fn answering_stream(&self, message: &Publish<'_>) -> Option<Arc<Stream>> {
+    /// The view that has a message, if its publisher wants an answer or may expect something.
+    pub(in crate::client) fn answering_view(&self, message: &Publish<'_>) -> Option<Arc<View>> {
         message.reply.or(message.headers)?;
         let definitions = self.server.definitions();
-        definitions.answers(without_prefix(message.subject)).cloned()
+        definitions.answering_view(without_prefix(message.subject)).cloned()
     }
 
     /// Finds out whether the last message on the topic of the prepared draft has the number that a publisher expects.
-    pub(in crate::client) fn check_last(&self, stream: &Arc<Stream>, expected: u64) -> Hold {
-        let (server, stream, topic) = (self.server.clone(), stream.clone(), self.drafts.topic().clone());
+    pub(in crate::client) fn check_last(&self, view: &Arc<View>, expected: u64) -> Hold {
+        let (server, view, topic) = (self.server.clone(), view.clone(), self.drafts.topic().clone());
         Hold::Last(Box::pin(
-            async move { check_last(&server, &stream, topic, expected).await },
+            async move { check_last(&server, &view, topic, expected).await },
         ))
     }
 
     /// Answers a publisher once its message is stored.
-    pub(in crate::client) fn answer_publisher(
-        &mut self,
-        stream: &Stream,
-        reply: &[u8],
-        id: MessageId,
-        is_duplicate: bool,
-    ) {
+    pub(in crate::client) fn answer_publisher(&mut self, view: &View, reply: &[u8], id: MessageId, is_duplicate: bool) {
         let to = String::from_utf8_lossy(reply);
-        let (node, name) = (self.server.node.clone(), stream.name().to_owned());
+        let (node, name) = (self.server.node.clone(), view.name().to_owned());
         let time = node.published_at(&id).unwrap_or_else(Timestamp::now);
-        let must_store = stream.config.storage == StreamStorage::File;
+        let must_store = view.config.storage == StreamStorage::File;
         if !must_store && !node.is_on_disk(id.instance) {
             return self.respond(&to, "", &publish_answer(&name, &id, time, is_duplicate));
         }
         self.jetstream().call(&to, async move {
             let storing = async {
                 if must_store {
-                    // The stream may have been created on another node just now.
+                    // The view may have been created on another node just now.
                     node.keep_on_disk(id.instance).await.map_err(|err| err.to_string())?;
                 }
                 node.stored(&id).await.map_err(|err| err.to_string())
@@ -81,11 +65,11 @@ impl Client {
     pub(in crate::client) fn refuse_publisher(
         &mut self,
         message: &Publish<'_>,
-        stream: Option<&Arc<Stream>>,
+        view: Option<&Arc<View>>,
         why: &ApiError,
     ) -> Outcome {
-        if let (Some(stream), Some(reply)) = (stream, message.reply) {
-            self.refuse(stream.name(), reply, why);
+        if let (Some(view), Some(reply)) = (view, message.reply) {
+            self.refuse(view.name(), reply, why);
         }
         self.acknowledge()
     }
@@ -127,68 +111,4 @@ impl Client {
 /// Whether a message is only for a stream in a certain state.
 pub(in crate::client) fn has_condition(message: &Publish<'_>) -> bool {
     message.headers_contain(b"\nNats-Expected-")
-}
-
-/// The number that the last message on the subject must have, if the publisher expects one.
-///
-/// # Errors
-/// An expectation is not met, or no single node can check it.
-pub(in crate::client) fn expected_last(message: &Publish<'_>, stream: &Stream) -> Result<Option<u64>, ApiError> {
-    let lines = message
-        .headers
-        .and_then(|block| headers::parse(block).ok())
-        .unwrap_or_default();
-    let mut last = None;
-    for line in lines {
-        let Line::Header(name, value) = line else { continue };
-        if line.is_named("Nats-Expected-Stream") {
-            if value.trim() != stream.name() {
-                return Err(ApiError::WRONG_STREAM);
-            }
-        } else if line.is_named("Nats-Expected-Last-Subject-Sequence") {
-            let number = value.trim().parse();
-            last = Some(number.map_err(|_| ApiError::bad_request(format!("{name} must be a number")))?);
-        } else if EXPECTATIONS.iter().any(|expectation| line.begins_with(expectation)) {
-            return Err(ApiError::bad_request(format!(
-                "{name} is not supported: no single node knows all messages of a stream"
-            )));
-        }
-    }
-    Ok(last)
-}
-
-#[cfg(test)]
-mod tests {
-    use bellwether::Instance;
-
-    use super::*;
-    use crate::jetstream::view::config::StreamConfig;
-
-    #[test]
-    fn expectations_that_no_node_can_check_are_refused() {
-        let stream = Stream {
-            config: StreamConfig::of_instance(Instance::Events),
-            instance: Instance::Events,
-            created: None,
-            home: None,
-        };
-        let check = |header: &str| {
-            let block = format!("NATS/1.0\r\n{header}\r\n\r\n");
-            let message = Publish {
-                subject: b"events.a",
-                reply: Some(b"r"),
-                headers: Some(block.as_bytes()),
-                payload: b"",
-            };
-            expected_last(&message, &stream)
-        };
-        assert_eq!(check("nats-expected-stream: EVENTS"), Ok(None));
-        assert_eq!(check("Nats-Expected-Stream: OTHERS"), Err(ApiError::WRONG_STREAM));
-        assert_eq!(check("Nats-Expected-Last-Subject-Sequence: 7"), Ok(Some(7)));
-        assert!(check("Nats-Expected-Last-Subject-Sequence: x").is_err());
-        assert!(check("Nats-Expected-Last-Sequence: 7").is_err());
-        assert!(check("Nats-Expected-Last-Subject-Sequence-Subject: a").is_err());
-        assert_eq!(check("Nats-Msg-Id: a"), Ok(None));
-        assert_eq!(check("X: a"), Ok(None));
-    }
 }

@@ -1,9 +1,9 @@
 //! Requests about consumers.
 
-use bellwether::Timestamp;
 use bellwether::audit::Change;
 use bellwether::streams::{StreamName, WhenDone};
 use bellwether::work::{GroupBegin, GroupFigures, GroupName, GroupSettings};
+use bellwether::{Pattern, Timestamp};
 use bellwether_delivery::may_receive_all;
 use serde_json::{Value, json};
 use tokio::time::timeout_at;
@@ -13,9 +13,9 @@ use super::{Call, PAGE, offset, page, read, text};
 use crate::jetstream::config::{AckPolicy, ConsumerConfig, DeliverPolicy};
 use crate::jetstream::definitions::Consumer;
 use crate::jetstream::error::ApiError;
+use crate::jetstream::home::HomeStream;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::sequence::sequence;
-use crate::jetstream::view::survey::{Selection, newest};
 use crate::server_context::WORK_GROUP;
 use crate::subject_pattern::overlap;
 
@@ -34,7 +34,8 @@ impl Call {
         consumers
     }
 
-    fn all_consumers(&self, stream: &Stream) -> Vec<GroupConsumer> {
+    pub(in crate::jetstream) fn all_consumers(&self, stream: &Stream) -> Vec<GroupConsumer> {
+        let is_instance = matches!(stream, Stream::View(view) if view.is_instance());
         let mut names: Vec<String> = Vec::new();
         let mut created: Vec<GroupName> = Vec::new();
         let known: Vec<(String, String)> = {
@@ -48,13 +49,14 @@ impl Call {
             if of == stream.name() {
                 created.extend(stream.group(&name));
                 names.push(name);
-            } else if stream.is_instance() {
+            } else if is_instance {
                 created.extend(self.server.stream(&of).and_then(|stream| stream.group(&name)));
             }
         }
-        if stream.is_instance() || stream.home.is_some() {
+        if stream.has_foreign_groups() {
             let groups = self.server.node.groups().into_iter();
-            let foreign = groups.filter(|(group, settings)| settings.stream == stream.home && !created.contains(group));
+            let foreign = groups
+                .filter(|(group, settings)| settings.stream.as_ref() == stream.home_name() && !created.contains(group));
             names.extend(foreign.map(|(group, _)| group.to_string()));
         }
         names.sort();
@@ -62,6 +64,21 @@ impl Call {
             .iter()
             .filter_map(|name| GroupConsumer::find(&self.server, stream.name(), name).ok());
         found.collect()
+    }
+
+    /// The names of the consumers that NATS clients have created in a stream.
+    pub(in crate::jetstream) fn created_consumers(&self, stream: &Stream) -> Vec<String> {
+        let definitions = self.server.definitions();
+        let of_stream = definitions
+            .consumers()
+            .filter(|consumer| consumer.stream == stream.name());
+        of_stream.map(|consumer| consumer.name.clone()).collect()
+    }
+
+    pub(in crate::jetstream) fn delete_consumers(&self, stream: &Stream, names: &[String]) {
+        for name in names {
+            self.server.delete_consumer(stream, name, self.session.caller().name());
+        }
     }
 
     pub(super) fn consumer_names(&self) -> Result<Value, ApiError> {
@@ -92,41 +109,26 @@ impl Call {
             patterns,
             ..
         } = consumer;
-        let (node, instance) = (&self.server.node, stream.instance);
-        may_receive_all(self.session.caller(), instance, &patterns)?;
+        let node = &self.server.node;
+        may_receive_all(self.session.caller(), stream.instance(), &patterns)?;
         let group = stream.group(&name)?;
         let known = node.group(&group);
-        let mut last = None;
-        if stream.home.is_none() && config.deliver_policy == DeliverPolicy::Last && known.is_none() {
-            let patterns = patterns.clone();
-            let selection = Selection {
-                patterns,
-                ..self.selection(&stream)
-            };
-            last = newest(node, selection).await?.map(|newest| newest.timestamp());
-        }
-        let mut settings = config.settings(instance, patterns, config.begin(stream.begin(), last));
-        if let Some(home) = &stream.home {
-            settings.stream = Some(home.clone());
-            self.check_queue(home, &config, &group)?;
-            let most = usize::try_from(self.server.home_config(home)?.number("max_consumers")).unwrap_or_default();
-            if known.is_none() && most > 0 && self.all_consumers(&stream).len() >= most {
-                return Err(ApiError::TOO_MANY_CONSUMERS);
-            }
-            if config.filters().is_empty() {
-                settings.patterns.clear();
-            }
-            // It begins where it was created.
-            let start = match &known {
-                Some(known) => (known.after, known.newest_through),
-                None => {
-                    let start = self.server.start_of(home, &config, &settings.patterns).await?;
-                    (Some(start.after), start.newest_through)
+        let settings = match &stream {
+            Stream::Home(home) => {
+                self.check_queue(&home.name, &config, &group)?;
+                let most =
+                    usize::try_from(self.server.home_config(&home.name)?.number("max_consumers")).unwrap_or_default();
+                if known.is_none() && most > 0 && self.all_consumers(&stream).len() >= most {
+                    return Err(ApiError::TOO_MANY_CONSUMERS);
                 }
-            };
-            (settings.after, settings.newest_through) = start;
-            settings.begin = GroupBegin::Earliest;
-        }
+                self.home_group_settings(home, &config, patterns, known.as_ref())
+                    .await?
+            }
+            Stream::View(view) => {
+                self.view_group_settings(view, &config, patterns, known.is_none())
+                    .await?
+            }
+        };
         let earlier = self.server.definitions().consumer(stream.name(), &name).cloned();
         match (&known, &earlier) {
             (None, _) if action == Action::Update => return Err(ApiError::CONSUMER_MISSING),
@@ -175,7 +177,30 @@ impl Call {
             .await
     }
 
-    fn audit_consumer(&self, stream: &Stream, name: &str, before: &Value) {
+    /// The settings of a consumer's work group in a stream with a home. A `known` group keeps its beginning.
+    async fn home_group_settings(
+        &self,
+        home: &HomeStream,
+        config: &ConsumerConfig,
+        patterns: Vec<Pattern>,
+        known: Option<&GroupSettings>,
+    ) -> Result<GroupSettings, ApiError> {
+        let mut settings = config.settings(home.instance, patterns, GroupBegin::Earliest);
+        settings.stream = Some(home.name.clone());
+        if config.filters().is_empty() {
+            settings.patterns.clear();
+        }
+        (settings.after, settings.newest_through) = match known {
+            Some(known) => (known.after, known.newest_through),
+            None => {
+                let start = self.server.start_of(&home.name, config, &settings.patterns).await?;
+                (Some(start.after), start.newest_through)
+            }
+        };
+        Ok(settings)
+    }
+
+    pub(in crate::jetstream) fn audit_consumer(&self, stream: &Stream, name: &str, before: &Value) {
         if let Some(change) = self.server.change_of_consumer(stream, name, before) {
             self.audit(change);
         }
@@ -204,25 +229,6 @@ impl Call {
         match others.iter().any(|other| other.group != *group && overlaps(other)) {
             true => Err(ApiError::QUEUE_OVERLAP),
             false => Ok(()),
-        }
-    }
-
-    /// Updates the consumers that select a whole stream to its present subjects.
-    pub(super) fn update_patterns(&self, stream: &Stream) {
-        // Also consumers that the client may not see: they would miss the messages on new subjects.
-        for found in self.all_consumers(stream) {
-            if found.is_foreign || !found.consumer.config.filters().is_empty() {
-                continue;
-            }
-            let Some(mut settings) = self.server.node.group(&found.group) else {
-                continue;
-            };
-            let before = self.server.consumer_settings(stream, &found.consumer.name);
-            settings.patterns = stream.patterns();
-            if let Err(err) = self.server.node.set_group(&found.group, settings) {
-                tracing::warn!(%err, group = %found.group, "a consumer of a NATS client does not get the new subjects of its stream");
-            }
-            self.audit_consumer(stream, &found.consumer.name, &before);
         }
     }
 
@@ -274,7 +280,7 @@ impl Call {
         let (found, request) = (self.group_consumer()?, read(&self.payload)?);
         let (StreamConsumer { stream, config, .. }, node) = (&found.consumer, &self.server.node);
         let refused = |why: &str| ApiError::because(400, 10204, format!("invalid reset: {why}"));
-        let home = stream.home.as_ref().filter(|_| !found.is_foreign);
+        let home = stream.home_name().filter(|_| !found.is_foreign);
         let home = home.ok_or_else(|| {
             refused("this needs a stream with a home, and a consumer of a NATS client: use `bellwether groups`")
         })?;

@@ -37,7 +37,7 @@ pub(crate) fn may_purge(
 ) -> Result<(), ApiError> {
     may_request(caller, subject)?;
     may_change_others(server, caller, stream)?;
-    may_store(caller, stream.instance, &stream.patterns())
+    may_store(caller, stream.instance(), &stream.patterns())
 }
 
 /// Fails if a client of another protocol has created the stream, and this client may not administer.
@@ -60,7 +60,7 @@ fn may_store(caller: &Caller, instance: Instance, patterns: &[Pattern]) -> Resul
 }
 
 fn home_of(server: &ServerContext, stream: &Stream) -> Option<StreamInfo> {
-    server.node.streams().get(stream.home.as_ref()?)
+    server.node.streams().get(stream.home_name()?)
 }
 
 impl Call {

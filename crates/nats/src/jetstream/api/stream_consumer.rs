@@ -4,28 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bellwether::streams::ReadStream;
-use bellwether::work::{GroupBegin, GroupFigures, GroupName};
-use bellwether::{Envelope, Pattern, ReplayFrom, Timestamp};
+use bellwether::work::{GroupFigures, GroupName};
+use bellwether::{Pattern, Timestamp};
 use bellwether_access::Session;
 use bellwether_delivery::may_receive_all;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::sync::OnceCell;
-use tokio::time::Instant;
 
-use super::{read, started, subject_in, text};
+use super::{read, started, text};
 use crate::jetstream::config::{ConsumerConfig, patterns_of};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::reading::HomeStart;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
-use crate::jetstream::view::sequence::is_before;
-use crate::jetstream::view::survey::{READ_WITHIN, Selection, count};
 use crate::server_context::ServerContext;
-
-/// Maximum number of messages that are counted to describe a consumer that only reads. Clients create one for each
-/// batch.
-const MAX_COUNTED_PENDING: u64 = 1_000;
 
 /// A consumer with its stream.
 #[derive(Debug, Clone)]
@@ -78,7 +71,11 @@ impl StreamConsumer {
 
     /// Fails unless the client may receive everything that the consumer selects.
     pub(crate) fn check_access(&self, session: &Session) -> Result<(), ApiError> {
-        Ok(may_receive_all(session.caller(), self.stream.instance, &self.patterns)?)
+        Ok(may_receive_all(
+            session.caller(),
+            self.stream.instance(),
+            &self.patterns,
+        )?)
     }
 
     /// The patterns that it selects from its stream; none for all messages.
@@ -91,47 +88,32 @@ impl StreamConsumer {
 
     /// Where it begins in a stream with a home.
     pub(crate) async fn home_start(&self, server: &ServerContext) -> Result<HomeStart, ApiError> {
-        let name = self.stream.home.as_ref().ok_or(ApiError::STREAM_NOT_FOUND)?;
+        let name = self.stream.home_name().ok_or(ApiError::STREAM_NOT_FOUND)?;
         let finding = async || server.start_of(name, &self.config, &self.selected()).await;
         self.start.get_or_try_init(finding).await.copied()
     }
 
     /// The response to a request for the state of a consumer that only reads. `is_bound`: it pushes to a subscription.
     pub(crate) async fn describe_reader(&self, server: &ServerContext, is_bound: bool) -> Result<Value, ApiError> {
-        if let Some(name) = &self.stream.home {
-            let start = self.home_start(server).await?;
-            let after = self.delivered.load(Ordering::Relaxed).max(start.after);
-            let mut read = ReadStream::new(self.selected()).after(after).max(1).counting();
-            read.last_per_topic = start.newest_through.is_some();
-            let page = server.node.streams().read(name, &read).await;
-            let page = page.map_err(ApiError::of_stream)?;
-            let mut metrics = GroupFigures::default();
-            metrics.workers = u32::from(is_bound);
-            metrics.acknowledged = self.deliveries.load(Ordering::Relaxed);
-            metrics.pending = page.messages.len() as u64 + page.pending;
-            return Ok(self.describe(&metrics, after));
-        }
-        let from = match self.config.begin(self.stream.begin(), None) {
-            GroupBegin::Now => None,
-            GroupBegin::Earliest => Some(ReplayFrom::Earliest),
-            GroupBegin::Time(time) => Some(ReplayFrom::Time(time)),
-        };
-        let first = self.config.opt_start_seq.unwrap_or(0);
-        let is_pending =
-            |envelope: &Envelope| !is_before(envelope, first) && subject_in(&self.stream, envelope).is_some();
         let mut metrics = GroupFigures::default();
         metrics.workers = u32::from(is_bound);
-        if let Some(from) = from {
-            let selection = Selection {
-                instance: self.stream.instance,
-                patterns: self.patterns.clone(),
-                from,
-                until: Instant::now() + READ_WITHIN,
-            };
-            let counted = count(&server.node, selection, MAX_COUNTED_PENDING, is_pending).await?;
-            metrics.pending = counted.messages;
+        match &self.stream {
+            Stream::Home(home) => {
+                let start = self.home_start(server).await?;
+                let after = self.delivered.load(Ordering::Relaxed).max(start.after);
+                let mut read = ReadStream::new(self.selected()).after(after).max(1).counting();
+                read.last_per_topic = start.newest_through.is_some();
+                let page = server.node.streams().read(&home.name, &read).await;
+                let page = page.map_err(ApiError::of_stream)?;
+                metrics.acknowledged = self.deliveries.load(Ordering::Relaxed);
+                metrics.pending = page.messages.len() as u64 + page.pending;
+                Ok(self.describe(&metrics, after))
+            }
+            Stream::View(view) => {
+                metrics.pending = view.count_pending(&server.node, self).await?;
+                Ok(self.describe(&metrics, 0))
+            }
         }
-        Ok(self.describe(&metrics, 0))
     }
 
     /// The response to a request for its state. All messages before the number `floor` are done.
@@ -194,9 +176,9 @@ impl NewConsumer {
         if request.filter().is_some_and(|named| filter != Some(named)) && filter != request.after_stream() {
             return Err(ApiError::OTHER_FILTER);
         }
-        let mut config = ConsumerConfig::read(config, &stream.config.subjects, stream.home.is_some())?;
-        if let Some(home) = &stream.home {
-            let of_stream = server.home_config(home)?;
+        let mut config = ConsumerConfig::read(config, stream.subjects(), matches!(stream, Stream::Home(_)))?;
+        if let Stream::Home(home) = &stream {
+            let of_stream = server.home_config(&home.name)?;
             if config.num_replicas > of_stream.number("num_replicas") {
                 return Err(if server.is_alone() {
                     ApiError::TOO_MANY_REPLICAS
@@ -241,22 +223,21 @@ impl GroupConsumer {
         let known = server.definitions().consumer(stream.name(), name).cloned();
         let mut group = stream.group(name).map_err(|_| ApiError::CONSUMER_NOT_FOUND)?;
         if known.is_none()
-            && stream.home.is_some()
+            && let Stream::Home(_) = stream
             && let Ok(other) = GroupName::new(name)
         {
-            // One that was created over another protocol has the name that it was given.
+            // A group that was created over another protocol has the name that it was given.
             group = other;
         }
         let settings = server.node.group(&group);
-        let settings =
-            settings.filter(|settings| settings.instance == stream.instance && settings.stream == stream.home);
+        let settings = settings.filter(|settings| {
+            settings.instance == stream.instance() && settings.stream.as_ref() == stream.home_name()
+        });
         let settings = settings.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
         let is_foreign = known.is_none();
         let (mut config, created) = match known {
             Some(consumer) => (consumer.config, consumer.created),
-            None if stream.is_instance() || stream.home.is_some() => {
-                (ConsumerConfig::of_group(name, &settings), started(&server.node))
-            }
+            None if stream.has_foreign_groups() => (ConsumerConfig::of_group(name, &settings), started(&server.node)),
             None => return Err(ApiError::CONSUMER_NOT_FOUND),
         };
         config.pause_until = settings.paused_until;

@@ -18,6 +18,7 @@ use super::config::HomeConfig;
 use super::reading::PAGE;
 use crate::jetstream::api::{GroupConsumer, StreamConsumer};
 use crate::jetstream::stream::Stream;
+use crate::jetstream::view::View;
 use crate::server_context::ServerContext;
 
 /// Longest wait for the answers to messages that clients have. Those without one are delivered again.
@@ -41,7 +42,7 @@ struct OldGroup {
 impl Views for ServerContext {
     fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>> {
         Box::pin(async move {
-            let view = self.definitions().stream(name.as_str()).ok();
+            let view = self.definitions().view(name.as_str()).ok();
             match &view {
                 Some(view) => self.capture(&name, view).await?,
                 // A crash may have left groups behind.
@@ -63,8 +64,7 @@ impl Views for ServerContext {
             self.replace_groups(&name).await?;
             if view.is_some() {
                 // Fails if another call was faster.
-                let _ =
-                    self.change_definitions(|definitions| definitions.delete_stream(name.as_str(), Timestamp::now()));
+                let _ = self.change_definitions(|definitions| definitions.delete_view(name.as_str(), Timestamp::now()));
                 // Clients may have created consumers of the view meanwhile.
                 self.replace_groups(&name).await?;
             }
@@ -75,7 +75,7 @@ impl Views for ServerContext {
 
 impl ServerContext {
     /// Creates the stream of a view, and waits until it has what the nodes retain.
-    async fn capture(&self, name: &StreamName, view: &Stream) -> Result<(), AdoptError> {
+    async fn capture(&self, name: &StreamName, view: &View) -> Result<(), AdoptError> {
         let (streams, failed) = (self.node.streams(), |why: String| Err(AdoptError::Failed(why)));
         if view.is_instance() {
             return failed(format!(
@@ -249,11 +249,13 @@ impl ServerContext {
 pub(crate) async fn goes_on_at_home(server: &ServerContext, consumer: &StreamConsumer) -> bool {
     let StreamConsumer { stream, name, .. } = consumer;
     let has_home = || StreamName::new(stream.name()).is_ok_and(|name| server.node.streams().get(&name).is_some());
-    if stream.home.is_some() || !has_home() {
+    if matches!(stream, Stream::Home(_)) || !has_home() {
         return false;
     }
-    let is_there =
-        || GroupConsumer::find(server, stream.name(), name).is_ok_and(|found| found.consumer.stream.home.is_some());
+    let is_there = || {
+        GroupConsumer::find(server, stream.name(), name)
+            .is_ok_and(|found| matches!(found.consumer.stream, Stream::Home(_)))
+    };
     let waiting = async {
         while !is_there() {
             sleep(POLL).await;

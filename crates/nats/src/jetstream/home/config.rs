@@ -10,7 +10,6 @@ use super::republish;
 use crate::jetstream::config::{common_instance, is_empty, patterns_of, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
-use crate::jetstream::view::config::StreamConfig;
 use crate::subject_pattern::subject_of;
 
 /// How long a repeated publish with the same `Nats-Msg-Id` is recognised, in nanoseconds.
@@ -278,13 +277,8 @@ impl HomeConfig {
         this
     }
 
-    /// The part that all kinds of streams have.
-    pub(crate) fn summary(&self) -> StreamConfig {
-        let mut summary = StreamConfig::default();
-        summary.name = self.text("name").to_owned();
-        summary.subjects = self.subjects();
-        summary.no_ack = self.flag("no_ack");
-        summary
+    pub(super) fn name(&self) -> &str {
+        self.text("name")
     }
 
     /// The configuration for a response.
@@ -304,7 +298,7 @@ impl HomeConfig {
         self.0.get(field).and_then(Value::as_str).unwrap_or_default()
     }
 
-    fn subjects(&self) -> Vec<String> {
+    pub(super) fn subjects(&self) -> Vec<String> {
         let subjects = self.0.get("subjects").and_then(Value::as_array);
         let subjects = subjects.into_iter().flatten().filter_map(Value::as_str);
         subjects.map(str::to_owned).collect()

@@ -131,14 +131,14 @@ impl Call {
             return Err(status(408, "Bad Request"));
         }
         if filters.is_empty() || filters.iter().any(|filter| filter == ">") {
-            may_receive_all(self.session.caller(), stream.instance, &stream.patterns())?;
+            may_receive_all(self.session.caller(), stream.instance(), &stream.patterns())?;
             return Ok(Vec::new());
         }
         let patterns = patterns_of(filters);
         if patterns.is_empty() {
             return Err(ApiError::MESSAGE_NOT_FOUND);
         }
-        may_receive_all(self.session.caller(), stream.instance, &patterns)?;
+        may_receive_all(self.session.caller(), stream.instance(), &patterns)?;
         Ok(patterns)
     }
 
@@ -159,7 +159,7 @@ impl Call {
     fn direct_response(&self, stream: &Stream, message: &StreamMessage, more: &str) -> Option<(String, Vec<u8>)> {
         let (envelope, mut subject) = (&message.envelope, Vec::new());
         let is_shown = self.session.caller().may_receive_message(envelope)
-            && write_subject(stream.instance, envelope.topic(), &mut subject);
+            && write_subject(stream.instance(), envelope.topic(), &mut subject);
         let headers = direct_headers(stream, &String::from_utf8_lossy(&subject), envelope) + more;
         is_shown.then(|| (headers, envelope.payload().to_vec()))
     }

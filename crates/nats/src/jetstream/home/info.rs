@@ -29,7 +29,7 @@ impl Call {
         let streams = self.server.node.streams();
         let info = streams.find(name).await.map_err(ApiError::of_stream)?;
         let stream = Stream::with_home(&info);
-        let may_read = may_receive_all(self.session.caller(), stream.instance, &stream.patterns()).is_ok();
+        let may_read = may_receive_all(self.session.caller(), stream.instance(), &stream.patterns()).is_ok();
         let figures = match may_read || info.settings.copies > 0 {
             true => streams.figures(name).await.map_err(ApiError::of_stream)?,
             false => StreamFigures::default(),

@@ -16,17 +16,17 @@ use crate::jetstream::error::ApiError;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::Kind;
 use crate::subject::write_subject;
-use crate::subject_pattern::{SubjectPattern, overlap};
+use crate::subject_pattern::SubjectPattern;
 
 impl Call {
-    /// Whether a request to create or change a stream is about one with a home. As long as a member of the mesh does not
-    /// know these, clients get what earlier versions have.
+    /// Whether a request to create or change a stream is about a stream with a home. While a member runs a release without
+    /// such streams, a new stream is a view.
     pub(in crate::jetstream) fn is_for_home(&self) -> bool {
         let name = self.request.stream();
-        let is_other = self.server.definitions().stream(name).is_ok();
+        let is_view = self.server.definitions().view(name).is_ok();
         let streams = self.server.node.streams();
         let Ok(name) = StreamName::new(name) else { return false };
-        !is_other && (streams.get(&name).is_some() || streams.earlier_member().is_none())
+        !is_view && (streams.get(&name).is_some() || streams.earlier_member().is_none())
     }
 
     /// Creates a stream, or changes it.
@@ -39,15 +39,17 @@ impl Call {
         let mut options = SetOptions::default();
         options.keeps = HomeConfig::complete(&mut request, known.as_ref());
         let (config, settings) = HomeConfig::read(request)?;
-        let name = StreamName::new(&config.summary().name).map_err(|err| ApiError::stream_config(err.to_string()))?;
+        let name = StreamName::new(config.name()).map_err(|err| ApiError::stream_config(err.to_string()))?;
         if name.as_str() != self.request.stream() {
             return Err(ApiError::STREAM_NAME);
         }
-        let is_overlapping = |other: &Stream| {
-            let pairs = |own: &String| other.config.subjects.iter().any(|their| overlap(own, their));
-            other.created.is_some() && config.summary().subjects.iter().any(pairs)
-        };
-        if self.server.definitions().streams().iter().any(is_overlapping) {
+        let subjects = config.subjects();
+        if self
+            .server
+            .definitions()
+            .created_views()
+            .any(|view| view.overlaps(&subjects))
+        {
             return Err(ApiError::SUBJECTS_OVERLAP);
         }
         let is_update = self.request.kind == Kind::StreamUpdate;
@@ -92,6 +94,23 @@ impl Call {
         Ok(info)
     }
 
+    /// Deletes a stream, and then the consumers that clients have created there.
+    pub(in crate::jetstream) async fn delete_home_stream(
+        &self,
+        name: &StreamName,
+        stream: &Stream,
+    ) -> Result<(), ApiError> {
+        let consumers = self.created_consumers(stream);
+        let before = json!(self.server.home_config(name).ok().map(|config| config.into_json()));
+        let is_deleted = self.server.node.streams().delete(name).await;
+        if !is_deleted.map_err(ApiError::of_stream)? {
+            return Err(ApiError::STREAM_NOT_FOUND);
+        }
+        self.audit_stream(name, &before, &Value::Null);
+        self.delete_consumers(stream, &consumers);
+        Ok(())
+    }
+
     /// Finds the message that a request names, with its subject.
     pub(in crate::jetstream) async fn find_in_home(
         &self,
@@ -114,7 +133,7 @@ impl Call {
         } else {
             patterns.clone()
         };
-        may_receive_all(self.session.caller(), stream.instance, &selected)?;
+        may_receive_all(self.session.caller(), stream.instance(), &selected)?;
         let found = match (last, next) {
             (Some(_), _) => self.server.last_of(name, &patterns).await?,
             (None, Some(_)) => {
@@ -134,14 +153,13 @@ impl Call {
         let found = found.ok_or(ApiError::MESSAGE_NOT_FOUND)?;
         may_receive_stored(self.session.caller(), &found.envelope)?;
         let mut subject = Vec::new();
-        let has_subject = write_subject(stream.instance, found.envelope.topic(), &mut subject);
+        let has_subject = write_subject(stream.instance(), found.envelope.topic(), &mut subject);
         let subject = String::from_utf8(subject).ok().filter(|_| has_subject);
         Ok((found, subject.ok_or(ApiError::MESSAGE_NOT_FOUND)?))
     }
 
     /// Removes the messages that a request selects: on some subjects, before a number, or all but the newest.
-    pub(in crate::jetstream) async fn purge(&self, stream: &Stream) -> Result<Value, ApiError> {
-        let name = stream.home.as_ref().ok_or(ApiError::STREAM_NOT_FOUND)?;
+    pub(in crate::jetstream) async fn purge(&self, name: &StreamName) -> Result<Value, ApiError> {
         let request = read(&self.payload)?;
         self.check_config(name, "deny_purge", ApiError::NO_PURGE)?;
         let number = |field: &str| request.get(field).and_then(Value::as_u64).filter(|number| *number > 0);
@@ -200,8 +218,7 @@ impl Call {
         }
     }
 
-    pub(in crate::jetstream) async fn delete_message(&self, stream: &Stream) -> Result<Value, ApiError> {
-        let name = stream.home.as_ref().ok_or(ApiError::STREAM_NOT_FOUND)?;
+    pub(in crate::jetstream) async fn delete_message(&self, name: &StreamName) -> Result<Value, ApiError> {
         self.check_config(name, "deny_delete", ApiError::NO_DELETE)?;
         let number = read(&self.payload)?
             .get("seq")
@@ -241,6 +258,6 @@ fn suits_adopted(known: &StreamInfo, config: &HomeConfig, wanted: &StreamSetting
     let mut plain = StreamSettings::new(known.settings.instance, wanted.patterns.clone());
     plain.extra.clone_from(&wanted.extra);
     plain.additions.removes_expired = wanted.additions.removes_expired;
-    let has_subjects = patterns_of(&has.summary().subjects) == wanted.patterns;
+    let has_subjects = patterns_of(&has.subjects()) == wanted.patterns;
     known.settings.additions.captures_from.is_some() && has_subjects && plain == *wanted
 }

@@ -13,7 +13,7 @@ use crate::jetstream::subjects::is_name;
 /// How long a repeated publish with the same `Nats-Msg-Id` may be recognised: the default of clients.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 
-/// Where the messages of a stream are to be kept. A later one is stricter.
+/// Where the messages of a stream are to be kept. Each variant is stricter than the previous.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum StreamStorage {
@@ -26,10 +26,10 @@ pub(crate) enum StreamStorage {
     File,
 }
 
-/// The configuration of a stream.
+/// The configuration of a view, as clients send it and as nodes store it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct StreamConfig {
+pub(crate) struct ViewConfig {
     pub(crate) name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<String>,
@@ -57,7 +57,7 @@ pub(crate) struct StreamConfig {
     other: Map<String, Value>,
 }
 
-impl Default for StreamConfig {
+impl Default for ViewConfig {
     fn default() -> Self {
         Self {
             name: String::new(),
@@ -83,7 +83,7 @@ impl Default for StreamConfig {
     }
 }
 
-impl StreamConfig {
+impl ViewConfig {
     /// The configuration of the stream that an instance is by itself.
     pub(crate) fn of_instance(instance: Instance) -> Self {
         Self {
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_stream_describes_its_true_settings_and_refuses_others() {
-        let read = |request: &Value| StreamConfig::read(request.as_object().unwrap().clone());
+        let read = |request: &Value| ViewConfig::read(request.as_object().unwrap().clone());
         // The defaults of nats.py, nats.js and async-nats.
         for extra in [
             json!({"storage": "file", "num_replicas": 1, "max_msgs": -1}),

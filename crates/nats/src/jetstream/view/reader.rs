@@ -1,4 +1,4 @@
-//! Reads a stream for a consumer that acknowledges nothing: a subscription that begins with retained messages.
+//! Reads a view for a consumer that acknowledges nothing: a subscription that begins with retained messages.
 //!
 //! Client libraries create such a consumer again and again, each time after the last message that they have. The number
 //! of that message does not determine the position in the feeds of all nodes, so the node remembers these positions for
@@ -8,21 +8,26 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bellwether::work::GroupBegin;
 use bellwether::{Delivery, Envelope, GapCause, Instance, Pattern, Timestamp};
 use bellwether_access::Session;
 use bellwether_delivery::{Beginning, ClientSubscription, Refusal, SubscriptionEvent, SubscriptionFilter};
 use bellwether_lock::Mutex;
 
-use crate::jetstream::view::sequence::{is_before, sequence_of};
+use super::View;
+use super::sequence::is_before;
+use crate::jetstream::api::StreamConsumer;
+use crate::jetstream::config::{ConsumerConfig, DeliverPolicy};
+use crate::jetstream::stream::sequence_of;
 use crate::server_context::ServerContext;
 
-/// Ends of readers that are remembered. When full, the oldest is forgotten. A consumer that continues there then begins
-/// by time, as one that comes from another node: it may repeat or miss messages of other nodes from that moment.
+/// Maximum number of remembered positions. When full, the oldest is forgotten. A consumer that continues there then begins
+/// by time, like a consumer from another node: it may repeat or miss messages of other nodes from that moment.
 const MAX_POSITIONS: usize = 256;
 
 /// The beginning of a reader.
 #[derive(Debug, Clone)]
-pub(crate) enum Start {
+enum Start {
     At(Beginning),
     /// The last message, unless it is from before this time.
     Last(Option<Timestamp>),
@@ -30,8 +35,8 @@ pub(crate) enum Start {
     Sequence(u64, Beginning),
 }
 
-/// When it ends, a later one can continue after the last message that was delivered.
-pub(crate) struct Reader {
+/// Reads a view. After it has ended, a new reader can continue after the last message that was delivered.
+pub(crate) struct ViewReader {
     server: Arc<ServerContext>,
     session: Arc<Session>,
     selected: BTreeMap<Instance, Vec<Pattern>>,
@@ -62,15 +67,16 @@ struct Position {
     ahead: VecDeque<Envelope>,
 }
 
-impl Reader {
+impl ViewReader {
     pub(crate) fn new(
         server: Arc<ServerContext>,
         session: Arc<Session>,
-        selected: BTreeMap<Instance, Vec<Pattern>>,
-        start: Start,
+        view: &View,
+        consumer: &StreamConsumer,
     ) -> Self {
+        let selected = BTreeMap::from([(view.instance, consumer.patterns.clone())]);
         let (mut first, mut since, mut ahead, mut last) = (0, None, VecDeque::new(), None);
-        let beginning = match start {
+        let beginning = match start(&consumer.config, view) {
             Start::At(beginning) => beginning,
             Start::Last(begin) => {
                 since = begin;
@@ -189,7 +195,7 @@ impl Reader {
     }
 }
 
-impl Drop for Reader {
+impl Drop for ViewReader {
     fn drop(&mut self) {
         if let Some(last) = self.last
             && let Some(token) = self.subscription.cursor()
@@ -201,6 +207,21 @@ impl Drop for Reader {
                 ahead: std::mem::take(&mut self.ahead),
             });
         }
+    }
+}
+
+/// Where a consumer that only reads begins.
+fn start(config: &ConsumerConfig, view: &View) -> Start {
+    let begin = match config.begin(view.begin(), None) {
+        // Not `live`: it may begin to read only when the client asks for something.
+        GroupBegin::Now => GroupBegin::Time(Timestamp::now()),
+        begin => begin,
+    };
+    let beginning = begin.to_string().parse::<Beginning>().unwrap_or_default();
+    match (config.deliver_policy, config.opt_start_seq) {
+        (DeliverPolicy::ByStartSequence, Some(sequence)) => Start::Sequence(sequence, beginning),
+        (DeliverPolicy::Last, _) => Start::Last(view.begin()),
+        _ => Start::At(beginning),
     }
 }
 

@@ -1,26 +1,19 @@
-//! The number of a message in a stream.
+//! The number of a message in a view.
 //!
 //! A NATS server numbers the messages of a stream one after the other. Here each node numbers its own, and no node
 //! knows all of them. So clients see a number that is made of the time of publishing and the end of the node's own
 //! number: the same at every node and for every consumer, and rising with the time. It has less than 53 bits until
 //! 2093, since JavaScript reads numbers exactly only up to there.
 
-use bellwether::streams::is_of_stream;
 use bellwether::{Envelope, Timestamp};
+
+use crate::jetstream::stream::sequence_of;
 
 /// 2024-01-01, from which the milliseconds are counted.
 const BEGIN_MS: i64 = 1_704_067_200_000;
 /// Bits of the node's own number.
 const SEQ_BITS: u32 = 12;
 const SEQ_MASK: u64 = (1 << SEQ_BITS) - 1;
-
-/// The number of a message. A stream with a home has numbered its own.
-pub(crate) fn sequence_of(envelope: &Envelope) -> u64 {
-    match is_of_stream(envelope) {
-        true => envelope.seq(),
-        false => sequence(envelope.timestamp(), envelope.seq()),
-    }
-}
 
 /// The number of the message with this seq that a node has published at this time.
 pub(crate) fn sequence(time: Timestamp, seq: u64) -> u64 {

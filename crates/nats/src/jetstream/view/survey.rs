@@ -1,36 +1,44 @@
-//! Reads the retained messages of a stream, to describe it or to find one message.
-
-use std::time::Duration;
+//! Reads the retained messages of a view, to describe it or to find one message.
 
 use bellwether::{Delivery, Envelope, Instance, Node, Pattern, ReplayFrom};
 use tokio::time::{Instant, timeout_at};
 
+use super::View;
 use crate::jetstream::error::ApiError;
-
-/// Time for all reading for one request. Messages that were not read by then are left out.
-pub(crate) const READ_WITHIN: Duration = Duration::from_secs(2);
 
 /// The messages to read.
 #[derive(Debug, Clone)]
-pub(crate) struct Selection {
-    pub(crate) instance: Instance,
-    pub(crate) patterns: Vec<Pattern>,
-    pub(crate) from: ReplayFrom,
+pub(super) struct Selection {
+    pub(super) instance: Instance,
+    pub(super) patterns: Vec<Pattern>,
+    pub(super) from: ReplayFrom,
     /// Nothing is read after this time.
-    pub(crate) until: Instant,
+    pub(super) until: Instant,
+}
+
+impl View {
+    /// Selects all messages of the view.
+    pub(super) fn selection(&self, until: Instant) -> Selection {
+        Selection {
+            instance: self.instance,
+            patterns: self.patterns(),
+            from: self.begin().map_or(ReplayFrom::Earliest, ReplayFrom::Time),
+            until,
+        }
+    }
 }
 
 /// The result of reading.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
-    pub(crate) messages: u64,
-    pub(crate) bytes: u64,
-    pub(crate) first: Option<Envelope>,
-    pub(crate) last: Option<Envelope>,
+pub(super) struct Survey {
+    pub(super) messages: u64,
+    pub(super) bytes: u64,
+    pub(super) first: Option<Envelope>,
+    pub(super) last: Option<Envelope>,
 }
 
 /// Counts the messages that are kept, up to `most`.
-pub(crate) async fn count(
+pub(super) async fn count(
     node: &Node,
     selection: Selection,
     most: u64,
@@ -51,7 +59,7 @@ pub(crate) async fn count(
 }
 
 /// The newest message, if all nodes could be asked.
-pub(crate) async fn newest(node: &Node, selection: Selection) -> Result<Option<Envelope>, ApiError> {
+pub(super) async fn newest(node: &Node, selection: Selection) -> Result<Option<Envelope>, ApiError> {
     let mut newest = None;
     let from = ReplayFrom::Last(1);
     let is_complete = read(node, Selection { from, ..selection }, |envelope| {
@@ -69,7 +77,7 @@ pub(crate) async fn newest(node: &Node, selection: Selection) -> Result<Option<E
 
 /// Passes the messages that are kept to `next`, until that returns false. Returns whether these were all messages of all
 /// nodes.
-pub(crate) async fn read(
+pub(super) async fn read(
     node: &Node,
     selection: Selection,
     mut next: impl FnMut(Envelope) -> bool,
@@ -94,6 +102,6 @@ pub(crate) async fn read(
         }
         Ok(false)
     };
-    // Without an end in time, these were not all messages.
+    // After a timeout, messages may be missing.
     timeout_at(until, reading).await.unwrap_or(Ok(false))
 }
