@@ -63,9 +63,9 @@ pub(crate) struct Targets {
     streams: HashMap<StreamName, Arc<Target>>,
 }
 
-/// What a publisher asks for, beside storing its message.
+/// The conditions and the rollup that a publisher sets in headers.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Wishes {
+struct PublishHeaders {
     /// Number of the last message on the subject.
     last_on_subject: Option<u64>,
     /// The topics that count for that, in place of the subject.
@@ -146,11 +146,11 @@ impl Targets {
 impl Target {
     /// Whether a message is appended, because its publisher wants an answer or asks for more than to store it.
     pub(crate) fn appends(&self, message: &Publish<'_>) -> bool {
-        let has_wish = |name: &[u8]| message.headers_contain(name);
+        let has_header = |name: &[u8]| message.headers_contain(name);
         let is_answered = message.reply.is_some() && !self.is_silent;
         is_answered
             || (message.headers.is_some()
-                && (has_wish(b"Nats-Expected-") || has_wish(b"Nats-Rollup") || has_wish(b"Nats-Batch-")))
+                && (has_header(b"Nats-Expected-") || has_header(b"Nats-Rollup") || has_header(b"Nats-Batch-")))
     }
 
     /// Checks a message, and reads what its publisher asks for. `may_purge` is only called for a message that does so.
@@ -163,12 +163,12 @@ impl Target {
         if self.is_sealed {
             return Err(ApiError::SEALED);
         }
-        let wishes = self.wishes(message)?;
+        let requested = self.read_headers(message)?;
         // The home would refuse the purge, too, but only after the message is appended.
-        if wishes.rollup.is_some() && self.denies_purge {
+        if requested.rollup.is_some() && self.denies_purge {
             return Err(ApiError::NO_PURGE);
         }
-        if wishes.rollup == Some(Rollup::Stream) && !may_purge() {
+        if requested.rollup == Some(Rollup::Stream) && !may_purge() {
             return Err(ApiError::denied(
                 "`Nats-Rollup: all` needs the right to purge the stream",
             ));
@@ -177,7 +177,7 @@ impl Target {
         if self.max_message.is_some_and(|max| size > max) {
             return Err(ApiError::MESSAGE_TOO_LARGE);
         }
-        let (expect, newest) = match (wishes.last_on_subject, wishes.subjects) {
+        let (expect, newest) = match (requested.last_on_subject, requested.subjects) {
             (Some(number), Some(patterns)) => (Expect::Any, Some((patterns, number))),
             (None, Some(_)) => {
                 return Err(ApiError::bad_request(format!(
@@ -187,10 +187,11 @@ impl Target {
             (number, None) => (number.map_or(Expect::Any, Expect::Number), None),
         };
         let mut append = Append::new(draft.clone(), expect);
-        (append.expect_last, append.expect_last_key, append.expect_newest) = (wishes.last, wishes.last_key, newest);
+        (append.expect_last, append.expect_last_key, append.expect_newest) =
+            (requested.last, requested.last_key, newest);
         Ok(Prepared {
             append,
-            rollup: wishes.rollup,
+            rollup: requested.rollup,
             verdicts: Vec::from_iter(verdict.result().map(|_| verdict.clone())),
             bytes: size + message.subject.len(),
         })
@@ -242,10 +243,10 @@ impl Target {
         answer
     }
 
-    fn wishes(&self, message: &Publish<'_>) -> Result<Wishes, ApiError> {
+    fn read_headers(&self, message: &Publish<'_>) -> Result<PublishHeaders, ApiError> {
         const OTHERS: [&str; 3] = ["Nats-Expected-", "Nats-Schedule", "Nats-Incr"];
         let lines = message.headers.and_then(|block| headers::parse(block).ok());
-        let mut wishes = Wishes::default();
+        let mut requested = PublishHeaders::default();
         for line in lines.unwrap_or_default() {
             let Line::Header(name, value) = line else { continue };
             let value = value.trim();
@@ -258,24 +259,24 @@ impl Target {
                     return Err(ApiError::WRONG_STREAM);
                 }
             } else if line.is_named("Nats-Expected-Last-Subject-Sequence") {
-                wishes.last_on_subject = number()?;
+                requested.last_on_subject = number()?;
             } else if line.is_named(SUBJECTS) {
                 SubjectPattern::parse(value.as_bytes())
                     .map_err(|err| ApiError::bad_request(format!("{name}: {err}")))?;
-                wishes.subjects = Some(patterns_of(&[value.to_owned()]));
+                requested.subjects = Some(patterns_of(&[value.to_owned()]));
             } else if line.is_named(TTL) && value == "never" && self.has_max_age {
                 return Err(ApiError::bad_request(
                     "Nats-TTL cannot be `never` in a stream with max_age, which removes all older messages",
                 ));
             } else if line.is_named("Nats-Expected-Last-Sequence") {
-                wishes.last = number()?;
+                requested.last = number()?;
             } else if line.is_named("Nats-Expected-Last-Msg-Id") {
-                wishes.last_key = Some(value.to_owned());
+                requested.last_key = Some(value.to_owned());
             } else if line.is_named("Nats-Rollup") {
                 if !self.allows_rollup {
                     return Err(ApiError::NO_ROLLUP);
                 }
-                wishes.rollup = Some(match value {
+                requested.rollup = Some(match value {
                     "sub" => Rollup::Subject,
                     "all" => Rollup::Stream,
                     _ => return Err(ApiError::bad_request("Nats-Rollup must be `sub` or `all`")),
@@ -287,7 +288,7 @@ impl Target {
                 )));
             }
         }
-        Ok(wishes)
+        Ok(requested)
     }
 }
 
