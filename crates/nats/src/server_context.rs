@@ -3,21 +3,22 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::time::Duration;
 
 use bellwether::audit::Change;
 use bellwether::{Node, Timestamp};
 use bellwether_access::Access;
 use bellwether_delivery::LogThrottle;
-use bellwether_lock::Mutex;
+use bellwether_mesh::records::stored_register::StoredRegister;
+use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::jetstream::definitions::Definitions;
-use crate::jetstream::home::Described;
-use crate::jetstream::reader::Positions;
+use crate::jetstream::home::HomeCache;
 use crate::jetstream::stream::Stream;
+use crate::jetstream::view::reader::Positions;
 use crate::listener::NatsSettings;
 
 /// Type of a consumer on `audit`.
@@ -38,12 +39,10 @@ pub(crate) struct ServerContext {
     /// Number of names given to consumers.
     names: AtomicU64,
     random: RandomState,
-    definitions: Mutex<Definitions>,
-    /// Notified when they have changed.
-    definitions_changed: watch::Sender<()>,
-    /// The positions at which consumers that only read have ended.
+    pub(crate) definitions: Arc<StoredRegister<Definitions>>,
+    /// The positions at which readers of views have ended.
     pub(crate) positions: Positions,
-    pub(crate) described: Described,
+    pub(crate) home_cache: HomeCache,
 }
 
 impl ServerContext {
@@ -54,13 +53,13 @@ impl ServerContext {
         local: SocketAddr,
         urls: watch::Receiver<Urls>,
     ) -> Self {
+        let folder = StateFolder::nats(node.data_dir(), node.id());
         Self {
             names: AtomicU64::new(0),
             random: RandomState::default(),
-            definitions: Mutex::new(Definitions::new(node.id().clone())),
-            definitions_changed: watch::Sender::new(()),
+            definitions: StoredRegister::new(Definitions::new(node.id().clone()), node.disk().clone(), folder),
             positions: Positions::default(),
-            described: Described::default(),
+            home_cache: HomeCache::default(),
             node,
             access,
             settings,
@@ -79,20 +78,15 @@ impl ServerContext {
     }
 
     /// The streams and consumers of NATS clients.
-    pub(crate) fn definitions(&self) -> MutexGuard<'_, Definitions> {
-        self.definitions.lock()
+    pub(crate) fn definitions(&self) -> RwLockReadGuard<'_, Definitions> {
+        self.definitions.read()
     }
 
     /// Changes the streams and consumers, on all nodes.
     pub(crate) fn change_definitions<T>(&self, change: impl FnOnce(&mut Definitions) -> T) -> T {
-        let result = change(&mut self.definitions());
-        self.definitions_changed.send_replace(());
+        let result = change(&mut self.definitions.write());
+        self.definitions.notify();
         result
-    }
-
-    /// Notified of every change of the streams and consumers.
-    pub(crate) fn definition_changes(&self) -> watch::Receiver<()> {
-        self.definitions_changed.subscribe()
     }
 
     /// Deletes a consumer that is a work group. `by` is the name of the client, or of this node.

@@ -1,4 +1,4 @@
-//! The configuration of a stream.
+//! The configuration of a view.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +6,14 @@ use bellwether::Instance;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{MAX_SUBJECTS, read, remove_prefix};
+use crate::jetstream::config::{common_instance, read, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
-use crate::subject_pattern::SubjectPattern;
 
 /// How long a repeated publish with the same `Nats-Msg-Id` may be recognised: the default of clients.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 
-/// Where the messages of a stream are to be kept. A later one is stricter.
+/// Where the messages of a stream are to be kept. Each variant is stricter than the previous.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum StreamStorage {
@@ -27,10 +26,10 @@ pub(crate) enum StreamStorage {
     File,
 }
 
-/// The configuration of a stream.
+/// The configuration of a view, as clients send it and as nodes store it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct StreamConfig {
+pub(crate) struct ViewConfig {
     pub(crate) name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<String>,
@@ -58,7 +57,7 @@ pub(crate) struct StreamConfig {
     other: Map<String, Value>,
 }
 
-impl Default for StreamConfig {
+impl Default for ViewConfig {
     fn default() -> Self {
         Self {
             name: String::new(),
@@ -84,7 +83,7 @@ impl Default for StreamConfig {
     }
 }
 
-impl StreamConfig {
+impl ViewConfig {
     /// The configuration of the stream that an instance is by itself.
     pub(crate) fn of_instance(instance: Instance) -> Self {
         Self {
@@ -171,36 +170,6 @@ pub(crate) fn stream_name(instance: Instance) -> String {
     instance.name().to_uppercase()
 }
 
-/// The instance in which all these subjects lie.
-pub(in crate::jetstream) fn common_instance(subjects: &[String]) -> Result<Instance, ApiError> {
-    let refused = |subject: &str, why: &str| {
-        let subject = subject.escape_debug();
-        Err(ApiError::stream_config(format!("subject `{subject}`: {why}")))
-    };
-    if subjects.len() > MAX_SUBJECTS {
-        return Err(ApiError::stream_config(format!(
-            "a stream has at most {MAX_SUBJECTS} subjects"
-        )));
-    }
-    let mut common = None;
-    for subject in subjects {
-        let patterns = match SubjectPattern::parse(subject.as_bytes()) {
-            Ok(pattern) => pattern.instance_patterns(),
-            Err(err) => return refused(subject, &err.to_string()),
-        };
-        let [part] = patterns.as_slice() else {
-            return refused(
-                subject,
-                "a stream lies in one instance, so its subjects do not begin with a wildcard",
-            );
-        };
-        if *common.get_or_insert(part.instance) != part.instance {
-            return refused(subject, "all subjects of a stream must lie in the same instance");
-        }
-    }
-    common.ok_or_else(|| ApiError::stream_config("the stream has no subjects"))
-}
-
 #[cfg(test)]
 mod tests {
     use bellwether_tests::json::with;
@@ -210,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_stream_describes_its_true_settings_and_refuses_others() {
-        let read = |request: &Value| StreamConfig::read(request.as_object().unwrap().clone());
+        let read = |request: &Value| ViewConfig::read(request.as_object().unwrap().clone());
         // The defaults of nats.py, nats.js and async-nats.
         for extra in [
             json!({"storage": "file", "num_replicas": 1, "max_msgs": -1}),
