@@ -216,9 +216,9 @@ impl StreamReader {
     }
 
     async fn page_of(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
-        // Otherwise only the home knows whether the position is still right.
-        let has_not_shrunk = self.seen.is_some_and(|seen| seen <= stored.last);
-        if stored.last <= self.read.after && has_not_shrunk {
+        // A stream that ends before the position was set back, or its news are late: only the home knows.
+        let seen = self.seen.filter(|_| stored.last <= self.read.after);
+        if seen.is_some_and(|seen| seen == stored.last || (seen < stored.last && stored.last == self.read.after)) {
             self.seen = Some(stored.last);
             return Ok(None);
         }
@@ -231,6 +231,7 @@ impl StreamReader {
             }
             place => place.page(&self.read).await?,
         };
+        let were_news_late = seen.is_some() && page.last == Some(self.read.after);
         (self.read.after, self.seen) = (page.through, Some(stored.last));
         if page.beyond_end().is_none() {
             self.read.lineage = page.lineage;
@@ -246,7 +247,7 @@ impl StreamReader {
                 self.read.until = u64::MAX;
             }
         }
-        Ok(Some(page))
+        Ok(Some(page).filter(|_| !were_news_late))
     }
 
     /// Waits for a change of the stream since the last page.
