@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
-use bellwether_processes::Desks;
+use bellwether_processes::Inboxes;
 use bellwether_streams::Home;
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
@@ -225,10 +225,10 @@ impl Node {
 }
 
 /// What groups need to know about the messages of a node with these streams.
-pub(crate) fn messages(streams: &Arc<Home>, desks: &Arc<Desks>) -> Messages {
+pub(crate) fn messages(streams: &Arc<Home>, inboxes: &Arc<Inboxes>) -> Messages {
     Messages {
         streams: streams.clone(),
-        steps: desks.clone(),
+        steps: inboxes.clone(),
         select: selection_of,
     }
 }

@@ -7,7 +7,7 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
-mod desk;
+mod inbox;
 mod rules;
 mod runner;
 
@@ -23,8 +23,8 @@ use bellwether_work::Groups;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-pub use self::desk::Desks;
-use self::desk::{Reply, Request};
+pub use self::inbox::Inboxes;
+use self::inbox::{Reply, Request};
 use self::rules::log::{Logged, Position, all_topics, position_topic, run_topic};
 pub use self::rules::log::{PROCESS_RUN, PROCESS_TOPIC};
 use self::rules::run::Machine;
@@ -69,8 +69,8 @@ pub struct NodeParts {
     pub home: Arc<Home>,
     /// Hand out the jobs.
     pub groups: Groups,
-    /// The same desks that `groups` was started with.
-    pub desks: Arc<Desks>,
+    /// The same inboxes that `groups` was started with.
+    pub inboxes: Arc<Inboxes>,
 }
 
 impl NodeParts {
@@ -287,7 +287,7 @@ impl Processes {
     /// The state of the processes whose home is this node.
     pub fn kept_here(&self) -> Vec<(StreamName, RunFigures)> {
         let logs = self.0.home.directory().logs_of_processes().into_iter();
-        let figures = logs.filter_map(|log| Some((log.name, self.0.desks.get(log.id)?.figures.lock().clone()?)));
+        let figures = logs.filter_map(|log| Some((log.name, self.0.inboxes.get(log.id)?.figures.lock().clone()?)));
         figures.collect()
     }
 
@@ -467,7 +467,7 @@ impl Processes {
 
     async fn send(&self, home: &NodeId, log: StreamId, request: &Request) -> Result<Reply, NoAnswer> {
         if home == self.0.id() {
-            return reply(&self.0.desks, log, request.clone())
+            return reply(&self.0.inboxes, log, request.clone())
                 .await
                 .ok_or(NoAnswer::Refused);
         }
@@ -477,24 +477,24 @@ impl Processes {
 }
 
 /// Answers for a process of this node. `None` if it is not here, has not begun, or has too many requests.
-async fn reply(desks: &Desks, log: StreamId, request: Request) -> Option<Reply> {
-    let desk = desks.get(log)?;
+async fn reply(inboxes: &Inboxes, log: StreamId, request: Request) -> Option<Reply> {
+    let inbox = inboxes.get(log)?;
     if matches!(request, Request::Figures) {
-        return desk.figures.lock().clone().map(Reply::Figures);
+        return inbox.figures.lock().clone().map(Reply::Figures);
     }
-    let replied = timeout(REPLY_WITHIN, desk.ask(request)?).await;
+    let replied = timeout(REPLY_WITHIN, inbox.ask(request)?).await;
     Some(replied.ok().and_then(Result::ok).unwrap_or(Reply::Unknown))
 }
 
 /// Runs the processes whose home is this node, for as long as it runs.
 pub async fn run(processes: Processes) {
     let node = &*processes.0;
-    let (home, desks) = (&node.home, &node.desks);
+    let (home, inboxes) = (&node.home, &node.inboxes);
     if let Some(mesh) = &node.mesh {
-        let desks = desks.clone();
+        let inboxes = inboxes.clone();
         mesh.answer(&PROCESS, move |(log, request)| {
-            let desks = desks.clone();
-            async move { reply(&desks, log, request).await }
+            let inboxes = inboxes.clone();
+            async move { reply(&inboxes, log, request).await }
         });
     }
     // By their log and its term. A task ends with its guard.
@@ -505,12 +505,12 @@ pub async fn run(processes: Processes) {
         let mut logs = home.directory().logs_of_processes();
         logs.retain(|log| log.home == *node.id());
         running.retain(|known, _| logs.iter().any(|log| (log.id, log.term) == *known));
-        desks.retain(|known| logs.iter().any(|log| log.id == known));
+        inboxes.retain(|known| logs.iter().any(|log| log.id == known));
         for log in logs {
             running.entry((log.id, log.term)).or_insert_with(|| {
                 let (ended, runner) = (
                     CancellationToken::new(),
-                    Runner::new(processes.clone(), log.id, log.name, desks.of(log.id)),
+                    Runner::new(processes.clone(), log.id, log.name, inboxes.of(log.id)),
                 );
                 let task = ended.clone().run_until_cancelled_owned(runner.run());
                 node.supervisor

@@ -16,7 +16,7 @@ use bellwether_work::rules::dispatcher::{JobEnd, Withdrawn};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::desk::{Desk, Reply, Request};
+use super::inbox::{Inbox, Reply, Request};
 use super::rules::log::{Batch, Logged, Position, content_of};
 use super::rules::run::OpenJob;
 use super::rules::runs::{Replay, Runs};
@@ -36,7 +36,7 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 const CLOSED_FOR: Duration = Duration::from_secs(10);
 /// Maximum number of late answers that wait; each reads the log. Further ones are dropped.
 const MAX_LATE: usize = 10_000;
-/// Ends that are taken from the desk only while fewer than this many wait here.
+/// Ends that are taken from the inbox only while fewer than this many wait here.
 const TAKEN_ENDS: usize = 1_000;
 
 /// A process on its home.
@@ -44,7 +44,7 @@ pub(super) struct Runner {
     processes: Processes,
     log: StreamId,
     name: StreamName,
-    desk: Arc<Desk>,
+    inbox: Arc<Inbox>,
     /// Ends of jobs that are not stored yet; `None` for a job that its work group has lost.
     ends: VecDeque<(u64, Option<JobEnd>)>,
     /// Jobs that workers have done after they had ended.
@@ -111,12 +111,12 @@ impl Runner {
         &self.processes.0
     }
 
-    pub(super) fn new(processes: Processes, log: StreamId, name: StreamName, desk: Arc<Desk>) -> Self {
+    pub(super) fn new(processes: Processes, log: StreamId, name: StreamName, inbox: Arc<Inbox>) -> Self {
         Self {
             processes,
             log,
             name,
-            desk,
+            inbox,
             ends: VecDeque::new(),
             late: VecDeque::new(),
             may_have_alert: true,
@@ -127,29 +127,29 @@ impl Runner {
     /// Runs the process until the future is dropped.
     pub(super) async fn run(mut self) {
         loop {
-            self.desk.forget_jobs();
+            self.inbox.forget_jobs();
             let Err(Problem(problem)) = self.serve().await;
             // Mostly the node stops, or the log moves, and this task is about to end.
             sleep(PAUSE).await;
             if !std::mem::replace(&mut self.is_halted, true) {
                 tracing::warn!(process = %self.name, problem, "a process cannot go on, and tries again");
             }
-            while let Some((_, reply)) = self.desk.take_request() {
+            while let Some((_, reply)) = self.inbox.take_request() {
                 // A caller that has gone needs no answer, here and below.
                 let _ = reply.send(Reply::Halted(problem.clone()));
             }
-            self.desk.figures.lock().get_or_insert_default().problem = Some(problem);
+            self.inbox.figures.lock().get_or_insert_default().problem = Some(problem);
         }
     }
 
     async fn serve(&mut self) -> Result<Infallible, Problem> {
         let mut state = self.load().await?;
         let (pages, mut read) = mpsc::channel(1);
-        let (node, desk, unread) = (self.processes.0.clone(), self.desk.clone(), Mutex::new(None));
+        let (node, inbox, unread) = (self.processes.0.clone(), self.inbox.clone(), Mutex::new(None));
         let (stream, position) = (state.definition.settings.stream.clone(), state.runs.position.clone());
         let reading = read_events(&node, stream, position, pages, |problem| {
             *unread.lock() = problem;
-            desk.has_input.notify_one();
+            inbox.has_input.notify_one();
         });
         let rounds = async {
             let mut changes = node.home.streams().changes();
@@ -157,14 +157,14 @@ impl Runner {
                 self.round(&mut state, &mut read).await?;
                 let mut figures = state.runs.figures();
                 figures.problem = unread.lock().clone();
-                *self.desk.figures.lock() = Some(figures);
+                *self.inbox.figures.lock() = Some(figures);
                 if !self.ends.is_empty() || !self.late.is_empty() || (state.can_start() && state.events.is_some()) {
                     tokio::task::yield_now().await;
                     continue;
                 }
                 let wake_at = self.wake_at(&state);
                 tokio::select! {
-                    () = self.desk.has_input.notified() => {}
+                    () = self.inbox.has_input.notified() => {}
                     Ok(()) = changes.changed() => {}
                     Some(page) = read.recv(), if state.events.is_none() => state.take_page(page),
                     () = sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
@@ -248,7 +248,7 @@ impl Runner {
         }
         let mut requests = Vec::new();
         while !batch.is_full()
-            && let Some((request, reply)) = self.desk.take_request()
+            && let Some((request, reply)) = self.inbox.take_request()
         {
             let continued = match &request {
                 Request::Continue { run, with, by } => {
@@ -262,7 +262,7 @@ impl Runner {
             requests.push((request, continued, reply));
         }
         if batch.is_full() {
-            self.desk.has_input.notify_one();
+            self.inbox.has_input.notify_one();
         }
         let before = std::mem::replace(&mut state.definition, self.definition()?);
         if before.settings.start != state.definition.settings.start {
@@ -315,7 +315,7 @@ impl Runner {
             }
         }
         // First, so that only jobs without a report count as lost.
-        let reported = self.desk.take_ends().into_iter();
+        let reported = self.inbox.take_ends().into_iter();
         self.ends.extend(reported.map(|(job, end)| (job, Some(end))));
         self.ends.extend(ended.into_iter().map(|job| (job, None)));
         Ok(())
@@ -347,7 +347,7 @@ impl Runner {
         let home = &self.node().home;
         home.append_to_log(&self.name, batch.drafts, batch.after).await?;
         state.last = last;
-        self.desk.set_jobs(last, state.runs.take_changed_jobs());
+        self.inbox.set_jobs(last, state.runs.take_changed_jobs());
         Ok(())
     }
 

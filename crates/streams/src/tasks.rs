@@ -1,13 +1,13 @@
 //! The tasks that keep streams on disk and copy them, and [`Streams`], by which programs use them.
 
 mod adopting;
+mod bridge;
 mod buckets;
 mod changing;
 mod context;
 mod copies;
 mod directory;
 mod error;
-mod exchange;
 mod expiry;
 mod feed;
 mod home;
@@ -37,13 +37,13 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::adopting::Views;
+pub use self::bridge::origin_of;
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::context::{Host, NodeParts};
 pub use self::copies::Holdings;
 pub use self::directory::Directory;
 use self::directory::info;
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
-pub use self::exchange::origin_of;
 pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
 pub use self::home::Home;
 pub use self::homed::Homed;
@@ -589,7 +589,7 @@ impl Streams {
     pub async fn captured(&self, name: &StreamName, message: &MessageId) -> Result<bool, StreamError> {
         let stream = self.0.directory.find(name).await?;
         match self.0.homed.here(&stream).await? {
-            Some(open) => Ok(open.exchange.captured(message).await),
+            Some(open) => Ok(open.bridge.captured(message).await),
             None => {
                 self.0
                     .router

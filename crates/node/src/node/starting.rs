@@ -11,7 +11,7 @@ use bellwether_config::{Config, ConfigError};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Mesh, MeshError, MeshSettings, Supervisor};
 use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallClock};
-use bellwether_processes::{self as processes, Desks};
+use bellwether_processes::{self as processes, Inboxes};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, OsDisk};
@@ -159,8 +159,8 @@ impl Node {
             }),
         });
         streams.start();
-        let desks = Arc::new(Desks::default());
-        let messages = work::messages(&streams, &desks);
+        let inboxes = Arc::new(Inboxes::default());
+        let messages = work::messages(&streams, &inboxes);
         let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
         streams.homed().set_groups(groups.states());
         let parts = processes::NodeParts {
@@ -169,7 +169,7 @@ impl Node {
             supervisor: supervisor.clone(),
             home: streams.clone(),
             groups: groups.clone(),
-            desks,
+            inboxes,
         };
         let (witness, requests) = Witness::new();
         let node = Self {

@@ -42,7 +42,7 @@ impl Streams {
     #[doc(hidden)]
     pub async fn caught_up(&self, name: &StreamName) -> Result<bool, StreamError> {
         let stream = self.0.homed.open(&self.0.directory.find(name).await?).await?;
-        let mut has_caught_up = stream.exchange.has_caught_up.subscribe();
+        let mut has_caught_up = stream.bridge.has_caught_up.subscribe();
         loop {
             let last = stream.stored.borrow().last;
             if timeout(NEXT_WITHIN, has_caught_up.wait_for(|has| *has)).await.is_ok() {

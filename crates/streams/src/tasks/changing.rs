@@ -116,7 +116,7 @@ impl Writer {
             state.set_settings(&name, settings);
         });
         self.remove_expired(stream);
-        stream.exchange.settings.send_replace(stream.node.broker.timestamp());
+        stream.bridge.settings.send_replace(stream.node.broker.timestamp());
         stream.node.on_stored();
         self.apply_limits(stream);
         Ok(true)

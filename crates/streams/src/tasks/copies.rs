@@ -1,7 +1,7 @@
 //! Copies of a stream on other nodes, and how a stream gets another home.
 //!
 //! The home writes a batch of messages, [sends](sending) it to the holders, and commits it when half of them have synced
-//! it. Until then it writes nothing more. A [holder](holding) has the log, the purges and the progress of the exchange in
+//! it. Until then it writes nothing more. A [holder](holding) has the log, the purges and the progress of the bridge in
 //! the formats of the home, so to [become the home](moving) it only opens them. `protocol/README.md` has the order of steps.
 //!
 //! ```text
@@ -31,8 +31,8 @@ pub use self::holding::Holdings;
 pub(super) use self::replicating::Copying;
 pub(super) use self::sending::changed;
 use super::GroupStates;
+use super::bridge::Progress;
 use super::directory::Directory;
-use super::exchange::Progress;
 use super::questions::{Asks, frame, questions, split_head};
 use crate::rules::{Definition, LogOutline, Purge, StreamId};
 

@@ -53,11 +53,11 @@ impl Stream {
             }
         };
         // A stream that never expires anything is not woken by each append.
-        let mut settings = self.exchange.settings.subscribe();
+        let mut settings = self.bridge.settings.subscribe();
         while !self.with_state(|state| state.ages.has_limit()) {
             tokio::select! {
                 _ = settings.changed() => {}
-                () = self.exchange.has_ended() => return,
+                () = self.bridge.has_ended() => return,
             }
         }
         self.ask(Request::Expire);

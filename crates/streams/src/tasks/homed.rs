@@ -156,7 +156,7 @@ impl Homed {
         // Otherwise the thread of the listeners would publish all that its clients append.
         let _runtime = self.runtime.enter();
         let supervisor = &self.node.supervisor;
-        supervisor.spawn("topics of a stream", stream.clone().run_exchange());
+        supervisor.spawn("topics of a stream", stream.clone().run_bridge());
         supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
         supervisor.spawn("copies of a stream", self.clone().replicate(stream.clone()));
         self.node.on_stored();
@@ -233,7 +233,7 @@ impl Homed {
         let protections = stream.with_state(|state| state.protections);
         protections.check_purge(&purge).map_err(|rule| stream.refusal(rule))?;
         // The ids of captured messages go with their files. Without them, the position has to be on disk.
-        stream.exchange.store().await;
+        stream.bridge.store().await;
         let instance = stream.settings().instance;
         let patterns = match &purge.pattern {
             Some(pattern) => patterns_of_names(instance, pattern).into_iter().map(Some).collect(),
@@ -256,7 +256,7 @@ impl Homed {
         let open = self.all_open();
         let finishing = async {
             for stream in &open {
-                stream.exchange.finish().await;
+                stream.bridge.finish().await;
             }
         };
         // What is left is read again after the restart, if its instance is on disk.

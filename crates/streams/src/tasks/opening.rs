@@ -8,8 +8,8 @@ use std::time::Duration;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 
+use super::bridge::Bridge;
 use super::context::random;
-use super::exchange::Exchange;
 use super::homed::Homed;
 use super::reading::version_of;
 use super::removing::{Snapshot, StoredPurge};
@@ -55,7 +55,7 @@ impl Homed {
         let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
         // If all messages were purged, there are no files.
         let last = last.max(removed.through());
-        let exchange = Exchange::open(&node, id, last)?;
+        let bridge = Bridge::open(&node, id, last)?;
         let folder = folder.join(TOPICS);
         node.disk.create_folder(&folder)?;
         let topics = StreamTopics::open(node.disk.clone(), folder)?;
@@ -91,7 +91,7 @@ impl Homed {
             definition,
             (log, topics),
             &self.directory,
-            (journal, exchange),
+            (journal, bridge),
             state,
             writer,
             (epoch, last + 1),

@@ -155,7 +155,7 @@ impl Stream {
     pub(super) async fn ended(&self) {
         // It has the sender.
         let _ = self.stored.subscribe().wait_for(|stored| stored.has_ended).await;
-        self.exchange.ended().await;
+        self.bridge.ended().await;
     }
 
     /// Holds the queue until enough copies have everything that is written. Returns false if the stream has none.

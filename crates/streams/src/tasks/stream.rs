@@ -11,10 +11,10 @@ use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::bridge::Bridge;
 use super::context::NodeContext;
 use super::copies::Copying;
 use super::directory::Directory;
-use super::exchange::Exchange;
 use super::queue::Queue;
 use super::reading::Bookmarks;
 use super::removing::Snapshot;
@@ -52,7 +52,7 @@ pub(crate) struct Stream {
     pub(super) stored: watch::Sender<Stored>,
     /// When the next message expires.
     pub(super) next_expiry: watch::Sender<Option<Timestamp>>,
-    pub(super) exchange: Exchange,
+    pub(super) bridge: Bridge,
     pub(super) copying: Arc<Copying>,
     pub(super) bookmarks: Mutex<Bookmarks>,
     /// Whether its tasks are started.
@@ -103,7 +103,7 @@ impl Stream {
         definition: &Definition,
         (log, topics): (StreamLog, StreamTopics),
         directory: &Arc<Directory>,
-        (journal, exchange): (Journal, Exchange),
+        (journal, bridge): (Journal, Bridge),
         state: State,
         writer: Writer,
         (epoch, first): (Epoch, u64),
@@ -131,7 +131,7 @@ impl Stream {
             writer: Mutex::new(writer),
             stored: watch::Sender::new(stored),
             next_expiry: watch::Sender::new(None),
-            exchange,
+            bridge,
             copying: Arc::new(Copying::new(definition.clone())),
             bookmarks: Mutex::default(),
             is_started: AtomicBool::new(false),

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{CopyUpdate, GroupStates, SENT_BYTES};
 use crate::rules::{Definition, LogOutline, Removed, StreamId};
+use crate::tasks::bridge::Progress;
 use crate::tasks::context::{NodeContext, random};
-use crate::tasks::exchange::Progress;
 use crate::tasks::opening::TOPICS;
 use crate::tasks::removing::{Snapshot, StoredPurge};
 
@@ -82,7 +82,7 @@ pub(super) struct Held {
     pub(super) removed: Removed,
     purges: Journal,
     progress: Option<Progress>,
-    exchange: Journal,
+    bridge: Journal,
     /// `None` if the files are those of the first home.
     state: Option<CopyState>,
     states: Journal,
@@ -104,7 +104,7 @@ impl Held {
             state.insert(empty).write(&mut states)?;
         }
         let (purges, removed, _) = StoredPurge::read_all(node, id)?;
-        let (exchange, progress) = Progress::read(node, id)?;
+        let (bridge, progress) = Progress::read(node, id)?;
         Ok(Self {
             log: StreamCopy::open(node.disk.clone(), node.folder_of(id), id.writer(), random(id.0))?,
             node: node.clone(),
@@ -112,7 +112,7 @@ impl Held {
             removed,
             purges,
             progress,
-            exchange,
+            bridge,
             state,
             states,
             scan: None,
@@ -168,15 +168,15 @@ impl Held {
             }
             self.removed = Removed::default();
             self.purges.want_rewrite();
-            self.exchange.want_rewrite();
+            self.bridge.want_rewrite();
         }
         if let Some(progress) = update.progress {
-            progress.write(&mut self.exchange)?;
+            progress.write(&mut self.bridge)?;
             self.progress = Some(progress);
         }
         if !update.purges.is_empty() || update.cut.is_some() || update.home_in.is_some() {
             // The ids of captured messages go with their files. Without them, the position has to be on disk.
-            self.exchange.sync()?;
+            self.bridge.sync()?;
             update.purges.iter().for_each(|purge| self.removed.add(purge.clone()));
             // Without a snapshot, the next home counts the messages.
             StoredPurge::write(&mut self.purges, Snapshot::default(), |is_all| match is_all {

@@ -27,7 +27,7 @@ pub(crate) struct Copying {
     pub(crate) definition: watch::Sender<Definition>,
     /// What the disk of the home has, committed or not.
     pub(crate) written: watch::Sender<Written>,
-    /// Notified when the exchange or a work group has made progress.
+    /// Notified when the bridge or a work group has made progress.
     pub(crate) progressed: watch::Sender<()>,
     /// Wakes the task that takes the steps.
     pub(crate) wake: Notify,

@@ -13,12 +13,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{CopyError, CopyUpdate, SENT_BYTES, Survey, Update};
 use crate::rules::replication::{Event, Sender};
 use crate::rules::{Cut, LogOutline, StreamId, Written};
-use crate::tasks::exchange::Progress;
+use crate::tasks::bridge::Progress;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::RETRY_AFTER;
 use crate::tasks::stream::Stream;
 
-/// The progress of the exchange and of work groups is sent this long after it has changed. What they do meanwhile is done
+/// The progress of the bridge and of work groups is sent this long after it has changed. What they do meanwhile is done
 /// again after the loss of the home.
 const PROGRESS_AFTER: Duration = Duration::from_secs(1);
 /// Longest pause before a holder that has failed is tried again. Any change of the members ends it.
@@ -37,8 +37,8 @@ impl Homed {
 
     async fn send_to(self: Arc<Self>, stream: Arc<Stream>, sender: Sender) {
         // Without a position, the next home would not know from where to read the topics.
-        if !stream.exchange.progress().has_position() {
-            stream.exchange.live().await;
+        if !stream.bridge.progress().has_position() {
+            stream.bridge.live().await;
         }
         let (mut pause, mut members) = (RETRY_AFTER, self.node.mesh.as_ref().map(Mesh::watch_members));
         loop {
@@ -112,7 +112,7 @@ pub(super) struct Session<'a> {
     scan: Option<StreamScan>,
     /// What the holder keeps of its log, until that is sent.
     cut: Option<Cut>,
-    /// What was sent last: the number of the definition's change, the number of purges, the progress of the exchange.
+    /// What was sent last: the number of the definition's change, the number of purges, the progress of the bridge.
     change: u64,
     purges: Option<u64>,
     progress: Option<Progress>,
@@ -180,7 +180,7 @@ impl<'a> Session<'a> {
         }
         let is_whole = is_whole?;
         let (purges, count) = stream.with_state(|state| state.purges_since(self.purges));
-        let progress = stream.exchange.progress();
+        let progress = stream.bridge.progress();
         // Purged messages no longer show how far the topics were read.
         let is_needed = |sent: &Progress| !purges.is_empty() && !sent.has_position_of(&progress);
         let is_due = self

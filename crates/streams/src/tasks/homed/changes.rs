@@ -125,7 +125,7 @@ impl Homed {
             return Ok(false);
         }
         // From then on, nothing that is published on its topics is missing.
-        self.open(&new).await?.exchange.live().await;
+        self.open(&new).await?.bridge.live().await;
         Ok(true)
     }
 

@@ -103,7 +103,7 @@ impl Router {
                 &[],
             ),
             Question::Captured(Captured(id, message)) => match self.homed.open_own(id).await {
-                Ok(stream) => reply::<Captured>(stream.exchange.captured(&message).await),
+                Ok(stream) => reply::<Captured>(stream.bridge.captured(&message).await),
                 Err(StreamError::HomeAway { .. }) => None,
                 Err(_) => reply::<Captured>(false),
             },

@@ -27,13 +27,13 @@ const MAX_REQUESTS: usize = 256;
 /// Longest wait of a work group for its process, which reads its log or waits for the disk. The group tries again then.
 const KNOWN_WITHIN: Duration = Duration::from_secs(1);
 
-/// The desks of the processes whose home is this node.
+/// The inboxes of the processes whose home is this node.
 #[derive(Debug, Default)]
-pub struct Desks(Mutex<BTreeMap<StreamId, Arc<Desk>>>);
+pub struct Inboxes(Mutex<BTreeMap<StreamId, Arc<Inbox>>>);
 
 /// Where a process finds its input, and leaves its state.
 #[derive(Debug, Default)]
-pub(crate) struct Desk {
+pub(crate) struct Inbox {
     ends: Mutex<Vec<(u64, JobEnd)>>,
     requests: Mutex<Vec<(Request, oneshot::Sender<Reply>)>>,
     pub(super) has_input: Notify,
@@ -85,13 +85,13 @@ pub(super) enum Reply {
     Halted(String),
 }
 
-impl Desks {
-    /// The desk of a process. Its work groups may be there before it.
-    pub(crate) fn of(&self, log: StreamId) -> Arc<Desk> {
+impl Inboxes {
+    /// The inbox of a process. Its work groups may be there before it.
+    pub(crate) fn of(&self, log: StreamId) -> Arc<Inbox> {
         self.0.lock().entry(log).or_default().clone()
     }
 
-    pub(super) fn get(&self, log: StreamId) -> Option<Arc<Desk>> {
+    pub(super) fn get(&self, log: StreamId) -> Option<Arc<Inbox>> {
         self.0.lock().get(&log).cloned()
     }
 
@@ -101,7 +101,7 @@ impl Desks {
 }
 
 #[async_trait]
-impl Steps for Desks {
+impl Steps for Inboxes {
     fn on_ends(&self, log: StreamId, ends: Vec<(u64, JobEnd)>) {
         self.of(log).on_ends(ends);
     }
@@ -111,7 +111,7 @@ impl Steps for Desks {
     }
 }
 
-impl Desk {
+impl Inbox {
     /// Jobs have ended.
     fn on_ends(&self, ends: Vec<(u64, JobEnd)>) {
         let mut waiting = self.ends.lock();

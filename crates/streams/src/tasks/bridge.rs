@@ -64,13 +64,13 @@ struct StoredPosition {
     seq: u64,
 }
 
-/// The exchange of a stream.
+/// The bridge of a stream.
 #[derive(Debug)]
-pub(super) struct Exchange {
+pub(super) struct Bridge {
     progress: Mutex<Progress>,
-    /// `None` once the exchange has begun.
+    /// `None` once the bridge has begun.
     journal: Mutex<Option<Journal>>,
-    /// Numbers of the messages that the exchange has published in the feed of this node, and not received yet, in
+    /// Numbers of the messages that the bridge has published in the feed of this node, and not received yet, in
     /// order. `None` while it captures none.
     published: Mutex<Option<VecDeque<u64>>>,
     /// Published messages that a rule of the stream has kept out, since it was opened.
@@ -104,8 +104,8 @@ enum State {
     Ended,
 }
 
-impl Exchange {
-    /// Reads how far the exchange was when the node ended. `last` is the last message of the stream.
+impl Bridge {
+    /// Reads how far the bridge was when the node ended. `last` is the last message of the stream.
     pub(super) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
         let (mut journal, newest) = Progress::read(node, id)?;
         // Without a record of an old stream, it is better to publish nothing again than everything.
@@ -166,7 +166,7 @@ impl Exchange {
         self.reached(State::Finished).await;
     }
 
-    /// Waits until the exchange has ended, after its stream.
+    /// Waits until the bridge has ended, after its stream.
     pub(super) async fn ended(&self) {
         self.reached(State::Ended).await;
     }
@@ -188,7 +188,7 @@ impl Exchange {
         self.has_progress.notify_one();
     }
 
-    /// Whether the exchange has itself published a message of this node's present epoch.
+    /// Whether the bridge has itself published a message of this node's present epoch.
     fn has_published(&self, message: &Envelope) -> bool {
         if is_planted(Planted::OwnMessageCaptured) {
             return false;
@@ -290,8 +290,8 @@ pub fn origin_of(message: &Envelope) -> Option<MessageId> {
 
 impl Stream {
     /// Exchanges messages with the topics until the stream ends.
-    pub(super) async fn run_exchange(self: Arc<Self>) {
-        let Some(journal) = self.exchange.journal.lock().take() else {
+    pub(super) async fn run_bridge(self: Arc<Self>) {
+        let Some(journal) = self.bridge.journal.lock().take() else {
             return;
         };
         let publishing = async {
@@ -302,8 +302,8 @@ impl Stream {
             if !self.copying.definition.borrow().is_branch && self.settings().process.is_none() {
                 self.capture().await;
             }
-            *self.exchange.published.lock() = None;
-            self.exchange.raise(State::Finished);
+            *self.bridge.published.lock() = None;
+            self.bridge.raise(State::Finished);
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -311,24 +311,24 @@ impl Stream {
             () = publishing => {}
             () = capturing => {}
         }
-        self.exchange.raise(State::Ended);
+        self.bridge.raise(State::Ended);
     }
 
     /// Stores the progress whenever it has changed, and after the end of the stream.
     async fn store_progress(&self, mut journal: Journal) {
-        let mut stored = self.exchange.progress.lock().clone();
+        let mut stored = self.bridge.progress.lock().clone();
         let mut ended = self.stored.subscribe();
         loop {
             let progressed = async {
-                self.exchange.has_progress.notified().await;
+                self.bridge.has_progress.notified().await;
                 sleep(STORED_EVERY).await;
             };
             let (has_ended, is_needed) = tokio::select! {
                 _ = ended.wait_for(|stored| stored.has_ended) => (true, false),
-                () = self.exchange.is_needed.notified() => (false, true),
+                () = self.bridge.is_needed.notified() => (false, true),
                 () = progressed => (false, false),
             };
-            let progress = self.exchange.progress.lock().clone();
+            let progress = self.bridge.progress.lock().clone();
             if progress != stored || is_needed {
                 let record = progress.clone();
                 let writing = move || {
@@ -348,10 +348,10 @@ impl Stream {
                 }
             }
             if is_needed {
-                self.exchange.written.send_replace(());
+                self.bridge.written.send_replace(());
             }
-            if self.exchange.has_subscribed.load(Ordering::Relaxed) {
-                self.exchange.raise(State::Live);
+            if self.bridge.has_subscribed.load(Ordering::Relaxed) {
+                self.bridge.raise(State::Live);
             }
             if has_ended {
                 return;
@@ -364,7 +364,7 @@ impl Stream {
         let (mut stored, mut scan) = (self.stored.subscribe(), None);
         loop {
             let last = stored.borrow_and_update().last;
-            let after = self.exchange.progress.lock().published;
+            let after = self.bridge.progress.lock().published;
             if after >= last {
                 if stored.changed().await.is_err() {
                     return;
@@ -392,9 +392,9 @@ impl Stream {
                 if !self.publish(message.instance(), &draft).await {
                     return;
                 }
-                self.exchange.set_published(message.seq());
+                self.bridge.set_published(message.seq());
             }
-            self.exchange.set_published(through);
+            self.bridge.set_published(through);
         }
     }
 
@@ -403,7 +403,7 @@ impl Stream {
         loop {
             let published = {
                 // Locked until the number is noted: the subscription may have the message already.
-                let mut own = self.exchange.published.lock();
+                let mut own = self.bridge.published.lock();
                 let published = self.node.broker.publish(instance, draft);
                 // Republished messages do not come back, and would stay there.
                 if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {

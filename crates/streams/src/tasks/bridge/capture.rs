@@ -26,8 +26,8 @@ impl Stream {
         let instance = self.settings().instance;
         let captures_from = self.settings().additions.captures_from;
         let first = captures_from.unwrap_or_else(|| self.node.broker.timestamp());
-        let since = *self.exchange.progress.lock().since.get_or_insert(first);
-        let progress = self.exchange.progress.lock().clone();
+        let since = *self.bridge.progress.lock().since.get_or_insert(first);
+        let progress = self.bridge.progress.lock().clone();
         let mut from = match captures_from {
             Some(_) => ReplayFrom::Earliest,
             None => ReplayFrom::Live,
@@ -73,16 +73,16 @@ impl Stream {
             );
             let subscription = CompleteSubscription::new(subscription, nodes, (&from, since), is_on_disk);
             self.note_position(&subscription);
-            self.exchange.has_subscribed.store(true, Ordering::Relaxed);
-            self.exchange.is_needed.notify_one();
+            self.bridge.has_subscribed.store(true, Ordering::Relaxed);
+            self.bridge.is_needed.notify_one();
             if !self.read_topics(subscription, &patterns, &mut earlier).await {
                 return;
             }
             if self.settings().patterns != patterns && earlier.is_none() {
-                let changed_at = *self.exchange.settings.borrow();
+                let changed_at = *self.bridge.settings.borrow();
                 earlier = Some((patterns, changed_at));
             }
-            from = ReplayFrom::Resume(self.exchange.progress.lock().positions(instance));
+            from = ReplayFrom::Resume(self.bridge.progress.lock().positions(instance));
         }
     }
 
@@ -94,8 +94,8 @@ impl Stream {
         patterns: &[Pattern],
         earlier: &mut Option<(Vec<Pattern>, Timestamp)>,
     ) -> bool {
-        let mut changes = self.exchange.settings.subscribe();
-        let mut state = self.exchange.state.subscribe();
+        let mut changes = self.bridge.settings.subscribe();
+        let mut state = self.bridge.state.subscribe();
         let mut is_finishing = false;
         loop {
             let received = tokio::select! {
@@ -144,13 +144,13 @@ impl Stream {
             }
             if is_planted(Planted::PositionBeforeMessages) {
                 self.note_position(&subscription);
-                self.exchange.is_needed.notify_one();
+                self.bridge.is_needed.notify_one();
             }
             if !self.add_captured(&messages).await {
                 return false;
             }
             if has_caught_up {
-                self.exchange.has_caught_up.send_replace(true);
+                self.bridge.has_caught_up.send_replace(true);
             }
             self.note_position(&subscription);
         }
@@ -193,7 +193,7 @@ impl Stream {
         };
         let (source, is_own_name) = (message.source(), name == self.name());
         if source == self.node.broker.source() {
-            if self.exchange.has_published(message) {
+            if self.bridge.has_published(message) {
                 return true;
             }
             if is_own_name {
@@ -270,7 +270,7 @@ impl Stream {
             checked.map_err(|rule| broken = Some(rule)).is_ok()
         });
         if let Some(rule) = broken
-            && let Some(count) = self.exchange.count_refused(count - appends.len())
+            && let Some(count) = self.bridge.count_refused(count - appends.len())
         {
             tracing::warn!(stream = %self.name(), count, %rule, "messages on the topics of a stream are not added to it");
         }
@@ -286,17 +286,17 @@ impl Stream {
         });
         let feeds = Some(feeds.collect());
         let last = self.stored.borrow().last;
-        let mut progress = self.exchange.progress.lock();
+        let mut progress = self.bridge.progress.lock();
         if progress.feeds != feeds {
             (progress.feeds, progress.last) = (feeds, last);
             drop(progress);
-            self.exchange.has_progress.notify_one();
-            self.exchange.has_captured.send_replace(());
+            self.bridge.has_progress.notify_one();
+            self.bridge.has_captured.send_replace(());
         }
     }
 }
 
-/// The request to add a captured message. It needs no space in the queues: the exchange waits for the answer.
+/// The request to add a captured message. It needs no space in the queues: the bridge waits for the answer.
 fn waiting(append: &Append, is_refused: &Arc<AtomicBool>) -> (Waiting, Answered) {
     let drafts = append.messages.iter().map(|(draft, _)| draft);
     let bytes = drafts.map(|draft| draft.payload.len() + draft.headers.view().as_str().len() + 256);
