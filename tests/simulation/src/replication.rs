@@ -4,8 +4,9 @@
 //! Nodes crash, are cut off and lose their disks; operators move the stream and change its number of copies. Whatever was
 //! committed must keep its number at every later home, and the stream must serve again once the faults are over.
 //!
-//! The faults stay within what is promised: one disk is lost at a time, and a stream is only taken over or restored by a
-//! node that has learned its latest definition. Purges and limits are left to the simulation of whole nodes.
+//! The faults stay within what is promised: one disk is lost at a time, a replaced home cannot return to nodes that know
+//! nothing of the next term, and a stream is only taken over or restored by a node that has learned its latest
+//! definition. Purges and limits are left to the simulation of whole nodes.
 
 mod faults;
 mod opening;
@@ -15,7 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bellwether_message::{Epoch, Instance, NodeId, Timestamp};
-use bellwether_streams::{Definition, LogOutline, StreamId, StreamName, StreamSettings};
+use bellwether_streams::{Definition, LogOutline, StreamId, StreamName, StreamSettings, majority};
 
 use self::opening::Restoring;
 use self::serving::Serving;
@@ -25,7 +26,7 @@ use crate::run::Failure;
 
 const NODES: usize = 5;
 /// Steps during which faults happen.
-const STEPS: usize = 500;
+const STEPS: usize = 1_200;
 /// Rounds after the last fault within which the stream must serve with all its copies.
 const HEALED_WITHIN: usize = 2_000;
 
@@ -134,6 +135,10 @@ struct World {
     random: Random,
     now: Duration,
     nodes: Vec<Node>,
+    /// A node whose updates take long, so that it is often behind.
+    slow: usize,
+    /// Whether clients append at present.
+    is_busy: bool,
     /// Source of epochs, sessions and messages.
     counter: u64,
     committed: Vec<Message>,
@@ -163,6 +168,8 @@ impl World {
         let latest = new.changed(Some(settings));
         (nodes[0].known, nodes[0].files.home_in) = (Some(latest.clone()), Some(latest.term));
         Self {
+            is_busy: true,
+            slow: random.index(NODES),
             random,
             now: Duration::ZERO,
             nodes,
@@ -178,6 +185,7 @@ impl World {
         let faults = self.random.between(4, 20);
         for _ in 0..STEPS {
             let node = self.random.index(NODES);
+            self.is_busy ^= self.random.percent(3);
             match self.random.below(100) {
                 _ if !self.errors.is_empty() => return,
                 draw if draw < faults => self.disturb(node),
@@ -188,6 +196,7 @@ impl World {
         for node in &mut self.nodes {
             (node.is_running, node.is_cut_off) = (true, false);
         }
+        self.is_busy = true;
         let before = self.committed.len();
         for _ in 0..HEALED_WITHIN {
             if !self.errors.is_empty() || (self.committed.len() > before && self.has_all_copies()) {
@@ -246,8 +255,20 @@ impl World {
         let is_stored = self.nodes[node].store(next);
         if is_stored && next.replaces(&self.latest) {
             self.latest = next.clone();
+            self.check_holders();
         }
         is_stored
+    }
+
+    /// The invariant that makes a restore safe: of any majority of whole copies, one has all that was committed.
+    fn check_holders(&mut self) {
+        let holders = &self.latest.holders;
+        let copies = holders.iter().map(|id| &self.nodes[self.index_of(id)].files);
+        let behind = copies.filter(|files| files.is_whole && !files.log.starts_with(&self.committed));
+        if behind.count() >= majority(holders.len()) {
+            self.errors
+                .push(format!("most of the holders {holders:?} lack committed messages"));
+        }
     }
 
     /// Whether a node accepts a question of the home in `stream`. If it knows a later term, that home learns of it.
@@ -285,12 +306,12 @@ impl World {
         self.accepts(from, to, &stream).then(|| &mut self.nodes[to].files)
     }
 
-    /// Whether the home and all the holders that are asked for have the latest definition and all committed messages.
+    /// Whether the home and all the holders that are asked for have the latest definition, and whole copies.
     fn has_all_copies(&self) -> bool {
         let has_all = |id: &NodeId| {
             let node = &self.nodes[self.index_of(id)];
             let counts = node.files.is_whole || node.files.home_in == Some(self.latest.term);
-            counts && node.known.as_ref() == Some(&self.latest) && node.files.log.starts_with(&self.committed)
+            counts && node.known.as_ref() == Some(&self.latest)
         };
         let Definition { home, holders, .. } = &self.latest;
         let is_served = matches!(self.nodes[self.index_of(home)].role, Role::Serving(_));

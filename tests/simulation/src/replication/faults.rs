@@ -17,7 +17,8 @@ impl World {
             2 => self.nodes[victim].is_cut_off = true,
             3..7 => (self.nodes[victim].is_running, self.nodes[victim].is_cut_off) = (true, false),
             7 | 8 => self.pass_time(),
-            9 if self.has_all_copies() => {
+            12 => self.slow = node,
+            9 if self.has_all_copies() && !self.has_replaced_home() => {
                 self.crash(victim);
                 let node = &mut self.nodes[victim];
                 (node.files, node.known, node.is_running) = (Files::default(), None, true);
@@ -32,6 +33,14 @@ impl World {
             _ if !self.nodes[home].is_running && self.nodes[node].is_running => self.take_over(node, home),
             _ => {}
         }
+    }
+
+    /// Whether a node takes itself for the home, although there is a later term.
+    fn has_replaced_home(&self) -> bool {
+        self.nodes.iter().any(|node| {
+            let known = node.known.as_ref();
+            known.is_some_and(|known| known.home == node.id && !known.has_term_of(&self.latest))
+        })
     }
 
     fn crash(&mut self, node: usize) {

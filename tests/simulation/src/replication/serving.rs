@@ -85,7 +85,7 @@ impl World {
         }
         let goes_on = match self.random.below(10) {
             ..2 if !serving.steps.is_empty() => self.take_step(node, &mut serving),
-            2..5 if !serving.is_waiting => self.append(node, &mut serving),
+            2..5 if self.is_busy && !serving.is_waiting => self.append(node, &mut serving),
             5 if serving.rule.successor().is_some() => self.hand_over(node, &mut serving),
             _ if serving.senders.is_empty() => self.take_step(node, &mut serving),
             _ => self.send(node, &mut serving),
@@ -117,7 +117,10 @@ impl World {
             Some(Step::Commit(written)) => {
                 serving.is_waiting = false;
                 self.commit(node, written.last);
+                self.check_holders();
             }
+            // The disk takes its time.
+            Some(step @ Step::Store(_)) if self.random.percent(80) => serving.steps.push_front(step),
             Some(Step::Store(next)) => {
                 if self.random.percent(90) && self.store(node, &next) {
                     serving.on(Event::Defined(next), self.now);
@@ -174,6 +177,7 @@ impl World {
                     has: (through == written.last).then_some(written),
                 })))
             }
+            Phase::Sent(_) if to == self.slow && self.random.percent(90) => Some(phase),
             Phase::Sent(update) => self.apply(node, to, &update).then_some(Phase::Synced(update)),
             Phase::Synced(update) => self.reaches(node, to).then(|| {
                 serving.on(Event::Acked(sender.clone(), update.has), self.now);
