@@ -242,7 +242,7 @@ impl Processes {
         (log.settings.instance == instance).then_some(log.name)
     }
 
-    /// Finds a process. Asks other nodes if this one does not know it yet.
+    /// Finds a process. Asks other nodes if this node does not know it yet.
     ///
     /// # Errors
     /// [`ProcessError`]

@@ -461,7 +461,7 @@ impl Streams {
         })
     }
 
-    /// Finds a stream. Asks other nodes if this one does not know it yet, because it was just created.
+    /// Finds a stream. Asks other nodes if this node does not know the stream, which may be new.
     ///
     /// # Errors
     /// [`StreamError`]. A node that has just started waits for its first join, up to ten seconds.

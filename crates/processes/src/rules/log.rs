@@ -272,7 +272,7 @@ impl Record {
 pub(crate) fn content_of(message: &Envelope, run: &Run) -> Draft {
     let sources = match message.topic() == run.topic.as_str() {
         true => sources_of_copy(message, Some(run.topic.as_str())),
-        // A job has those of its event, and is not the source of the next one.
+        // A job has the sources of its event, and is not itself a source of the next job.
         false => message.head().headers().values(COPIED_FROM).collect(),
     };
     with_headers_of(message.to_draft(), run, &sources)

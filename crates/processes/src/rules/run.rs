@@ -348,7 +348,7 @@ impl Machine {
             return;
         }
         let step = &task.step;
-        // Not for an undo: the earlier one may have come before the step that this one is to undo.
+        // Not for an undo: the earlier undo may have come before the step that is now to be undone.
         if let Some(job) = self.job.as_ref().filter(|job| job.task == *task && !task.is_undo) {
             take_back(job, false);
             return self.end(task, StepOutcome::Done, None, out);

@@ -30,7 +30,7 @@ impl Bucket {
         stream.filter(|_| !name.is_empty()).map(Self).ok_or(BucketError::Name)
     }
 
-    /// The bucket that a stream is, if its name and topics are those of one.
+    /// The stream as a bucket, if it has the name and topics of a bucket.
     pub fn of(stream: &StreamName, settings: &StreamSettings) -> Option<Self> {
         let bucket = Self::new(stream.as_str().strip_prefix(PREFIX)?).ok()?;
         let is_bucket = settings.instance == Self::INSTANCE && settings.patterns == [bucket.pattern("*").ok()?];

@@ -22,7 +22,7 @@ pub struct Appended {
     pub last: u64,
     /// Version of the last message: its place among the messages of its topic.
     pub version: u64,
-    /// Whether an earlier request with the same key had appended the messages, so that this one did nothing.
+    /// Whether an earlier request with the same key had appended the messages, so that the repetition did nothing.
     pub is_repeated: bool,
 }
 

@@ -54,7 +54,7 @@ impl Ranges {
         }
     }
 
-    /// Removes all numbers up to this one.
+    /// Removes all numbers up to and including the given number.
     pub fn remove_through(&mut self, number: u64) {
         let around = self.around(number);
         self.0 = self.0.split_off(&number.saturating_add(1));

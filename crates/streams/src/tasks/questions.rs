@@ -5,7 +5,7 @@
 //! message          = length of the header (u16 LE) ‖ header ‖ length of the body (u32 LE) ‖ body
 //! ```
 //!
-//! A [`StreamHeader`] stands before the first message, and where it differs from the one before. Signatures are not
+//! A [`StreamHeader`] stands before the first message, and where the header changes. Signatures are not
 //! verified again: only members of the mesh have a link.
 
 use std::sync::Arc;

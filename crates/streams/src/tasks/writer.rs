@@ -576,7 +576,7 @@ impl Writer {
         }
     }
 
-    /// The answer to an earlier request that is like this one, if the message behind the expected version has its key.
+    /// The answer to an earlier attempt of this append, if the message after the expected version has its key.
     /// That can be known long after the key itself was forgotten.
     fn appended_before(&self, stream: &Arc<Stream>, append: &Append) -> io::Result<Option<Appended>> {
         let Some(((draft, Expect::Version(expected)), key)) = append.messages.first().zip(append.key.as_deref()) else {

@@ -220,7 +220,7 @@ impl Stream {
         was_home
     }
 
-    /// Adds messages of another stream, and waits until they are on disk. Returns false if this one has ended.
+    /// Adds messages of another stream, and waits until they are on disk. Returns false if this stream has ended.
     pub(in crate::tasks) async fn add_from_other_stream(self: &Arc<Self>, messages: &[Envelope]) -> bool {
         // The messages of one append have the same key.
         let appends = messages

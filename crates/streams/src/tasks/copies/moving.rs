@@ -129,7 +129,7 @@ impl Homed {
     /// Makes this node the home of a stream whose home is lost. The stream is restored when it is opened.
     pub(crate) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         loop {
-            // The next term replaces all changes of this one, so none may be missed: they name the holders.
+            // The next term replaces all changes of the present term, so none may be missed: they name the holders.
             let stream = self.directory.latest(id).await?;
             if stream.home == *self.node.own() {
                 return Ok(stream);
