@@ -448,3 +448,21 @@ async fn a_replay_after_a_message_waits_for_its_node_while_that_restarts() {
     hosts.start(SHOP).await;
     assert_eq!(next_number(&mut replay).await, 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_append_that_is_on_its_way_to_a_lost_holder_is_committed_with_the_next_holder() {
+    let hosts = Hosted::linked(&[""; 3]).await;
+    let (streams, mut settings) = (hosts.node(HUB).streams(), StreamSettings::new(AUDIT, patterns()));
+    settings.copies = 1;
+    streams.set(&sales(), settings).await.unwrap();
+    let append = async |number| streams.append(&sales(), Append::new(sale(number), Expect::Any)).await;
+    append(1).await.unwrap();
+    let holders = || streams.get(&sales()).unwrap().holders;
+    let (lost, spare) = match holders() == [hosts.node(2).id().clone()] {
+        true => (2, 3),
+        false => (3, 2),
+    };
+    hosts.cut_off(lost);
+    assert_eq!(append(2).await.unwrap().last, 2);
+    assert_eq!(holders(), [hosts.node(spare).id().clone()]);
+}

@@ -42,8 +42,13 @@ impl Homed {
         }
         let (mut pause, mut members) = (RETRY_AFTER, self.node.mesh.as_ref().map(Mesh::watch_members));
         loop {
-            let Err(err) = self.send_session(&stream, &sender).await;
             let to = &sender.to;
+            let err = tokio::select! {
+                biased;
+                // Its link seems to be up for some seconds more, and it may return with an empty disk.
+                () = ends_or_starts(&mut members, to) => CopyError::failed("the node has stopped"),
+                Err(err) = self.send_session(&stream, &sender) => err,
+            };
             if !stream.copying.with_rule(|rule, now| rule.is_away(to, now)) {
                 tracing::info!(stream = %stream.name(), node = %to, %err, "a stream cannot be copied to a node at present");
                 pause = RETRY_AFTER;
@@ -56,15 +61,13 @@ impl Homed {
         }
     }
 
-    /// Sends whatever changes, until that fails or the node is restarted.
+    /// Sends whatever changes, until that fails.
     async fn send_session(
         self: &Arc<Self>,
         stream: &Arc<Stream>,
         sender: &Sender,
     ) -> Result<std::convert::Infallible, CopyError> {
         let (copying, to) = (&stream.copying, &sender.to);
-        let mut members = self.node.mesh.as_ref().map(Mesh::watch_members);
-        let epoch = epoch_of(&mut members, to);
         let mut written = copying.written.subscribe();
         let mut progressed = copying.progressed.subscribe();
         let mut session = Session::begin(self, stream, to).await?;
@@ -80,10 +83,6 @@ impl Homed {
                         progress_at = Some(Instant::now() + PROGRESS_AFTER);
                     }
                     () = sleep_until(progress_at.unwrap_or_else(Instant::now)), if progress_at.is_some() => break,
-                    // It may return with an empty disk.
-                    () = changed(&mut members) => if epoch_of(&mut members, to) != epoch {
-                        return Err(CopyError::failed("the node has stopped"));
-                    },
                 }
             }
             if progress_at.is_none() && progressed.has_changed().unwrap_or_default() {
@@ -233,6 +232,14 @@ pub(crate) async fn changed(members: &mut Option<watch::Receiver<Vec<Member>>>) 
         return;
     }
     std::future::pending().await
+}
+
+/// Waits until a node is down, or runs in another epoch.
+async fn ends_or_starts(members: &mut Option<watch::Receiver<Vec<Member>>>, node: &NodeId) {
+    let epoch = epoch_of(members, node);
+    while epoch_of(members, node) == epoch {
+        changed(members).await;
+    }
 }
 
 /// The epoch of a node, unless it is down.
