@@ -103,7 +103,7 @@ impl From<PublishError> for Failure {
         match err {
             PublishError::NotPublished { source } => source.into(),
             PublishError::Ambiguous { source } => Self::new(source.to_string())
-                .hint("It is unknown whether the message is published. With --idempotency-key, it can be sent again."),
+                .hint("It is unknown whether the message is published. Check before you send it again, unless it has an idempotency key."),
             err => anyhow::Error::new(err).into(),
         }
     }

@@ -320,7 +320,9 @@ impl Holdings {
             if let Some(branch) = branch {
                 let (name, branch) = (&stream.name, branch.name());
                 tracing::error!(stream = %name, %branch, messages = saved, "the stream has gone on without messages that this node has: they are in a stream of their own");
-                let message = format!("{saved} messages of the stream {name} that its new home lacks are in {branch}");
+                let message = format!(
+                    "{saved} messages of the stream {name} that its new home lacked are in {branch}; their senders may have appended them again"
+                );
                 self.node.host().raise_alert("stream_branched", &branch, &message);
             }
             Ok(())
