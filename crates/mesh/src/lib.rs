@@ -42,6 +42,7 @@ mod resume_token;
 mod session;
 mod socket;
 mod sources;
+mod stored_register;
 mod subscription;
 mod tokio_socket;
 mod wakeups;
@@ -67,6 +68,7 @@ pub use self::own_address::host_network;
 pub use self::probe::{PathState, examine_path};
 pub use self::questions::{NoAnswer, Raw, Subject, Wire};
 pub use self::resume_token::{ResumeToken, ResumeTokenError};
+pub use self::stored_register::{RegisterState, StoredRegister};
 pub use self::subscription::{
     CompleteSubscription, DeliveryObserver, FeedPosition, MessageSelection, Received, ReplayFrom, StreamPosition,
     Subscription, subscribe,

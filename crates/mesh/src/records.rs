@@ -1,6 +1,5 @@
-//! Records that all nodes share: the rules by which nodes agree on them, and a register that keeps them on disk.
-//! [`Mesh::share`](crate::Mesh::share) exchanges them.
+//! Records that all nodes share: how they agree on them, as rules without tasks. [`Mesh::share`](crate::Mesh::share) exchanges
+//! them.
 
 pub mod agreement;
 pub mod register;
-pub mod stored_register;

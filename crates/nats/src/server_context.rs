@@ -10,7 +10,7 @@ use bellwether::audit::Change;
 use bellwether::{Node, Timestamp};
 use bellwether_access::Access;
 use bellwether_delivery::LogThrottle;
-use bellwether_mesh::records::stored_register::StoredRegister;
+use bellwether_mesh::StoredRegister;
 use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
 use tokio::sync::watch;

@@ -9,7 +9,7 @@ use bellwether::messages::{ContentType, Epoch, Source};
 use bellwether::{Draft, Node, NodeId, Timestamp};
 use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement};
 use bellwether_mesh::records::register::{Record, Register};
-use bellwether_mesh::records::stored_register::{RegisterState, StoredRegister};
+use bellwether_mesh::{RegisterState, StoredRegister};
 use bellwether_store::states::StateFolder;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -138,7 +138,7 @@ impl Register {
 
     /// Takes the records to write to the disk, as JSON, with the number of the last change: the records that have
     /// changed since the last call, or `all`. `None` if nothing has changed.
-    pub(super) fn take_unstored(&mut self, all: bool) -> Option<(u64, Vec<Vec<u8>>)> {
+    pub(crate) fn take_unstored(&mut self, all: bool) -> Option<(u64, Vec<Vec<u8>>)> {
         if self.unstored.is_empty() {
             return None;
         }
@@ -154,11 +154,11 @@ impl Register {
     }
 
     /// Marks all records as on disk.
-    pub(super) fn set_stored(&mut self) {
+    pub(crate) fn set_stored(&mut self) {
         self.unstored.clear();
     }
 
-    pub(super) fn has_unstored(&self) -> bool {
+    pub(crate) fn has_unstored(&self) -> bool {
         !self.unstored.is_empty()
     }
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bellwether::{NodeId, Timestamp};
+use bellwether_mesh::RegisterState;
 use bellwether_mesh::records::register::{Record, Register};
-use bellwether_mesh::records::stored_register::RegisterState;
 use serde::{Deserialize, Serialize};
 
 use crate::jetstream::config::ConsumerConfig;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bellwether::messages::Source;
 use bellwether::{NodeId, Timestamp};
+use bellwether_mesh::RegisterState;
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, TICK};
-use bellwether_mesh::records::stored_register::RegisterState;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bellwether_mesh::RegisterState;
 use bellwether_mesh::records::register::{Record, Register};
-use bellwether_mesh::records::stored_register::RegisterState;
 use bellwether_message::{NodeId, Pattern, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

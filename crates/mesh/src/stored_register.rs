@@ -15,8 +15,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::agreement::Parts;
-use super::register::{Record, Register};
+use crate::records::agreement::Parts;
+use crate::records::register::{Record, Register};
 
 /// Pause after an error of the disk.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
