@@ -150,6 +150,13 @@ pub struct StreamFigures {
     /// Number of its [copies](StreamSettings::copies) that are missing, away, or still being filled.
     #[serde(default)]
     pub missing_copies: usize,
+    /// Number of its messages that are damaged in the files of its home, and not mended yet.
+    #[serde(default)]
+    pub damaged_messages: u64,
+    /// Bytes by which all streams of its home can still grow: up to their limit, or to the part of the disk that stays
+    /// free. `None` if the home runs an earlier release.
+    #[serde(default)]
+    pub free_bytes: Option<u64>,
 }
 
 /// Messages to append, all or none.

@@ -170,6 +170,8 @@ impl Stream {
             last: moment.last,
             file_bytes,
             missing_copies,
+            damaged_messages: 0,
+            free_bytes: None,
         }
     }
 
