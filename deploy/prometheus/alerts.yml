@@ -216,6 +216,77 @@ groups:
           summary: "workers of {{ $labels.group }} could not finish {{ printf \"%.0f\" $value }} messages in 15 minutes"
           runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdeadletters
 
+      - alert: BellwetherStreamLost
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem=~"lost|failed"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} is lost, or its files cannot be opened"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamlost
+
+      - alert: BellwetherStreamAway
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="away"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} cannot be used: its home is away"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamaway
+
+      - alert: BellwetherStreamDamaged
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="damaged"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} has damaged messages that no copy has mended"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamdamaged
+
+      - alert: BellwetherStreamFull
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="near_limit",level="critical"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} is at its limit, and refuses appends"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamfull
+
+      - alert: BellwetherStreamNearLimit
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="near_limit",level="warning"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} is near its limit"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnearlimit
+
+      - alert: BellwetherStreamCopiesMissing
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="copies_missing"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} has fewer copies than it should"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamcopiesmissing
+
+      - alert: BellwetherStreamsOutOfSpace
+        expr: max by (mesh, home) (bellwether_stream_problem{problem="low_space",level="critical"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the streams of {{ $labels.home }} have no space left, and refuse appends"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamsoutofspace
+
+      - alert: BellwetherStreamsLowOnSpace
+        expr: max by (mesh, home) (bellwether_stream_problem{problem="low_space",level="warning"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the streams of {{ $labels.home }} are near their common limit, or the end of the disk"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamslowonspace
+
       - alert: BellwetherSubscriptionFailed
         # Every node reports all subscriptions of the mesh. `for` must stay well below the 5 minutes after which nodes
         # forget a subscription without events.

@@ -630,6 +630,216 @@ tests:
       - eval_time: 5m
         alertname: BellwetherDeadLetters
         exp_alerts: []
+  - name: BellwetherStreamLost fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="lost",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamLost
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a is lost, or its files cannot be opened'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamlost
+  - name: BellwetherStreamLost does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="away",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamLost
+        exp_alerts: []
+  - name: BellwetherStreamAway fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="b",stream="KV_flags",kind="bucket",name="flags",home="a",problem="away",level="critical"}'
+        values: "1x10"
+      - series: 'bellwether_stream_problem{job="bellwether",node="c",stream="KV_flags",kind="bucket",name="flags",home="a",problem="away",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamAway
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a cannot be used: its home is away'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamaway
+  - name: BellwetherStreamAway does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="b",stream="KV_flags",kind="bucket",name="flags",home="a",problem="away",level="critical"}'
+        values: "_x8 1 stale"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamAway
+        exp_alerts: []
+  - name: BellwetherStreamDamaged fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="damaged",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamDamaged
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a has damaged messages that no copy has mended'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamdamaged
+  - name: BellwetherStreamDamaged does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="near_limit",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamDamaged
+        exp_alerts: []
+  - name: BellwetherStreamFull fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="near_limit",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamFull
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a is at its limit, and refuses appends'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamfull
+  - name: BellwetherStreamFull does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="near_limit",level="warning"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamFull
+        exp_alerts: []
+  - name: BellwetherStreamNearLimit fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="near_limit",level="warning"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamNearLimit
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a is near its limit'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnearlimit
+  - name: BellwetherStreamNearLimit does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="near_limit",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamNearLimit
+        exp_alerts: []
+  - name: BellwetherStreamCopiesMissing fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="copies_missing",level="warning"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamCopiesMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a has fewer copies than it should'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamcopiesmissing
+  - name: BellwetherStreamCopiesMissing does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="copies_missing",level="warning"}'
+        values: "_x8 1 stale"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamCopiesMissing
+        exp_alerts: []
+  - name: BellwetherStreamsOutOfSpace fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="low_space",level="critical"}'
+        values: "1x10"
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_locks",kind="bucket",name="locks",home="a",problem="low_space",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamsOutOfSpace
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              home: a
+            exp_annotations:
+              summary: 'the streams of a have no space left, and refuse appends'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamsoutofspace
+  - name: BellwetherStreamsOutOfSpace does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="low_space",level="warning"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamsOutOfSpace
+        exp_alerts: []
+  - name: BellwetherStreamsLowOnSpace fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="low_space",level="warning"}'
+        values: "1x10"
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_locks",kind="bucket",name="locks",home="a",problem="low_space",level="warning"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamsLowOnSpace
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              home: a
+            exp_annotations:
+              summary: 'the streams of a are near their common limit, or the end of the disk'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamslowonspace
+  - name: BellwetherStreamsLowOnSpace does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="a",stream="KV_flags",kind="bucket",name="flags",home="a",problem="low_space",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamsLowOnSpace
+        exp_alerts: []
   - name: BellwetherSubscriptionFailed fires
     interval: 1m
     input_series:

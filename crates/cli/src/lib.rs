@@ -20,6 +20,7 @@ mod runtime;
 mod settings;
 mod snapshots;
 mod stderr;
+mod stream_list;
 mod systemd;
 mod table;
 mod theme;

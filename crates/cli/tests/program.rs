@@ -21,6 +21,7 @@ mod program {
     mod screen;
     mod shell;
     mod store;
+    mod stream_problems;
     mod streams;
     mod subscribe;
     mod tail;

@@ -63,7 +63,7 @@ list_routes! {
     /// The key-value buckets of the mesh
     /// 200 Bucket[] - all buckets, by name
     /// Bucket = {bucket home: text, created_at: time, history? max_age_ms? max_bytes? copies? values? bytes?: count,
-    ///   problem?: text, changed?: object}
+    ///   problem?: text, problems?: StreamProblem[], changed?: object}
     GET "/v1/kv" buckets = list, errors BadQuery NotJoined;
 
     /// One bucket
@@ -151,6 +151,7 @@ async fn find(api: &Api, name: &str) -> Result<Found, Refusal> {
 
 fn view(bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, StreamError>) -> Value {
     let (settings, problem) = (&info.settings, figures.as_ref().err().map(with_causes));
+    let problems = info.problems(figures.as_ref());
     let figures = figures.ok();
     let fields = [
         ("bucket", Some(bucket.name().into())),
@@ -168,6 +169,7 @@ fn view(bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, Strea
         ("values", figures.map(|figures| figures.messages.into())),
         ("bytes", figures.map(|figures| figures.bytes.into())),
         ("problem", problem.map(Value::from)),
+        ("problems", (!problems.is_empty()).then(|| json!(problems))),
     ];
     let given = fields
         .into_iter()
@@ -249,7 +251,16 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
         let words = "`bucket` differs from the name in the path; leave it out";
         return Err(refused(words.to_owned()));
     }
-    let state = ["bucket", "home", "created_at", "values", "bytes", "problem", "changed"];
+    let state = [
+        "bucket",
+        "home",
+        "created_at",
+        "values",
+        "bytes",
+        "problem",
+        "problems",
+        "changed",
+    ];
     fields.retain(|field, value| !(state.contains(&field.as_str()) || value.is_null()));
     let history = match fields.remove("history").map(|history| history.as_u64()) {
         None => 1,

@@ -7,6 +7,7 @@ mod exposition;
 mod instances;
 mod members;
 mod reports;
+mod streams;
 
 use std::sync::OnceLock;
 
@@ -14,7 +15,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::processes::RunFigures;
-use bellwether::streams::StreamFigures;
 use bellwether::work::{GroupFigures, JOB_BUCKETS_MS};
 use bellwether::{IntegrationStatus, ProcessFigures, SpanCounts, Timestamp};
 use bellwether_delivery::Refusal;
@@ -65,20 +65,6 @@ const GROUPS: [Metric<GroupFigures>; 9] = metrics! {
     bellwether_group_workers: |group| group.workers;
 };
 
-/// The streams that this node keeps.
-const STREAMS: [Metric<StreamFigures>; 5] = metrics! {
-    /// Messages that were added to the stream, which is the number of the last one.
-    bellwether_stream_added_total: |stream| stream.last;
-    /// Messages in the stream.
-    bellwether_stream_messages: |stream| stream.messages;
-    /// Size of the messages in the stream.
-    bellwether_stream_bytes: |stream| stream.bytes;
-    /// Size of the files of the stream.
-    bellwether_stream_file_bytes: |stream| stream.file_bytes;
-    /// Copies of the stream that are missing, away, or still being filled.
-    bellwether_stream_missing_copies: |stream| stream.missing_copies as u64;
-};
-
 /// The processes whose home is this node.
 const PROCESSES: [Metric<RunFigures>; 7] = metrics! {
     /// Runs of the process that do or undo a step.
@@ -124,9 +110,7 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
     let groups = groups.map(|(group, metrics)| (format!("group=\"{group}\""), metrics));
     out.table(&GROUPS, &groups.collect::<Vec<_>>());
     write_job_times(&api, &mut out);
-    let streams = node.streams().kept_here().into_iter();
-    let streams = streams.map(|(stream, figures)| (format!("stream=\"{stream}\""), figures));
-    out.table(&STREAMS, &streams.collect::<Vec<_>>());
+    streams::write_streams(node, &mut out);
     let processes = node.processes().kept_here().into_iter();
     let processes = processes.map(|(process, figures)| (format!("process=\"{process}\""), figures));
     out.table(&PROCESSES, &processes.collect::<Vec<_>>());

@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::audit::{Change, changed_fields};
 use bellwether::streams::{
-    Additions, Keeps, Protections, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName,
-    StreamSettings, Streams,
+    Additions, Bucket, Keeps, Protections, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName,
+    StreamProblem, StreamSettings, Streams,
 };
 use bellwether::{NodeId, Timestamp};
 use bellwether_delivery::{Reason, Refusal, pattern_warning};
@@ -43,8 +43,9 @@ const SETTINGS: [&str; 9] = [
     "copies",
 ];
 /// What `GET` and `PUT` return beside the settings.
-const STATE: [&str; 14] = [
+const STATE: [&str; 17] = [
     "stream",
+    "bucket",
     "home",
     "holders",
     "rules",
@@ -55,7 +56,9 @@ const STATE: [&str; 14] = [
     "last",
     "file_bytes",
     "missing_copies",
+    "limit_used",
     "problem",
+    "problems",
     "warning",
     "changed",
 ];
@@ -69,7 +72,9 @@ list_routes! {
     /// Stream = {stream home: text, created_at: time, instance: Instance, patterns: text[],
     ///   max_age_ms? max_bytes? max_messages? max_messages_per_topic?: count, when_full: 'remove_oldest'|'refuse',
     ///   when_done?: 'keep'|'remove', copies?: count, holders? rules?: text[],
-    ///   messages? bytes? first? last? file_bytes? missing_copies?: count, problem? warning?: text, changed?: object}
+    ///   messages? bytes? first? last? file_bytes? missing_copies?: count, limit_used?: number,
+    ///   bucket? problem? warning?: text, problems?: StreamProblem[], changed?: object}
+    /// StreamProblem = {kind: text, level: 'warning'|'critical', words remedy: text}
     GET "/v1/streams" streams = list, errors BadQuery NotJoined;
 
     /// One stream
@@ -122,6 +127,9 @@ list_routes! {
 #[derive(Debug, Serialize)]
 struct StreamView {
     stream: StreamName,
+    /// Its name as a bucket, if it is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bucket: Option<String>,
     /// The node that keeps it.
     home: NodeId,
     /// The nodes that keep a copy.
@@ -139,6 +147,9 @@ struct StreamView {
     /// Why its files cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
+    /// What an operator has to look at, the most urgent first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<StreamProblem>,
     /// About patterns that match next to nothing, when they are set.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -157,6 +168,9 @@ struct State {
     /// `None` for a stream without copies.
     #[serde(skip_serializing_if = "Option::is_none")]
     missing_copies: Option<usize>,
+    /// `None` for a stream that refuses nothing at a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit_used: Option<f64>,
 }
 
 impl StreamView {
@@ -167,6 +181,8 @@ impl StreamView {
 
     fn new(mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
         let rules = Protections::of(&info.settings).names();
+        let (bucket, problems) = (Bucket::of(&info.name, &info.settings), info.problems(figures.as_ref()));
+        let limit_used = figures.as_ref().ok().and_then(|figures| info.limit_used(figures));
         // Only clients of the other protocol understand it. Without it, a change keeps it.
         (info.settings.extra, info.settings.additions) = (None, Additions::default());
         // `/v1/processes` shows it.
@@ -174,6 +190,8 @@ impl StreamView {
         let has_copies = info.settings.copies > 0;
         Self {
             stream: info.name,
+            bucket: bucket.map(|bucket| bucket.name().to_owned()),
+            problems,
             home: info.home,
             holders: info.holders,
             rules,
@@ -187,6 +205,7 @@ impl StreamView {
                 last: figures.last,
                 file_bytes: figures.file_bytes,
                 missing_copies: has_copies.then_some(figures.missing_copies),
+                limit_used,
             }),
             warning: None,
             changed: Map::new(),
@@ -452,7 +471,9 @@ mod tests {
             last: 4,
             file_bytes: 5,
             missing_copies: Some(0),
+            limit_used: Some(0.5),
         };
+        let problem = json!({"kind": "away", "level": "critical", "words": "", "remedy": ""});
         let view = StreamView {
             stream: StreamName::new("orders").unwrap(),
             home: NodeId::new("a").unwrap(),
@@ -460,6 +481,8 @@ mod tests {
             rules: vec!["sealed".to_owned()],
             created_at: Timestamp::from_millis(0),
             settings: settings.clone(),
+            bucket: Some("orders".to_owned()),
+            problems: vec![serde_json::from_value(problem).unwrap()],
             state: Some(state),
             problem: Some("of the disk".to_owned()),
             warning: Some("about a pattern".to_owned()),

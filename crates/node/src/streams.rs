@@ -21,6 +21,8 @@
 //! A message is on disk before anything is answered, and before it can be read. A request that is repeated with its key
 //! is answered like the first one.
 
+mod alerts;
+
 use bellwether_catalogue::alert::mark_as_end;
 use bellwether_message::{Draft, Instance};
 use bellwether_reporting::ReportingNode;
@@ -37,10 +39,15 @@ pub use bellwether_streams::{
     TooFewCopies, TooManyPurges, UNCHECKED, WhenDone, WhenFull, WrongVersion, is_of_stream,
 };
 #[doc(hidden)]
-pub use bellwether_streams::{Additions, KeyOutcome, Level, Protected, Protections, Republish, Views, overlap};
+pub use bellwether_streams::{
+    Additions, Examination, KeyOutcome, Level, Protected, Protections, Republish, Views, overlap,
+};
+#[doc(inline)]
+pub use bellwether_streams::{ProblemKind, ProblemLevel, StreamProblem};
 #[doc(hidden)]
 pub use bellwether_work::rules::is_done_before;
 
+pub(crate) use self::alerts::report_problems;
 use crate::event_types::{CheckError, EventTypes};
 use crate::node::Node;
 

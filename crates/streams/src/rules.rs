@@ -9,6 +9,7 @@
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
 //! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
 //! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
+//! - [`StreamProblem`]: what operators are told about a stream.
 //!
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
 
@@ -23,6 +24,7 @@ mod name;
 mod numbering;
 mod overlap;
 mod position;
+mod problems;
 mod protections;
 mod ranges;
 mod removed;
@@ -43,6 +45,8 @@ pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};
 pub use self::numbering::{Expect, Newest, Numbering, WrongVersion};
 pub use self::overlap::overlap;
 pub use self::position::{Lineage, Removal};
+pub(crate) use self::problems::{Examined, Measured, Outage, Space};
+pub use self::problems::{ProblemKind, ProblemLevel, StreamProblem};
 pub use self::protections::{Protected, Protections};
 pub use self::ranges::Ranges;
 pub use self::removed::{MAX_PURGES, Purge, Removed, TooManyPurges};

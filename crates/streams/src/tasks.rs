@@ -8,6 +8,7 @@ mod context;
 mod copies;
 mod directory;
 mod error;
+mod examining;
 mod expiry;
 mod feed;
 mod home;
@@ -44,6 +45,7 @@ pub use self::copies::Holdings;
 pub use self::directory::Directory;
 use self::directory::info;
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
+pub use self::examining::Examination;
 pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
 pub use self::home::Home;
 pub use self::homed::Homed;
@@ -157,6 +159,9 @@ pub struct StreamFigures {
     /// free. `None` if the home runs an earlier release.
     #[serde(default)]
     pub free_bytes: Option<u64>,
+    /// Size in bytes of the files of all streams of its home. `None` if the home runs an earlier release.
+    #[serde(default)]
+    pub home_file_bytes: Option<u64>,
 }
 
 /// Messages to append, all or none.

@@ -1,11 +1,12 @@
-// The page of a node lists a stream with its copy, and shows when that is missing: dashboard_streams.mjs A B
+// The page of a node lists a stream with its copy, and a bucket, and shows when the other node is missing: dashboard_streams.mjs A B
 import assert from 'node:assert/strict';
-import { open, order, screenshot, until } from './dashboard_page.mjs';
+import { open, order, screenshot, text, until } from './dashboard_page.mjs';
 
-const [node] = process.argv.slice(2);
+const [node, other] = process.argv.slice(2);
 const settings = { instance: 'events', patterns: ['orders:*', '<b>'], copies: 1 };
 assert.equal((await fetch(`${node}/v1/streams/orders`, { method: 'PUT', body: JSON.stringify(settings) })).status, 201);
 assert.equal((await fetch(`${node}/v1/append/orders/orders:7?expect=0`, { method: 'POST', body: 'x' })).status, 200);
+assert.equal((await fetch(`${other}/v1/kv/flags`, { method: 'PUT', body: '{}' })).status, 201);
 const { browser, page, watch } = await open(node);
 try {
   const row = page.locator('#streams-table tr[data-stream=orders]');
@@ -13,8 +14,12 @@ try {
   const shows = (what, words) => until(what, async () => words.test(await row.innerText()));
   await page.getByRole('navigation').getByRole('link', { name: 'Streams' }).click();
   await shows('the stream is listed', /events: orders:\* and <b>\s+a\s+on b\s+1\s/);
+  const bucket = page.locator('#streams-table tr[data-stream=KV_flags]');
+  await until('the bucket is listed', async () => /^flags\s+key-value bucket\s+b\s/.test(await bucket.innerText()));
   await order('kill b');
   await shows('its copy is missing', /1 copy is missing or behind/);
+  const away = /The bucket flags cannot be used: its home b is away\. To do: start b/;
+  await until('a finding names the bucket', async () => away.test(await text(page, '#findings')));
   await screenshot(page, 'streams-1440-light');
   watch.expectClean();
 } finally {

@@ -12,6 +12,7 @@ mod node;
 mod secret;
 mod seeds;
 mod storage;
+mod streams;
 mod zones;
 
 use std::path::{Path, PathBuf};
@@ -191,7 +192,8 @@ impl Report {
             .iter()
             .filter(|finding| finding.verdict != Verdict::Ok)
             .collect();
-        let checks: Vec<_> = problems.iter().map(|finding| finding.check).collect();
+        let mut checks: Vec<_> = problems.iter().map(|finding| finding.check).collect();
+        checks.dedup_by(|one, other| one == other && *one == streams::CHECK);
         text += &match checks[..] {
             [] => format!(": {} checks\n", self.findings.len()),
             _ => format!(

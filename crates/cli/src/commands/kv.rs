@@ -10,7 +10,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::request::write_payload;
-use super::streams::{age, copies, failure, is_outdated, limit, outdated, print_settings, with_home};
+use super::streams::{
+    age, copies, failure, is_outdated, limit, outdated, print_settings, print_with_problems, with_home,
+};
 use crate::ask::{Answer, Fields, Method, NodeOptions, given};
 use crate::duration;
 use crate::failure::{Failure, print_warnings};
@@ -126,7 +128,7 @@ struct Set {
 impl Kv {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
-            None | Some(Action::List) => self.ask(Method::Get, PATH, "")?.print_list(COLUMNS),
+            None | Some(Action::List) => print_with_problems(&self.ask(Method::Get, PATH, "")?, COLUMNS),
             Some(Action::Create(create)) => self.create(create),
             Some(Action::Set(set)) => self.set(set),
             Some(Action::Get { bucket, key }) => self.get(bucket, key),

@@ -19,12 +19,13 @@ use crate::input::Input;
 use crate::message_line::Message;
 use crate::output::{self, Format, Output, printable};
 use crate::runtime::block_on;
+use crate::stream_list::{self, ListedStream};
 use crate::table::Columns;
 
 const PATH: &str = "/v1/streams";
 const COLUMNS: Columns = Columns("STREAM INSTANCE PATTERNS MESSAGES BYTES FIRST LAST HOME");
 /// The fields shown of one stream, in this order: its settings, then its state.
-const SHOWN: &str = "stream home holders created_at instance patterns max_age_ms max_bytes max_messages \
+const SHOWN: &str = "stream bucket home holders created_at instance patterns max_age_ms max_bytes max_messages \
                      max_messages_per_topic when_full when_done copies rules messages bytes first last file_bytes \
                      missing_copies problem";
 /// Longest wait for a stream to move, or to be adopted: one of 16 GiB takes some hours on a slow line.
@@ -251,8 +252,13 @@ struct Purge {
 impl Streams {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
-            None | Some(Action::List) => self.ask(Method::Get, PATH)?.print_list(COLUMNS),
-            Some(Action::Show { stream }) => print_stream(&self.ask(Method::Get, &path_of(stream))?),
+            None | Some(Action::List) => print_with_problems(&self.ask(Method::Get, PATH)?, COLUMNS),
+            Some(Action::Show { stream }) => {
+                let answer = self.ask(Method::Get, &path_of(stream))?;
+                print_stream(&answer)?;
+                print_warnings(stream_list::warnings(&[answer.parse()?]));
+                Ok(())
+            }
             Some(Action::Create(create)) => self.create(create),
             Some(Action::Set(set)) => self.change(set),
             Some(Action::Append(append)) => self.append(append),
@@ -497,6 +503,13 @@ impl Printer {
 
 fn path_of(stream: &StreamName) -> Path {
     Path::new(PATH).segment(stream.as_str())
+}
+
+/// Prints a list of streams or buckets, and on stderr their problems.
+pub(super) fn print_with_problems(answer: &Answer, columns: Columns) -> Result<(), Failure> {
+    answer.print_list(columns)?;
+    print_warnings(stream_list::warnings(&answer.parse::<Vec<ListedStream>>()?));
+    Ok(())
 }
 
 fn print_stream(answer: &Answer) -> Result<(), Failure> {

@@ -17,7 +17,7 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event as TerminalEvent};
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use self::draw::Header;
 use self::mesh::Mesh;
@@ -26,27 +26,31 @@ use self::state::{Sort, State};
 use self::view::{View, summary};
 use crate::arguments;
 use crate::ask::NodeOptions;
-use crate::failure::{Failure, print_stderr};
+use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output::{self, Colour, Format, Paint};
 use crate::runtime::{StopSignals, block_on};
 use crate::snapshots::{self, Event};
+use crate::stream_list::{self, ListedStream};
 use crate::table;
 
 /// Interval between checks for pressed keys, too short to be noticed.
 const KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Longest time between two redraws, so that nodes that fall silent are shown as such.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause between two requests for the streams, each of which asks all homes.
+const STREAMS_PAUSE: Duration = Duration::from_secs(3);
 /// Most keys that are processed before the next redraw.
 const MAX_KEYS_PER_REDRAW: usize = 64;
 
-/// Show the mesh live: members, instances, subscribers, groups
+/// Show the mesh live: members, instances, subscribers, groups, streams
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// View to open first
     #[arg(long, value_enum, default_value_t = View::Members)]
     view: View,
     /// Column to sort that view by, in any letter case: numbers in descending order, text from a to z [default: `node`
-    /// for members, `published/s` for instances, `full` for subscribers, `pending` for groups]
+    /// for members, `published/s` for instances, `full` for subscribers, `pending` for groups, `state` for
+    /// streams]
     #[arg(long, value_name = "COLUMN")]
     sort: Option<String>,
     /// Reverse the sort order
@@ -66,7 +70,11 @@ impl Top {
             let client = self.node.connect().await?;
             match self.node.format() {
                 Format::Json => {
-                    let all: Box<RawValue> = client.get("/v1/mesh?format=json").await?;
+                    let path = match self.view {
+                        View::Streams => "/v1/streams",
+                        _ => "/v1/mesh?format=json",
+                    };
+                    let all: Box<RawValue> = client.get(path).await?;
                     output::print(all.get())
                 }
                 Format::Text if self.once || !std::io::stdout().is_terminal() => Self::print(client, state).await,
@@ -98,8 +106,13 @@ impl Top {
             return Err(Failure::new(reason));
         }
         let now = Instant::now();
+        mesh.streams = match stream_list::load(&client).await {
+            Err(err) if state.view == View::Streams => return Err(err.into()),
+            listed => listed.ok().flatten().unwrap_or_default(),
+        };
         let rows = state.arrange(state.view.rows(&mesh, false, now));
         print_stderr(summary(&mesh, now));
+        print_warnings(stream_list::warnings(&mesh.streams));
         let width = output::columns();
         let columns = state.view.table(&rows, width.is_some());
         let colour = |row: usize| match rows[row].health {
@@ -114,13 +127,15 @@ impl Top {
     async fn show(client: Client, state: State) -> Result<(), Failure> {
         let signals = StopSignals::new()?;
         let node = client.node().to_string();
-        let snapshots = snapshots::watch(client).await?;
+        let snapshots = snapshots::watch(client.clone()).await?;
+        let streams = watch_streams(client);
         let view = LiveView {
             header: Header {
                 node,
                 summary: String::new(),
                 error: Some("waiting for the first snapshot".to_owned()),
                 zone_problem: None,
+                stream_problem: None,
             },
             state,
             mesh: Mesh::default(),
@@ -130,7 +145,7 @@ impl Top {
         let opened = ratatui::try_init().context("cannot use the terminal for the live view; `--once` prints a table");
         let shown = match opened {
             Ok(mut terminal) => {
-                let shown = view.run(&mut terminal, signals, snapshots).await;
+                let shown = view.run(&mut terminal, signals, snapshots, streams).await;
                 if !std::io::stdout().is_terminal() {
                     // There is nothing to restore, and dropping it would panic.
                     std::mem::forget(terminal);
@@ -143,6 +158,20 @@ impl Top {
         ratatui::restore();
         shown
     }
+}
+
+/// Asks for the streams again and again, until the receiver is dropped. The snapshots tell when the node is lost.
+fn watch_streams(client: Client) -> mpsc::Receiver<Vec<ListedStream>> {
+    let (sender, lists) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while !sender.is_closed() {
+            if let Ok(listed) = stream_list::load(&client).await {
+                let _ = sender.send(listed.unwrap_or_default()).await;
+            }
+            sleep(STREAMS_PAUSE).await;
+        }
+    });
+    lists
 }
 
 struct LiveView {
@@ -159,6 +188,7 @@ impl LiveView {
         terminal: &mut DefaultTerminal,
         mut signals: StopSignals,
         mut snapshots: mpsc::Receiver<Event>,
+        mut streams: mpsc::Receiver<Vec<ListedStream>>,
     ) -> Result<(), Failure> {
         let mut keys = interval(KEY_POLL_INTERVAL);
         keys.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -171,6 +201,11 @@ impl LiveView {
                     Some(event) => self.on_event(event),
                     None => return Err(Failure::new("cannot read the snapshots of the nodes")),
                 },
+                Some(listed) = streams.recv(), if !self.state.is_paused => {
+                    self.mesh.streams = listed;
+                    self.header.stream_problem = self.mesh.stream_problem();
+                    true
+                }
                 _ = keys.tick() => self.on_keys()? || last_drawn.elapsed() >= REDRAW_INTERVAL,
             };
             if self.state.has_quit {

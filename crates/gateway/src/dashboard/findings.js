@@ -11,6 +11,9 @@ const BUFFER_FULL = 0.9;
 const RETENTION_USED = 0.5;
 const RETENTION_NEARLY_OVER = 0.9;
 
+/** More streams of a home with one problem than this are one finding. */
+const MAX_SINGLE_STREAMS = 5;
+
 const RANK = { bad: 0, warn: 1, note: 2 };
 
 /** Explains the reasons for drops to the user. */
@@ -65,11 +68,11 @@ const ALERT_CAUSES = {
  * Returns a list of `{id, level, words, since, section, nodes}`, one for each cause. `since` is null if unknown.
  * `nodes` are the names of the nodes that have the problem; missing if it is not one of nodes.
  */
-export function findings(mesh, { alerts, unhealthy, breakers, endpoints, deadLetters, processes }) {
+export function findings(mesh, { alerts, unhealthy, breakers, endpoints, deadLetters, processes, streams }) {
   // Of several findings with the same cause the first one is listed.
   const rules = [
     members(mesh), zones(mesh), links(mesh), versions(mesh), storage(mesh), drops(mesh), buffers(mesh), subscriptions(unhealthy),
-    openBreakers(breakers, mesh.viewer), held(endpoints), groups(mesh), unfinished(deadLetters), stuck(processes),
+    openBreakers(breakers, mesh.viewer), held(endpoints), groups(mesh), unfinished(deadLetters), stuck(processes), ofStreams(streams),
   ];
   const causes = new Causes();
   const found = rules.flatMap((rule) => [...rule]).filter((finding) => causes.add(finding));
@@ -267,6 +270,32 @@ function* openBreakers(breakers, viewer) {
     const cause = `breaker:${viewer}:${service}`;
     const causes = [guards ? `subscription:${guards.store}:${guards.subscription}` : cause];
     yield { id: `breaker ${service}`, level: 'warn', words, since: null, section: 'subscriptions', causes, explains: [cause] };
+  }
+}
+
+/** A problem of a stream as sentences. `others` is the number of further streams that have it. */
+export function withRemedy({ words, remedy }, others = 0) {
+  return `${words.charAt(0).toUpperCase()}${words.slice(1)}${others > 0 ? ` (likewise ${count(others)} more)` : ''}. To do: ${remedy}.`;
+}
+
+/** @param {import('./streams.js').Stream[]} streams */
+function* ofStreams(streams) {
+  const alike = new Map();
+  for (const { stream, home, problems = [] } of streams) {
+    for (const problem of problems) {
+      const ofHome = `stream_${problem.kind}:node:${home}`;
+      if (!alike.has(ofHome)) alike.set(ofHome, []);
+      alike.get(ofHome).push({ problem, home, key: `stream_${problem.kind}:${stream}` });
+    }
+  }
+  for (const [ofHome, all] of alike) {
+    const worst = all.find(({ problem }) => problem.level === 'critical') ?? all[0];
+    const isOne = all.length > MAX_SINGLE_STREAMS || worst.problem.kind === 'low_space';
+    const explains = [ofHome, ...(isOne ? all.map(({ key }) => key) : [])].map((key) => `alert:${key}`);
+    for (const { problem, home, key } of isOne ? [worst] : all) {
+      const [level, words] = [problem.level === 'critical' ? 'bad' : 'warn', withRemedy(problem, isOne ? all.length - 1 : 0)];
+      yield { id: key, level, words, since: null, section: 'streams', nodes: [home], causes: [`alert:${key}`], explains };
+    }
   }
 }
 

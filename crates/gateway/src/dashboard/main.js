@@ -178,7 +178,7 @@ function drawRest() {
 function showSummary() {
   const isLost = connection.state !== 'open';
   const { unhealthy, breakers } = subscriptions;
-  const all = findings(mesh, { alerts: alerts.known, unhealthy, breakers, endpoints: endpoints.known, deadLetters: deadLetters.waiting(), processes: processes.known });
+  const all = findings(mesh, { alerts: alerts.known, unhealthy, breakers, endpoints: endpoints.known, deadLetters: deadLetters.waiting(), processes: processes.known, streams: streams.known });
   const viewer = mesh.viewer ?? 'the node';
   if (isLost && connection.state !== 'connecting') {
     const lost = connection.words || `This page has lost its connection to ${viewer} and is reconnecting. Its data is out of date.`;

@@ -1,21 +1,23 @@
-// Streams and buckets: where they are kept, what they have, and whether their copies are up to date.
+// Streams and buckets: where they are kept, what they have, and what is wrong with them.
 
 import { Children, byId, setAttribute, setHidden, setText, tableRow } from './dom.js';
+import { withRemedy } from './findings.js';
 import { bytes, count, list, plural } from './format.js';
 import { getJson } from './node.js';
 
 /**
  * A stream as the node lists it. It has a `problem` in place of its figures if its home does not answer.
  * @typedef {{stream: string, home: string, instance: string, patterns: string[], copies?: number, holders?: string[],
- *   messages?: number, bytes?: number, last?: number, missing_copies?: number, problem?: string}} Stream
+ *   messages?: number, bytes?: number, last?: number, bucket?: string, problem?: string,
+ *   problems?: {kind: string, level: string, words: string, remedy: string}[]}} Stream
  */
 
-const LABELS = ['Stream', 'Topics', 'Home', 'Copies', 'Messages', 'Size', 'Last number', 'Problem'];
+const LABELS = ['Name', 'Topics', 'Home', 'Copies', 'Messages', 'Size', 'Last number', 'Problem'];
 const NUMBERS = ['Messages', 'Size', 'Last number'];
 
 export class Streams {
   /** @type {Stream[]} */
-  #known = [];
+  known = [];
   /** @type {string | null} */
   #error = null;
   /** The node waits some seconds for a home that is away. */
@@ -32,7 +34,7 @@ export class Streams {
     if (this.#isLoading) return;
     this.#isLoading = true;
     try {
-      this.#known = await getJson('v1/streams');
+      this.known = await getJson('v1/streams');
       this.#error = null;
     } catch (err) {
       this.#error = err.message;
@@ -43,11 +45,12 @@ export class Streams {
 
   /** @returns {boolean} whether a stream has a problem */
   show() {
-    this.#rows.show(this.#known, ({ stream }) => stream);
-    setHidden(byId('streams-table'), this.#known.length === 0);
-    const words = this.#known.length === 0 ? 'There are no streams.' : `${plural(this.#known.length, 'stream')}.`;
+    this.#rows.show(this.known, ({ stream }) => stream);
+    setHidden(byId('streams-table'), this.known.length === 0);
+    const buckets = this.known.filter(({ bucket }) => bucket !== undefined).length;
+    const words = this.known.length === 0 ? 'There are no streams or buckets.' : `${plural(this.known.length - buckets, 'stream')}, ${plural(buckets, 'bucket')}.`;
     setText(byId('streams-note'), this.#error === null ? words : `Cannot load streams: ${this.#error}`);
-    return this.#known.some((stream) => problemOf(stream) !== null);
+    return this.known.some((stream) => problemOf(stream) !== null);
   }
 }
 
@@ -55,8 +58,8 @@ export class Streams {
  * @param {Stream} stream
  * @returns {string | null}
  */
-function problemOf({ problem, missing_copies: missing }) {
-  return problem ?? (missing > 0 ? `${plural(missing, 'copy is', 'copies are')} missing or behind` : null);
+function problemOf({ problem, problems }) {
+  return problems?.map((found) => withRemedy(found)).join(' ') ?? problem ?? null;
 }
 
 function createStream() {
@@ -68,8 +71,8 @@ function createStream() {
     update(stream) {
       const isKnown = stream.problem === undefined;
       setAttribute(element, 'data-stream', stream.stream);
-      setText(name, stream.stream);
-      setText(topics, `${stream.instance}: ${list(stream.patterns)}`);
+      setText(name, stream.bucket ?? stream.stream);
+      setText(topics, stream.bucket === undefined ? `${stream.instance}: ${list(stream.patterns)}` : 'key-value bucket');
       setText(home, stream.home);
       setText(copies, stream.holders ? `on ${list(stream.holders)}` : 'none');
       setText(messages, isKnown ? count(stream.messages) : '–');

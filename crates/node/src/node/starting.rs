@@ -204,6 +204,8 @@ impl Node {
             .spawn("report lost work", work::report_losses(node.clone()));
         node.supervisor()
             .spawn_forever("report absent workers", work::report_absent_workers(node.clone()));
+        let reporting = crate::streams::report_problems(node.clone());
+        node.supervisor().spawn_forever("report problems of streams", reporting);
         storage::delete_when_captured(&node);
         let publishing = snapshot::publish_on_request(node.clone());
         node.supervisor().spawn_forever("publish snapshots", publishing);

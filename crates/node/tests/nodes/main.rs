@@ -25,6 +25,7 @@ mod reporting;
 #[cfg(feature = "otel")]
 mod spans;
 mod storage;
+mod stream_alerts;
 mod stream_copies;
 mod stream_readers;
 mod streams;

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -73,6 +73,8 @@ pub(super) struct NodeContext {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) folder: PathBuf,
     host: Box<dyn Host>,
+    /// Size of the files of all streams of this home, at the last round of the keeper.
+    pub(super) file_bytes: AtomicU64,
     started: Instant,
     /// Notified when the keeper has something to do.
     has_work: Notify,
@@ -91,6 +93,7 @@ impl NodeContext {
             disk: parts.disk,
             folder,
             host: parts.host,
+            file_bytes: AtomicU64::new(0),
             started: Instant::now(),
             has_work: Notify::new(),
             stored: watch::Sender::new(()),

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::context::NodeContext;
 use super::copies::Holdings;
 use super::directory::Directory;
+use super::examining::Outages;
 use super::questions::OrRefused;
 use super::refused::Refused;
 use super::stream::Stream;
@@ -41,6 +42,7 @@ pub struct Homed {
     pub(super) holdings: Arc<Holdings>,
     /// Opened when they are first used: that takes some milliseconds each. Locked before the directory.
     open: Mutex<BTreeMap<StreamId, Arc<OnceCell<Arc<Stream>>>>>,
+    pub(super) outages: Outages,
     has_keeper: AtomicBool,
     groups: OnceLock<GroupsOfStreams>,
     /// The runtime that has started the node. A request may come from another runtime.
@@ -63,6 +65,7 @@ impl Homed {
             directory: directory.clone(),
             holdings: Arc::new(holdings),
             open: Mutex::default(),
+            outages: Outages::default(),
             has_keeper: AtomicBool::new(false),
             groups: OnceLock::new(),
             runtime: Handle::current(),
@@ -124,7 +127,9 @@ impl Homed {
                 // No other thread may open the same files after the caller has gone. Boxed, because this large future would
                 // otherwise be a part of each request.
                 let opening = Box::pin(async move {
-                    let stream = cell.get_or_try_init(|| this.open_first(id)).await?.clone();
+                    let opened = cell.get_or_try_init(|| this.open_first(id)).await;
+                    this.outages.on_opened(id, opened.as_ref().err());
+                    let stream = opened?.clone();
                     if !stream.is_started.swap(true, Ordering::Relaxed) {
                         this.start_tasks(&stream);
                     }

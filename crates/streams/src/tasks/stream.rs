@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Batch, Epoch, Timestamp};
@@ -169,6 +169,7 @@ impl Stream {
             first: moment.removed.through() + 1,
             last: moment.last,
             file_bytes,
+            home_file_bytes: Some(self.node.file_bytes.load(Ordering::Relaxed)),
             missing_copies,
             damaged_messages: 0,
             free_bytes: None,

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::clock::Clocks;
 use super::finding::{Finding, Verdict, shortened};
 use super::meshes::OtherMesh;
-use super::{groups, members, network, storage, zones};
+use super::{groups, members, network, storage, streams, zones};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::join_problems::{self, Joining, Seed};
@@ -63,6 +63,7 @@ pub(super) async fn check(options: &ConnectOptions, removes_foreign: bool) -> Ve
             let mut findings = mesh.evaluate(&client);
             // The causes come first, after the line about the node.
             findings.splice(1..1, mesh.check_network(&client).await);
+            findings.extend(streams::check(&client).await);
             findings
         }
         Err(err) => vec![refused(&client, &err)],

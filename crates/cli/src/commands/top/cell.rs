@@ -26,7 +26,13 @@ impl Cell {
     }
 
     pub(super) fn count(count: u64) -> Self {
-        Self::number(Some(count as f64), |_| count.to_string())
+        Self::known_count(Some(count))
+    }
+
+    pub(super) fn known_count(count: Option<u64>) -> Self {
+        Self::number(count.map(|count| count as f64), |_| {
+            count.unwrap_or_default().to_string()
+        })
     }
 
     /// A rate per second, which is unknown until there are two snapshots: `0`, `0.4`, `12`, `1234`, `12.3k`, `4.5M`.

@@ -4,7 +4,7 @@ use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
-use ratatui::widgets::{Block, Cell as TableCell, Clear, Paragraph, Row as TableRow, Table};
+use ratatui::widgets::{Block, Cell as TableCell, Clear, Paragraph, Row as TableRow, Table, Wrap};
 use unicode_width::UnicodeWidthStr;
 
 use super::rows::{Health, Row, text_columns};
@@ -15,9 +15,12 @@ use crate::table::TextColumn;
 /// Space between two columns of the table, in terminal columns.
 const SPACING: u16 = 2;
 
+/// Most lines for the problem of a stream.
+const MAX_PROBLEM_LINES: usize = 5;
+
 const KEYS: &str = "Tab view  <> sort  r reverse  / filter  n per node  p pause  ? help  q quit";
 const HELP: [&str; 12] = [
-    "Tab, 1 2 3 4  members, instances, subscribers, work groups",
+    "Tab, 1 to 5   members, instances, subscribers, work groups, streams and buckets",
     "< > or ← →    sort by the previous or next column",
     "r             reverse the sort order",
     "/             show only rows with a text; Enter keeps the filter, Esc removes it",
@@ -42,6 +45,8 @@ pub(super) struct Header {
     pub(super) error: Option<String>,
     /// Gets a line of its own: the rows of zones are the last ones, and too narrow for a remedy.
     pub(super) zone_problem: Option<String>,
+    /// The worst problem of a stream, which all views show.
+    pub(super) stream_problem: Option<String>,
 }
 
 /// Draws these rows, which are filtered and sorted already.
@@ -50,9 +55,14 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
         true => Style::new().fg(colour),
         false => Style::new(),
     };
-    let [top, zones, tabs, table, bottom] = Layout::vertical([
+    let of_streams = header.stream_problem.as_deref().unwrap_or_default();
+    // Breaks between words leave some of each line empty.
+    let per_line = usize::from(frame.area().width).saturating_sub(12).max(1);
+    let lines = of_streams.width().div_ceil(per_line).min(MAX_PROBLEM_LINES);
+    let [top, zones, streams, tabs, table, bottom] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(header.zone_problem.is_some().into()),
+        Constraint::Length(columns(lines)),
         Constraint::Length(1),
         Constraint::Min(1),
         Constraint::Length(1),
@@ -78,6 +88,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
     frame.render_widget(Line::from(title), top);
     let problem = header.zone_problem.as_deref().unwrap_or_default();
     frame.render_widget(Span::styled(problem, paint(Color::Red)), zones);
+    let of_streams = Paragraph::new(of_streams).wrap(Wrap { trim: true });
+    frame.render_widget(of_streams.style(paint(Color::Red)), streams);
     let grid = Grid::of(state, rows, table.width.into());
     frame.render_widget(views(state, grid.hidden), tabs);
     frame.render_widget(grid.table(state, rows, &paint), table);
@@ -209,6 +221,7 @@ mod tests {
     use super::super::mesh::tests::mesh;
     use super::super::view::summary;
     use super::*;
+    use crate::stream_list::tests::troubled;
 
     /// The lines of a screen of this size.
     fn screen(keys: &str, (columns, rows): (u16, u16), error: Option<&str>) -> Vec<String> {
@@ -227,7 +240,13 @@ mod tests {
 
     fn terminal(keys: &str, (columns, rows): (u16, u16), error: Option<&str>, colours: bool) -> Terminal<TestBackend> {
         let now = Instant::now();
-        let mesh = mesh(now);
+        let mut mesh = mesh(now);
+        if keys.starts_with('5') {
+            mesh.streams = vec![
+                troubled("mail", 1, "near_limit", "warning"),
+                troubled("orders", 1, "lost", "critical"),
+            ];
+        }
         let mut state = State::new(View::Members, View::Members.default_sort());
         for key in keys.chars() {
             state.on_key(KeyEvent::from(KeyCode::Char(key)));
@@ -237,6 +256,7 @@ mod tests {
             summary: summary(&mesh, now),
             error: error.map(str::to_owned),
             zone_problem: mesh.zone_problem(now),
+            stream_problem: mesh.stream_problem(),
         };
         let rows_of = state.view.rows(&mesh, state.per_node, now);
         let shown = state.arrange(rows_of);
@@ -253,7 +273,7 @@ mod tests {
             screen("", (160, 7), None),
             [
                 "bellwether top  http://127.0.0.1:7480  2 nodes, 100 published/s",
-                " 1 members   2 instances   3 subscribers   4 groups",
+                " 1 members   2 instances   3 subscribers   4 groups   5 streams",
                 "NODE▲  STATE  PROBLEMS  UPTIME  PUBLISHED/s  RECEIVED/s  DELIVERED/s  DROPPED/s  LINKS     RTT  LOST/s   CPU    MEMORY  FILES  ALERTS  VERSION",
                 "a      alive  -             2s           50           0          100        5.0  1/1    210 µs       0  25 %  32.0 MiB     31       1  0.1.0",
                 "b      alive  -             2s           50           0          100        5.0  1/1    210 µs       0  25 %  32.0 MiB     31       1  0.1.0",
@@ -261,6 +281,14 @@ mod tests {
                 "Tab view  <> sort  r reverse  / filter  n per node  p pause  ? help  q quit",
             ]
         );
+    }
+
+    #[test]
+    fn the_worst_problem_of_a_stream_is_above_every_view() {
+        let shown = screen("5", (100, 8), None);
+        assert_eq!(shown[1], "orders lost (+1). To do: act");
+        assert!(shown[4].starts_with("orders  stream  a     lost "), "{shown:#?}");
+        assert_eq!(screen("51", (100, 8), None)[1], shown[1]);
     }
 
     #[test]

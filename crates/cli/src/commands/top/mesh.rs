@@ -8,6 +8,7 @@ use bellwether_message::{Instance, NodeId};
 use tokio::time::Instant;
 
 use crate::output::printable;
+use crate::stream_list::{self, ListedStream, Problem};
 
 /// Time without a snapshot after which a node counts as silent. Nodes send one every second.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
@@ -18,6 +19,8 @@ const REMOVED_AFTER: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Mesh {
     nodes: BTreeMap<NodeId, NodeSnapshots>,
+    /// Not from snapshots: the home of a stream may be the node that sends none.
+    pub(super) streams: Vec<ListedStream>,
 }
 
 /// The last snapshots of a node.
@@ -76,6 +79,17 @@ impl Mesh {
             0 => format!("zone {zone}: {}", printable(problem)),
             more => format!("zone {zone} (+{more}): {}", printable(problem)),
         })
+    }
+
+    /// The worst problem of a stream, with its remedy.
+    pub(super) fn stream_problem(&self) -> Option<String> {
+        let all = stream_list::problems(&self.streams);
+        let Problem { words, remedy, .. } = all.first()?;
+        let text = match all.len() - 1 {
+            0 => format!("{words}. To do: {remedy}"),
+            more => format!("{words} (+{more}). To do: {remedy}"),
+        };
+        Some(printable(&text).into_owned())
     }
 
     /// Members that have sent no snapshot, each as the first node that knows it sees it.

@@ -3,6 +3,7 @@
 pub(super) mod groups;
 pub(super) mod instances;
 pub(super) mod members;
+pub(super) mod streams;
 pub(super) mod subscribers;
 
 use bellwether_client::InstanceSnapshot;
@@ -69,6 +70,7 @@ mod tests {
     use super::super::mesh::{Mesh, SILENT_AFTER};
     use super::super::view::{View, summary};
     use super::*;
+    use crate::stream_list::tests::troubled;
 
     /// The cells of a row as they are shown.
     fn shown(row: &Row) -> Vec<String> {
@@ -80,6 +82,7 @@ mod tests {
         let now = Instant::now();
         let mut mesh = mesh(now);
         mesh.update(snapshot("c", 1, 1, 0), now);
+        mesh.streams = vec![troubled("orders", 1, "damaged", "critical")];
         for view in View::ALL {
             for per_node in [false, true] {
                 let rows = view.rows(&mesh, per_node, now);

@@ -6,13 +6,13 @@ use tokio::time::Instant;
 
 use super::cell::Cell;
 use super::mesh::Mesh;
-use super::rows::{Row, groups, instances, members, subscribers, text_columns};
+use super::rows::{Row, groups, instances, members, streams, subscribers, text_columns};
 use super::state::Sort;
 use crate::table::TextColumn;
 
 /// The columns that hold text; all others hold numbers.
-const TEXT_COLUMNS: [&str; 8] = [
-    "NODE", "STATE", "PROBLEMS", "VERSION", "INSTANCE", "PATTERNS", "CLIENT", "GROUP",
+const TEXT_COLUMNS: [&str; 12] = [
+    "NODE", "STATE", "PROBLEMS", "VERSION", "INSTANCE", "PATTERNS", "CLIENT", "GROUP", "NAME", "KIND", "HOME", "COPIES",
 ];
 /// The columns that only terminals get: scripts know the other columns by their place.
 const FOR_PEOPLE: [&str; 2] = ["PROBLEMS", "CLIENT"];
@@ -28,6 +28,8 @@ named! {
         Subscribers = "subscribers",
         /// The work groups, summed over the mesh
         Groups = "groups",
+        /// The streams and buckets, those with problems first
+        Streams = "streams",
     }
 }
 
@@ -45,6 +47,7 @@ impl View {
             }
             Self::Subscribers => "NODE,INSTANCE,PATTERNS,WAITING,OF,FULL,CLIENT,ALL QUEUED,SUBSCRIPTIONS,DROPPED/s",
             Self::Groups => "GROUP,NODE,PENDING,UNANSWERED,DONE/s,REPEATED/s,DEAD,OLDEST,RETENTION,WORKERS",
+            Self::Streams => "NAME,KIND,HOME,STATE,COPIES,MESSAGES,BYTES,FILES,LIMIT",
         };
         titles.split(',').collect()
     }
@@ -67,6 +70,7 @@ impl View {
             Self::Instances => (2, true),
             Self::Subscribers => (5, true),
             Self::Groups => (2, true),
+            Self::Streams => (3, false),
         };
         Sort { column, descending }
     }
@@ -88,6 +92,7 @@ impl View {
             Self::Instances => instances::rows(&nodes, per_node),
             Self::Subscribers => nodes.into_iter().flat_map(subscribers::rows).collect(),
             Self::Groups => groups::rows(&nodes, per_node),
+            Self::Streams => mesh.streams.iter().map(streams::row).collect(),
         }
     }
 }

@@ -13,7 +13,8 @@ use tokio_util::sync::DropGuard;
 
 use super::changed;
 use crate::rules::replication::{Event, Replication, Step};
-use crate::rules::{Definition, Written};
+use crate::rules::{Definition, StreamProblem, Written};
+use crate::tasks::directory::info;
 use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;
 
@@ -128,10 +129,11 @@ impl Homed {
                     Step::Start(sender) => drop(senders.insert(sender.to.clone(), self.spawn_sender(&stream, sender))),
                     Step::Stop(node) => drop(senders.remove(&node)),
                     Step::RaiseAlert(missing) => {
-                        let (name, home) = (stream.name(), self.node.own());
-                        let message =
-                            format!("{missing} of the copies of the stream {name} on {home} are missing or behind");
-                        host.raise_alert(MISSING, &name, &message);
+                        let Some(info) = info(&copying.definition.borrow()) else {
+                            continue;
+                        };
+                        let StreamProblem { words, remedy, .. } = info.examined().copies_missing(missing);
+                        host.raise_alert(MISSING, &info.name, &format!("{words}. To do: {remedy}"));
                         has_alert = true;
                     }
                     Step::EndAlert => {

@@ -1,6 +1,7 @@
 //! The task that deletes the files of what streams no longer keep. It sleeps while nothing is appended, removed or read.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ fn tidy(node: &NodeContext, streams: &[Arc<Stream>]) -> bool {
         has_open_files |= stream.log.close_unused();
     }
     let bytes: u64 = streams.iter().map(|stream| stream.log.bytes()).sum();
+    node.file_bytes.store(bytes, Ordering::Relaxed);
     node.set_full(bytes >= HOME_BYTES);
     has_open_files
 }

@@ -1,0 +1,155 @@
+//! Applies the [rule of problems](crate::rules::StreamProblem) to what a node knows of its streams.
+
+use std::collections::BTreeMap;
+
+use bellwether_lock::Mutex;
+use bellwether_mesh::living;
+use bellwether_message::NodeId;
+use bellwether_text::with_causes;
+
+use super::directory::info;
+use super::homed::HOME_BYTES;
+use super::{StreamError, StreamFigures, StreamInfo, Streams};
+use crate::rules::{Examined, Measured, Outage, Space, StreamId, StreamProblem, Usage};
+
+/// Why the last attempts to open streams of this node have failed. Opening may take long, so checks do not try it.
+#[derive(Debug, Default)]
+pub(super) struct Outages(Mutex<BTreeMap<StreamId, Outage>>);
+
+impl Outages {
+    /// Records the outcome of an attempt.
+    pub(super) fn on_opened(&self, id: StreamId, failure: Option<&StreamError>) {
+        // A stream that moves is not away.
+        let outage = failure.and_then(outage_of).filter(|outage| *outage != Outage::Away);
+        let mut known = self.0.lock();
+        match outage {
+            Some(outage) => known.insert(id, outage),
+            None => known.remove(&id),
+        };
+    }
+}
+
+/// What a node knows about a stream without asking another node.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct Examination {
+    pub info: StreamInfo,
+    /// Only at its home, while it is open.
+    pub figures: Option<StreamFigures>,
+    /// `None` if its home is another running node, or is still opening it.
+    pub problems: Option<Vec<StreamProblem>>,
+}
+
+impl Streams {
+    /// Examines all streams, without waiting for a disk or another node.
+    #[doc(hidden)]
+    pub fn examine(&self) -> Vec<Examination> {
+        let (node, homed) = (&self.0.node, &self.0.homed);
+        let all: Vec<(StreamId, StreamInfo)> = self.0.directory.with_table(|table| {
+            let present = table.definitions.present();
+            present.filter_map(|known| Some((known.id, info(known)?))).collect()
+        });
+        let homes: BTreeMap<StreamId, &NodeId> = all.iter().map(|(id, info)| (*id, &info.home)).collect();
+        let mut outages = {
+            let mut outages = homed.outages.0.lock();
+            outages.retain(|id, _| homes.get(id) == Some(&node.own()));
+            outages.clone()
+        };
+        if all.is_empty() {
+            return Vec::new();
+        }
+        let members = node.members();
+        let mut is_running: BTreeMap<NodeId, bool> = members.iter().map(|of| (of.node.clone(), false)).collect();
+        is_running.extend(living(members).into_iter().map(|(member, _)| (member, true)));
+        // Sites behind NAT never reach each other. Nodes that reach all zones tell when a home there is away.
+        let zones = node.mesh.iter().flat_map(|mesh| mesh.other_zones());
+        let may_be_out_of_sight = zones.into_iter().any(|zone| zone.never_reached);
+        let examine = |(id, info): (StreamId, StreamInfo)| {
+            let (figures, outage) = match info.home == *node.own() {
+                true => (homed.opened(id).map(|stream| stream.figures()), outages.remove(&id)),
+                false => {
+                    let is_running = is_running.get(&info.home).copied().unwrap_or(may_be_out_of_sight);
+                    (None, (!is_running).then_some(Outage::Away))
+                }
+            };
+            let state = figures.map(|figures| Ok(figures.measured())).or(outage.map(Err));
+            Examination {
+                problems: state.map(|state| info.examined().problems(state)),
+                info,
+                figures,
+            }
+        };
+        all.into_iter().map(examine).collect()
+    }
+}
+
+impl StreamInfo {
+    /// What is wrong with the stream, the most urgent first, by its [figures](Streams::figures) or by why there are none.
+    pub fn problems(&self, figures: Result<&StreamFigures, &StreamError>) -> Vec<StreamProblem> {
+        let state = match figures {
+            Ok(figures) => Some(Ok(figures.measured())),
+            Err(err) => outage_of(err).map(Err),
+        };
+        state.map(|state| self.examined().problems(state)).unwrap_or_default()
+    }
+
+    /// Whether users know the stream as a `stream`, a `bucket` or a `process`, and by which name.
+    pub fn known_as(&self) -> (&'static str, String) {
+        self.examined().known_as()
+    }
+
+    /// The part of `max_bytes` or `max_messages` that is used, whichever is greater. `None` if the stream refuses nothing
+    /// at a limit.
+    pub fn limit_used(&self, figures: &StreamFigures) -> Option<f64> {
+        self.examined().limit_used(figures.measured().usage)
+    }
+
+    pub(super) fn examined(&self) -> Examined<'_> {
+        Examined {
+            name: &self.name,
+            home: &self.home,
+            holders: &self.holders,
+            settings: &self.settings,
+        }
+    }
+}
+
+impl StreamFigures {
+    /// Bytes by which all streams of the home can still grow, as far as it is known.
+    #[doc(hidden)]
+    pub fn space_left(&self) -> Option<u64> {
+        Some(self.space()?.free)
+    }
+
+    fn measured(&self) -> Measured {
+        let (messages, bytes) = (self.messages, self.bytes);
+        Measured {
+            usage: Usage { messages, bytes },
+            missing_copies: self.missing_copies,
+            damaged_messages: self.damaged_messages,
+            space: self.space(),
+        }
+    }
+
+    fn space(&self) -> Option<Space> {
+        let used = self.home_file_bytes?;
+        let to_limit = HOME_BYTES.saturating_sub(used);
+        let free = self.free_bytes.map_or(to_limit, |free| free.min(to_limit));
+        // The two figures are not taken at one moment.
+        let is_of_disk = to_limit - free > HOME_BYTES / 100;
+        Some(Space { used, free, is_of_disk })
+    }
+}
+
+/// `None` if the error says nothing about the stream.
+fn outage_of(err: &StreamError) -> Option<Outage> {
+    match err {
+        StreamError::HomeAway { .. } => Some(Outage::Away),
+        StreamError::Lost { .. } => Some(Outage::Lost(0)),
+        StreamError::CopiesAway { present, .. } => Some(Outage::Lost(*present)),
+        StreamError::Storage { source, .. } => Some(Outage::Failed(with_causes(source))),
+        StreamError::Refused { words, .. } => Some(Outage::Failed(words.clone())),
+        _ => None,
+    }
+}
