@@ -24,6 +24,12 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Lists the names of the files in a folder with their sizes in bytes, in any order.
     fn list(&self, folder: &Path) -> io::Result<Vec<(String, u64)>>;
 
+    /// Lists the names of the files in a folder that begin with `prefix`, in any order.
+    fn names(&self, folder: &Path, prefix: &str) -> io::Result<Vec<String>> {
+        let names = self.list(folder)?.into_iter().map(|(name, _)| name);
+        Ok(names.filter(|name| name.starts_with(prefix)).collect())
+    }
+
     /// Lists the names of the folders in a folder, in any order.
     fn list_folders(&self, folder: &Path) -> io::Result<Vec<String>>;
 

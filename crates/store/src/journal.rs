@@ -35,7 +35,9 @@ pub struct Journal {
     /// Number of the newest file.
     number: u64,
     /// The file to append to. `None` before the first [`rewrite`](Self::rewrite) and after an error.
-    file: Option<Box<dyn DiskFile>>,
+    file: Option<Appending>,
+    /// Whether the file is opened for each change, because there may be thousands of journals.
+    closes_file: bool,
     /// Whether the file has no record that a power failure could take.
     is_synced: bool,
     bytes: u64,
@@ -43,6 +45,13 @@ pub struct Journal {
     rewritten_bytes: u64,
     /// Numbers of the files of which a part was not read.
     unread: Vec<u64>,
+}
+
+/// A file to which records can be appended.
+#[derive(Debug)]
+enum Appending {
+    Open(Box<dyn DiskFile>),
+    Closed,
 }
 
 impl Journal {
@@ -81,6 +90,7 @@ impl Journal {
             name: name.to_owned(),
             number: newest,
             file: None,
+            closes_file: folder.has_many,
             is_synced: true,
             bytes: 0,
             rewritten_bytes: 0,
@@ -128,7 +138,7 @@ impl Journal {
             let _ = self.disk.remove(&path);
         })?;
         (self.bytes, self.rewritten_bytes) = (bytes.len() as u64, bytes.len() as u64);
-        (self.file, self.is_synced) = (Some(file), true);
+        self.put_back(file, true);
         self.remove_older()
     }
 
@@ -145,15 +155,36 @@ impl Journal {
     /// # Errors
     /// Any error of the file system: then a [`rewrite`](Self::rewrite) has to follow. The first records need one, too.
     pub fn append(&mut self, records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<()> {
-        let file = self.file.take().ok_or(ErrorKind::Unsupported)?;
+        let file = self.append_to_file(records)?;
+        self.put_back(file, false);
+        Ok(())
+    }
+
+    /// Appends records, and returns the file. Unless that is put back, a rewrite has to follow.
+    fn append_to_file(&mut self, records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<Box<dyn DiskFile>> {
+        let file = self.take_file()?;
         let mut bytes = Vec::new();
         for record in records {
             put_record(&mut bytes, self.bytes, record.as_ref())?;
         }
         file.write_at(&bytes, self.bytes)?;
         self.bytes += bytes.len() as u64;
-        (self.file, self.is_synced) = (Some(file), false);
-        Ok(())
+        Ok(file)
+    }
+
+    fn take_file(&mut self) -> io::Result<Box<dyn DiskFile>> {
+        match self.file.take().ok_or(ErrorKind::Unsupported)? {
+            Appending::Open(file) => Ok(file),
+            Appending::Closed => self.disk.open_to_write(&self.path(self.number)),
+        }
+    }
+
+    fn put_back(&mut self, file: Box<dyn DiskFile>, is_synced: bool) {
+        let file = match self.closes_file {
+            true => Appending::Closed,
+            false => Appending::Open(file),
+        };
+        (self.file, self.is_synced) = (Some(file), is_synced);
     }
 
     /// Makes everything appended so far survive a power failure. Takes no time if that is so already.
@@ -161,11 +192,10 @@ impl Journal {
     /// # Errors
     /// Any error of the file system: then a [`rewrite`](Self::rewrite) has to follow.
     pub fn sync(&mut self) -> io::Result<()> {
-        if !self.is_synced
-            && let Some(file) = self.file.take()
-        {
+        if !self.is_synced && self.file.is_some() {
+            let file = self.take_file()?;
             file.sync()?;
-            (self.file, self.is_synced) = (Some(file), true);
+            self.put_back(file, true);
         }
         Ok(())
     }
@@ -178,7 +208,11 @@ impl Journal {
     pub fn store(&mut self, records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<()> {
         let written = match self.wants_rewrite() {
             true => self.rewrite(records),
-            false => self.append(records).and_then(|()| self.sync()),
+            false => self.append_to_file(records).and_then(|file| {
+                file.sync()?;
+                self.put_back(file, true);
+                Ok(())
+            }),
         };
         written.inspect_err(|_| self.want_rewrite())
     }

@@ -37,6 +37,8 @@ struct State {
     is_exhausted: bool,
     /// Number of reads so far, and after how many of them one fails.
     reads: (usize, Option<usize>),
+    /// How often each file was read, and each folder listed.
+    reads_by_path: BTreeMap<String, usize>,
     /// The delays of work on the disk, the next one first.
     delays: VecDeque<Duration>,
 }
@@ -92,6 +94,13 @@ impl RecordedDisk {
     /// Number of operations so far.
     pub fn operation_count(&self) -> usize {
         self.0.lock().operations.len()
+    }
+
+    /// How often the files were read, and the folders listed, whose paths end like this.
+    pub fn reads_of(&self, end: &str) -> usize {
+        let state = self.0.lock();
+        let named = state.reads_by_path.iter().filter(|(path, _)| path.ends_with(end));
+        named.map(|(_, reads)| reads).sum()
     }
 
     /// The files at present.
@@ -240,8 +249,9 @@ impl Disk for RecordedDisk {
     }
 
     fn list(&self, folder: &Path) -> io::Result<Vec<(String, u64)>> {
-        let state = self.0.lock();
+        let mut state = self.0.lock();
         state.find_folder(folder)?;
+        *state.reads_by_path.entry(text(folder)).or_default() += 1;
         let file = |(path, bytes): (&String, &Vec<u8>)| Some((name_in(folder, path.as_ref())?, bytes.len() as u64));
         Ok(state.files.iter().filter_map(file).collect())
     }
@@ -318,6 +328,7 @@ impl DiskFile for RecordedFile {
     fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize> {
         let mut state = self.disk.0.lock();
         state.read()?;
+        *state.reads_by_path.entry(self.name.clone()).or_default() += 1;
         let file = state.files.get(&self.name).ok_or(ErrorKind::NotFound)?;
         let rest = file.get(at as usize..).unwrap_or_default();
         let read = rest.len().min(bytes.len());

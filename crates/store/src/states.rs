@@ -40,6 +40,8 @@ pub struct StateFolder {
     pub path: PathBuf,
     /// What its journals hold, for operators.
     pub holds: &'static str,
+    /// Whether it has a journal for each stream or work group. These keep no file open.
+    pub has_many: bool,
 }
 
 impl StateFolder {
@@ -48,6 +50,7 @@ impl StateFolder {
         Self {
             path: data_dir.join(LATER),
             holds: "messages to publish later",
+            has_many: false,
         }
     }
 
@@ -56,6 +59,7 @@ impl StateFolder {
         Self {
             path: data_dir.join(GROUPS).join(node.as_str()),
             holds: "definitions of work groups",
+            has_many: false,
         }
     }
 
@@ -64,6 +68,7 @@ impl StateFolder {
         Self {
             path: groups.join(PROGRESS),
             holds: "what is done of a work group",
+            has_many: true,
         }
     }
 
@@ -72,6 +77,7 @@ impl StateFolder {
         Self {
             path: groups.join(WAITING),
             holds: "waiting messages and dead letters of work groups",
+            has_many: false,
         }
     }
 
@@ -80,6 +86,7 @@ impl StateFolder {
         Self {
             path: data_dir.join(NATS).join(node.as_str()),
             holds: "streams and consumers of NATS clients",
+            has_many: false,
         }
     }
 
@@ -88,6 +95,7 @@ impl StateFolder {
         Self {
             path: data_dir.join(STREAMS).join(node.as_str()),
             holds: "definitions of streams",
+            has_many: false,
         }
     }
 
@@ -96,6 +104,7 @@ impl StateFolder {
         Self {
             path: streams.join(PURGES),
             holds: "what was removed from a stream",
+            has_many: true,
         }
     }
 
@@ -104,6 +113,7 @@ impl StateFolder {
         Self {
             path: streams.join(EXCHANGES),
             holds: "how far a stream has read its topics",
+            has_many: true,
         }
     }
 
@@ -112,6 +122,7 @@ impl StateFolder {
         Self {
             path: streams.join(COPIES),
             holds: "the state of a copy of a stream",
+            has_many: true,
         }
     }
 
@@ -125,6 +136,7 @@ impl StateFolder {
         Self {
             path: data_dir.join(ENDPOINTS),
             holds: "webhooks and on-call services",
+            has_many: false,
         }
     }
 
@@ -133,6 +145,7 @@ impl StateFolder {
         Self {
             path: data_dir.join(TYPES),
             holds: "event types",
+            has_many: false,
         }
     }
 
@@ -204,7 +217,7 @@ pub fn check_states(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<UnreadFi
 
 fn check_once(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<UnreadFile>> {
     let mut found = Vec::new();
-    for StateFolder { path, holds } in StateFolder::all(disk, data_dir)? {
+    for StateFolder { path, holds, .. } in StateFolder::all(disk, data_dir)? {
         let unread = unread_files(disk, &path)?.into_iter();
         found.extend(unread.map(|(file, problem)| UnreadFile { file, holds, problem }));
     }

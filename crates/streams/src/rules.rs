@@ -23,6 +23,7 @@ mod keys;
 mod name;
 mod numbering;
 mod overlap;
+mod owners;
 mod position;
 mod problems;
 mod protections;

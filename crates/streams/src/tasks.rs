@@ -24,6 +24,7 @@ mod refused;
 mod removing;
 mod router;
 mod stream;
+mod watches;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -52,6 +53,7 @@ pub use self::homed::Homed;
 use self::questions::{Captured, Create, Figures, FiguresOf, Topics, Wanted};
 pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
+pub use self::watches::StreamWatch;
 use crate::rules::{Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings};
 
 /// Maximum number of messages in one append.
@@ -429,11 +431,7 @@ impl Streams {
     /// # Errors
     /// [`StreamError::NotJoined`]
     pub async fn check_list(&self) -> Result<(), StreamError> {
-        match self
-            .0
-            .directory
-            .with_table(|table| table.definitions.present().next().is_none())
-        {
+        match self.is_empty() {
             true => self.0.node.await_join().await,
             false => Ok(()),
         }
@@ -442,6 +440,12 @@ impl Streams {
     /// All streams of the mesh that this node knows, by name.
     pub fn list(&self) -> Vec<StreamInfo> {
         self.0.directory.list()
+    }
+
+    /// Whether the [list](Self::list) is empty.
+    pub fn is_empty(&self) -> bool {
+        let directory = &self.0.directory;
+        directory.with_table(|table| table.definitions.present().next().is_none())
     }
 
     /// Names a message by its number in a stream, to answer a job.

@@ -27,6 +27,7 @@ mod spans;
 mod storage;
 mod stream_alerts;
 mod stream_copies;
+mod stream_cost;
 mod stream_readers;
 mod streams;
 mod streams_of_the_mesh;

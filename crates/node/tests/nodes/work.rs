@@ -1,6 +1,7 @@
 //! Work groups.
 
 mod between_nodes;
+mod cost;
 mod in_memory;
 mod over;
 mod storage;

@@ -44,7 +44,7 @@ pub(super) fn path(folder: &Path, name: &str, number: u64) -> PathBuf {
 
 /// Numbers of the files of a journal with this extension, the highest first.
 pub(super) fn numbers(disk: &dyn Disk, folder: &Path, name: &str, extension: &str) -> io::Result<Vec<u64>> {
-    let files = list(disk, folder)?;
+    let files = list(disk, folder, &format!("{name}-"))?;
     let named = files.iter().filter_map(|file| parse(file));
     let mut numbers: Vec<u64> = named
         .filter(|(of, _, has)| (*of, *has) == (name, extension))
@@ -54,11 +54,11 @@ pub(super) fn numbers(disk: &dyn Disk, folder: &Path, name: &str, extension: &st
     Ok(numbers)
 }
 
-/// Names of the files in a folder; none if it does not exist.
-fn list(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<String>> {
-    match disk.list(folder) {
+/// Names of the files in a folder that begin with `prefix`; none if the folder does not exist.
+fn list(disk: &dyn Disk, folder: &Path, prefix: &str) -> io::Result<Vec<String>> {
+    match disk.names(folder, prefix) {
         Err(err) if err.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        files => Ok(files?.into_iter().map(|(file, _)| file).collect()),
+        names => names,
     }
 }
 
@@ -74,7 +74,7 @@ fn parse(file: &str) -> Option<(&str, u64, &str)> {
 /// # Errors
 /// Any error of the file system.
 pub(crate) fn unread_files(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<(PathBuf, String)>> {
-    let files = list(disk, folder)?;
+    let files = list(disk, folder, "")?;
     let names: BTreeSet<&str> = files
         .iter()
         .filter_map(|file| parse(file))

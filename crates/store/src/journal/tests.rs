@@ -9,6 +9,7 @@ fn try_open(disk: &RecordedDisk) -> io::Result<(Journal, Vec<String>)> {
     let folder = StateFolder {
         path: FOLDER.into(),
         holds: "texts",
+        has_many: false,
     };
     let text = |record: &[u8]| String::from_utf8(record.to_vec()).ok();
     Journal::open(Arc::new(disk.clone()), folder, "state", text)

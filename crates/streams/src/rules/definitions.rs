@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rules::name::{MAX_STREAM_NAME_BYTES, StreamName};
 use crate::rules::overlap::overlap;
+use crate::rules::owners::Owners;
 use crate::rules::settings::{SettingsError, StreamSettings, is_default};
 
 /// Maximum number of streams.
@@ -202,6 +203,7 @@ pub struct Definitions {
     all: BTreeMap<StreamId, Definition>,
     /// The streams that are not deleted, by name.
     names: BTreeMap<StreamName, StreamId>,
+    owners: Owners,
 }
 
 impl Definitions {
@@ -255,6 +257,7 @@ impl Definitions {
         if !learned.is_empty() {
             self.forget_deleted();
             self.names.clear();
+            self.owners = Owners::default();
             let mut present: Vec<&Definition> = self.all.values().filter(|known| known.settings.is_some()).collect();
             present.sort_unstable_by_key(|known| known.age());
             for known in present {
@@ -342,8 +345,7 @@ impl Definitions {
 
     /// The stream that has a topic, if there is one.
     pub fn stream_of(&self, instance: Instance, topic: &Topic) -> Option<&StreamName> {
-        let found = self.in_instance(instance).find(|(_, settings)| settings.has(topic));
-        found.map(|(name, _)| name)
+        self.owners.find(self.with_topics(), instance, topic)
     }
 
     /// All streams, by name.
@@ -357,9 +359,14 @@ impl Definitions {
     }
 
     fn in_instance(&self, instance: Instance) -> impl Iterator<Item = (&StreamName, &StreamSettings)> {
-        let all = self.present().filter(|definition| !definition.is_branch);
-        let all = all.filter_map(|definition| Some((&definition.name, definition.settings.as_ref()?)));
+        let all = self.with_topics();
         all.filter(move |(_, settings)| settings.instance == instance)
+    }
+
+    /// The streams to which the topics of their patterns belong.
+    fn with_topics(&self) -> impl Iterator<Item = (&StreamName, &StreamSettings)> {
+        let all = self.present().filter(|definition| !definition.is_branch);
+        all.filter_map(|definition| Some((&definition.name, definition.settings.as_ref()?)))
     }
 }
 
@@ -480,6 +487,7 @@ mod tests {
 
         assert_eq!(all.learn([orders.changed(None)]).len(), 1);
         assert_eq!(all.learn([orders]), [], "it stays deleted");
+        assert_eq!(all.stream_of(Instance::Events, &topic), None);
         assert_eq!(check(&all, "eu", Instance::Events, "orders:eu"), Ok(()));
         for nth in 0..MAX_STREAMS {
             let text = format!("s{nth}");

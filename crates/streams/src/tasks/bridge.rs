@@ -108,6 +108,7 @@ impl Bridge {
     /// Reads how far the bridge was when the node ended. `last` is the last message of the stream.
     pub(super) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
         let (mut journal, newest) = Progress::read(node, id)?;
+        let is_new = newest.is_none();
         // Without a record of an old stream, it is better to publish nothing again than everything.
         let progress = newest.unwrap_or(Progress {
             published: last,
@@ -115,7 +116,9 @@ impl Bridge {
             feeds: None,
             since: None,
         });
-        progress.write(&mut journal)?;
+        if is_new {
+            progress.write(&mut journal)?;
+        }
         Ok(Self {
             progress: Mutex::new(progress),
             journal: Mutex::new(Some(journal)),

@@ -12,13 +12,14 @@ use bellwether_catalogue::event_type::CheckError;
 use bellwether_mesh::{Feature, Member, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
-use bellwether_store::Disk;
+use bellwether_store::{Disk, ListedDisk};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::StreamError;
 use super::questions::{Asks, Question, STREAM, frame, unframe};
+use super::reading::Listings;
 use crate::rules::{StreamId, StreamName};
 
 /// Longest wait for a node that only has to look something up.
@@ -72,6 +73,7 @@ pub(super) struct NodeContext {
     pub(super) supervisor: Supervisor,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) folder: PathBuf,
+    pub(super) listings: Listings,
     host: Box<dyn Host>,
     /// Size of the files of all streams of this home, at the last round of the keeper.
     pub(super) file_bytes: AtomicU64,
@@ -90,8 +92,9 @@ impl NodeContext {
             broker: parts.broker.clone(),
             mesh: parts.mesh.cloned(),
             supervisor: parts.supervisor.clone(),
-            disk: parts.disk,
+            disk: Arc::new(ListedDisk::new(parts.disk)),
             folder,
+            listings: Listings::default(),
             host: parts.host,
             file_bytes: AtomicU64::new(0),
             started: Instant::now(),

@@ -11,6 +11,7 @@ use super::homed::Homed;
 use super::reader::{Place, StreamReader};
 use super::reading::version_of;
 use super::stream::{State, Stream};
+use super::watches::{Needs, StreamWatch};
 use super::{PurgeError, ReadStream, StreamError};
 use crate::rules::{Purge, Ranges, StreamId, WhenDone};
 
@@ -51,6 +52,8 @@ pub struct StreamFeed {
     reader: Option<StreamReader>,
     /// The patterns that the group has selected.
     selected: Vec<Pattern>,
+    /// Watches the selected topics. `None` before the first read.
+    watch: Option<Arc<StreamWatch>>,
     /// What was removed at the last check.
     removed: RemovedMark,
 }
@@ -84,6 +87,7 @@ impl Homed {
             reader: None,
             stream,
             selected: Vec::new(),
+            watch: None,
             removed,
         }))
     }
@@ -118,21 +122,28 @@ impl StreamFeed {
         patterns: &[Pattern],
         newest_through: u64,
     ) -> Result<Option<StreamPart>, StreamError> {
+        if self.watch.is_none() || self.selected != patterns {
+            let watch = self.stream.watches.watch(&self.selection(patterns).patterns);
+            (self.selected, self.watch, self.reader) = (patterns.to_vec(), Some(Arc::new(watch)), None);
+        }
         let removed = self.stream.with_state(|state| state.removed.through());
         if next <= removed {
-            return Ok(Some(StreamPart::Removed(removed)));
+            // The group has not lost messages that it does not select.
+            let passed = self.watch.as_ref().map(|watch| watch.pass(next - 1));
+            return Ok(Some(match passed.filter(|passed| *passed >= next) {
+                Some(passed) => StreamPart::Messages(Vec::new(), passed),
+                None => StreamPart::Removed(removed),
+            }));
         }
-        let continues = |reader: &StreamReader| reader.after() + 1 == next && self.selected == patterns;
+        let continues = |reader: &StreamReader| reader.after() + 1 == next;
         let mut reader = match self.reader.take().filter(continues) {
             Some(reader) => reader,
             None => {
-                self.selected = patterns.to_vec();
                 let mut read = self.selection(patterns).after(next - 1);
                 if next <= newest_through {
                     (read.last_per_topic, read.until) = (true, newest_through);
                 }
-                // A work group does not follow its stream to another home.
-                StreamReader::new(Weak::new(), Place::Here(self.stream.clone()), read)
+                StreamReader::for_pages(Place::Here(self.stream.clone()), read)
             }
         };
         let page = reader.page(max).await;
@@ -142,6 +153,11 @@ impl StreamFeed {
             let messages = page.messages.into_iter().map(|message| message.envelope);
             StreamPart::Messages(messages.collect(), page.through)
         }))
+    }
+
+    /// Knows which new messages the last read would not select. `None` before the first read.
+    pub fn watch(&self) -> Option<Arc<StreamWatch>> {
+        self.watch.clone()
     }
 
     /// Counts the selected messages from the number `next` on. Also returns the number of the last one of the stream.
@@ -212,16 +228,16 @@ impl StreamFeed {
         Box::new(StreamRemovals(Arc::downgrade(&self.stream)))
     }
 
-    /// Waits until something was appended or removed since the last read. Cancel safe.
-    pub async fn changed(&mut self) {
-        let Some(reader) = &mut self.reader else {
+    /// Waits until a selected message was appended since the last read, or a removal concerns a group that has jobs from
+    /// the number `oldest_job` on and reads on at `next`. Cancel safe.
+    pub async fn changed(&self, oldest_job: Option<u64>, next: u64) {
+        let Some(watch) = &self.watch else {
             return std::future::pending().await;
         };
-        // Readers are not woken when messages become too old. That is stored as a purge a moment later.
-        let (mut written, seen) = (self.stream.copying.written.subscribe(), self.removed.purges);
-        tokio::select! {
-            () = reader.changed() => {}
-            Ok(_) = written.wait_for(|written| written.purges > seen) => {}
+        // Limits wake nobody when they remove messages. That is stored as a purge a moment later.
+        watch.set_needs(Needs { oldest_job, next });
+        if self.stream.with_state(|state| state.purges) == self.removed.purges {
+            watch.changed().await;
         }
     }
 }

@@ -240,6 +240,7 @@ impl Stream {
         };
         drop(waiting);
         self.stored.send_modify(|stored| stored.has_ended = true);
+        self.watches.wake_all();
         self.copying.wake.notify_one();
         self.node.on_stored();
     }

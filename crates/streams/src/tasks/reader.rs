@@ -10,6 +10,7 @@ use super::questions::RETRY_AFTER;
 use super::reading::Found;
 use super::router::Router;
 use super::stream::{Stored, Stream};
+use super::watches::StreamWatch;
 use super::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, Lineage, Removal};
 
@@ -37,6 +38,14 @@ impl Place {
         match self {
             Self::Here(stream) => stream.copying.definition.borrow().clone(),
             Self::Elsewhere(_, stream) => Definition::clone(stream),
+        }
+    }
+
+    /// Watches the topics of a read, if it selects some and the stream is here.
+    fn watch_topics(&self, read: &ReadStream) -> Option<StreamWatch> {
+        match self {
+            Self::Here(stream) if !read.patterns.is_empty() => Some(stream.watches.watch(&read.patterns)),
+            _ => None,
         }
     }
 
@@ -79,6 +88,8 @@ pub struct StreamReader {
     /// Whether the last page has come to the end.
     is_at_end: bool,
     stored: watch::Receiver<Stored>,
+    /// With it, the reader waits for its topics only.
+    watch: Option<StreamWatch>,
     /// How far the stream was said to be when that was last looked at. `None` before the first page.
     seen: Option<u64>,
 }
@@ -87,6 +98,16 @@ impl StreamReader {
     pub(super) fn new(router: Weak<Router>, place: Place, read: ReadStream) -> Self {
         Self {
             router,
+            watch: place.watch_topics(&read),
+            ..Self::for_pages(place, read)
+        }
+    }
+
+    /// A reader that is only asked for [pages](Self::page). It does not follow its stream to another home.
+    pub(super) fn for_pages(place: Place, read: ReadStream) -> Self {
+        Self {
+            router: Weak::new(),
+            watch: None,
             stored: place.watch(),
             through: read.after,
             place,
@@ -130,6 +151,7 @@ impl StreamReader {
             let Some(stored) = self.present().await? else {
                 return Ok(None);
             };
+            self.through = self.read.after;
             match self.watch_page(stored).await? {
                 Some(page) => {
                     self.ready
@@ -138,7 +160,7 @@ impl StreamReader {
                     self.ready.extend(page.messages.into_iter().map(StreamItem::Message));
                 }
                 // Ends with the stream.
-                None if self.stored.changed().await.is_err() => return Ok(None),
+                None if !self.changed().await => return Ok(None),
                 None => {}
             }
         }
@@ -160,7 +182,7 @@ impl StreamReader {
                 self.is_at_end = page.is_end;
                 return Ok(Some(page));
             }
-            if self.stored.changed().await.is_err() {
+            if !self.changed().await {
                 return Ok(None);
             }
         }
@@ -169,6 +191,7 @@ impl StreamReader {
     /// How far the stream is, wherever its home is by now. `None` once it is deleted or this node stops.
     async fn present(&mut self) -> Result<Option<Stored>, StreamError> {
         loop {
+            self.read.after = self.passed();
             let stored = *self.stored.borrow_and_update();
             if !stored.has_ended && !stored.is_away {
                 return Ok(Some(stored));
@@ -191,8 +214,25 @@ impl StreamReader {
                 // Its next definition is on its way, or it is opened again.
                 sleep(RETRY_AFTER).await;
             }
+            self.read.after = self.passed();
             self.place = router.place_of(known).await?;
             (self.stored, self.found) = (self.place.watch(), Found::default());
+            self.watch = self.place.watch_topics(&self.read);
+            // The next page has the lineage of the new home, without which nothing is passed.
+            self.seen.take_if(|_| self.watch.is_some());
+        }
+    }
+
+    /// The number up to which the reader has read, or need not read because nothing is on its topics.
+    fn passed(&self) -> u64 {
+        match (&self.watch, &self.place) {
+            // With another lineage, a read has to check the position first.
+            (Some(watch), Place::Here(stream))
+                if self.read.lineage == Some(stream.lineage) && !self.read.last_per_topic =>
+            {
+                watch.pass(self.read.after)
+            }
+            _ => self.read.after,
         }
     }
 
@@ -250,16 +290,23 @@ impl StreamReader {
         Ok(Some(page).filter(|_| !were_news_late))
     }
 
-    /// Waits for a change of the stream since the last page.
-    pub(super) async fn changed(&mut self) {
-        if self.stored.changed().await.is_err() {
-            std::future::pending::<()>().await;
+    /// Waits until there may be something to read since the last page. Returns false if there will be nothing more.
+    async fn changed(&mut self) -> bool {
+        // A reader beyond the end is told so after each message.
+        let is_within = self.read.after <= self.stored.borrow().last;
+        match self.watch.as_ref().filter(|_| is_within) {
+            Some(watch) => watch.changed().await,
+            None => return self.stored.changed().await.is_ok(),
         }
+        true
     }
 
     /// Everything selected up to this number was returned.
     pub fn through(&self) -> u64 {
-        self.through
+        match self.ready.is_empty() && self.through == self.read.after {
+            true => self.passed(),
+            false => self.through,
+        }
     }
 
     /// The lineage of the messages that were returned, to be kept with the position. `None` if the home runs an earlier

@@ -1,5 +1,7 @@
 //! Reads streams: from memory, by the index, or through the files.
 
+mod listing;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
 
+pub(super) use self::listing::Listings;
 use super::moment::Moment;
 use super::stream::Stream;
 use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
@@ -288,6 +291,8 @@ impl Moment<'_> {
         }
         let mut removed = None;
         let mut found = match (read.last_per_topic, self.is_by_index(read)) {
+            // Most readers want no second page.
+            (true, _) if read.after > 0 && !read.has_only_topics() => return self.page_of_listing(read),
             (true, _) => self.newest_of_topics(read, read.max)?,
             (false, true) => self.rows_of_topics(read, after, &mut removed)?,
             (false, false) => return self.search(read, after),

@@ -120,7 +120,7 @@ impl Stream {
         purges.extend(new.iter().cloned());
         StoredPurge::write(journal, then, |_| purges)?;
         self.with_state(|state| {
-            for purge in new {
+            for purge in new.iter().cloned() {
                 if state.recent_purges.len() == RECENT_PURGES {
                     state.recent_purges.pop_front();
                 }
@@ -131,6 +131,7 @@ impl Stream {
             state.usage = state.usage.without(purged);
         });
         self.copying.on(Event::Purged(then.purges));
+        self.watches.on_removed(&new);
         Ok(())
     }
 
@@ -275,8 +276,6 @@ impl Writer {
             self.delete_all(stream, last).map_err(storage)?;
         }
         stream.node.on_stored();
-        // Work groups have read some of them.
-        stream.stored.send_modify(|_| {});
         Ok(purged.messages)
     }
 

@@ -18,6 +18,7 @@ use super::directory::Directory;
 use super::queue::Queue;
 use super::reading::Bookmarks;
 use super::removing::Snapshot;
+use super::watches::Watches;
 use super::writer::Writer;
 use super::{StreamError, StreamFigures, TooFewCopies};
 use crate::rules::{
@@ -50,6 +51,8 @@ pub(crate) struct Stream {
     /// Locked by the thread that serves the queue.
     pub(super) writer: Mutex<Writer>,
     pub(super) stored: watch::Sender<Stored>,
+    /// The readers that wait for some topics only, and the work groups.
+    pub(super) watches: Watches,
     /// When the next message expires.
     pub(super) next_expiry: watch::Sender<Option<Timestamp>>,
     pub(super) bridge: Bridge,
@@ -130,6 +133,7 @@ impl Stream {
             queue: Mutex::default(),
             writer: Mutex::new(writer),
             stored: watch::Sender::new(stored),
+            watches: Watches::after(first - 1),
             next_expiry: watch::Sender::new(None),
             bridge,
             copying: Arc::new(Copying::new(definition.clone())),

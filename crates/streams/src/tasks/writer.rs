@@ -667,6 +667,11 @@ impl Writer {
         });
         let last = batch.numbering.last();
         stream.stored.send_modify(|stored| stored.last = last);
+        let placed = batch
+            .placed
+            .iter()
+            .map(|(topic, placed)| (topic.as_str(), placed.number));
+        stream.watches.on_appended(placed, last);
         stream.node.on_stored();
         Ok(())
     }

@@ -18,8 +18,8 @@ use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{on_disk, on_thread};
 use bellwether_message::{Envelope, Instance};
-use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, ListedDisk};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -89,6 +89,7 @@ impl Disk {
         folder: StateFolder,
         broker: &Broker,
     ) -> (Self, Vec<Definition>) {
+        let files: Arc<dyn bellwether_store::Disk> = Arc::new(ListedDisk::new(files));
         let (journal, definitions) = match open_definitions(&files, &folder) {
             Ok((journal, definitions)) => (Some(journal), definitions),
             Err(err) => {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, TopicWatch};
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
-use bellwether_streams::{Home, StreamFeed, StreamId};
+use bellwether_streams::{Home, StreamFeed, StreamId, StreamWatch};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -82,6 +82,8 @@ pub(super) struct State {
     start: Option<(Start, bool)>,
     /// The place from which the group's task reads on. [`Place::FIRST`] before it has begun to read.
     next: Place,
+    /// Knows which messages of its stream the task need not read. Void while there is a `start`.
+    stream_watch: Option<Arc<StreamWatch>>,
     /// Whether the group's task has found that place.
     has_begun: bool,
     /// Number of the change by which the group has begun.
@@ -135,6 +137,7 @@ impl Group {
             pool: Pool::default(),
             start: Some((start, false)),
             next: Place::FIRST,
+            stream_watch: None,
             has_begun: false,
             change,
             is_unchanged,
@@ -309,7 +312,8 @@ impl Group {
 
     /// The records of the whole state, for the disk.
     pub(super) fn all_records(&self) -> Vec<Record> {
-        let state = self.lock();
+        let mut state = self.lock();
+        self.pass_in_stream(&mut state);
         state.dispatcher.all_records(state.change)
     }
 
@@ -337,6 +341,7 @@ impl Group {
     /// Ends the group on this node, because it is deleted.
     pub(super) fn end(&self) {
         self.lock().is_deleted = true;
+        self.set_stream_watch(None);
         self.node
             .disk
             .change_letters(|letters| letters.remove_group(&self.name));
@@ -347,7 +352,8 @@ impl Group {
     }
 
     pub(super) fn metrics(&self) -> GroupFigures {
-        let state = self.lock();
+        let mut state = self.lock();
+        self.pass_in_stream(&mut state);
         let mut metrics = state.dispatcher.metrics();
         metrics.workers = u32::try_from(state.pool.worker_count()).unwrap_or(u32::MAX);
         metrics.dead_kept = self.node.disk.letters.lock().count_of(&self.name);
@@ -370,6 +376,7 @@ impl Group {
             }
             begun.await;
         }
+        self.pass_in_stream(&mut self.lock());
         self.count_stream(&feed).await;
         self.change(|state, _| state.dispatcher.drop_removed());
         Some(self.metrics())
@@ -381,8 +388,9 @@ impl Group {
         let mut changes = self.changed.subscribe();
         loop {
             let outcome = {
-                let state = self.lock();
+                let mut state = self.lock();
                 state.term.filter(|_| !state.is_deleted)?;
+                self.pass_in_stream(&mut state);
                 state.dispatcher.outcome(first, last)
             };
             if outcome != MessageOutcome::Open || Instant::now() >= until {

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use bellwether_message::{Place, Timestamp};
+use bellwether_message::{Envelope, Place, Timestamp};
 use bellwether_streams::{Ranges, StreamFeed, StreamPart};
 use tokio::time::{Instant, sleep_until};
 
@@ -224,11 +224,12 @@ impl Source {
                     }
                 };
                 // Without a feed, another node hands out the messages.
-                let Some(feed) = &mut stream.feed else {
+                let Some(feed) = &stream.feed else {
                     return std::future::pending().await;
                 };
+                let oldest_job = group.lock().dispatcher.oldest().map(Envelope::seq);
                 tokio::select! {
-                    () = feed.changed() => {}
+                    () = feed.changed(oldest_job, stream.next.seq) => {}
                     () = is_due => {}
                 }
             }
@@ -270,6 +271,7 @@ impl GroupStream {
         }
         let newest_through = selection.newest_through.unwrap_or_default();
         let read = feed.read(next, max, &selection.patterns, newest_through).await;
+        group.set_stream_watch(feed.watch());
         let Some(mut part) = read.map_err(io::Error::other)? else {
             return Ok(None);
         };

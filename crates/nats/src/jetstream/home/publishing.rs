@@ -103,7 +103,7 @@ impl Targets {
             self.changes.mark_unchanged();
             self.known.clear();
             self.streams.clear();
-            self.has_streams = !server.node.streams().list().is_empty();
+            self.has_streams = !server.node.streams().is_empty();
         }
         if !self.has_streams {
             return None;

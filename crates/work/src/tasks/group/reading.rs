@@ -1,10 +1,12 @@
 //! The steps of a group's [task](crate::tasks::task::run): read the feeds of this node, and publish dead letters.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::tasks::LOG_TARGET;
 use bellwether_mesh::READ_AGAIN_AFTER;
 use bellwether_message::{Envelope, Place};
+use bellwether_streams::StreamWatch;
 use tokio::time::sleep;
 
 use super::{Group, State};
@@ -49,6 +51,7 @@ impl Group {
                 return Task::End;
             }
             if let Some((start, keeps_done)) = state.start.take() {
+                state.stream_watch = None;
                 return Task::Start(start, keeps_done);
             }
             self.log_deleted(state, now.elapsed);
@@ -93,6 +96,10 @@ impl Group {
         if state.start.is_some() {
             return 0;
         }
+        if self.stream.is_some() {
+            self.pass_in_stream(state);
+            self.store_changes(state);
+        }
         let next = state.dispatcher.next_to_read(state.next);
         let (matching, count) = self.next_match(next);
         if matching > next {
@@ -101,6 +108,27 @@ impl Group {
         }
         state.next = matching;
         count
+    }
+
+    /// Passes the unread messages of its stream that the group does not select: they do not wake its task. That is
+    /// written with the next change, so to look at a group writes nothing.
+    pub(super) fn pass_in_stream(&self, state: &mut State) {
+        let Some(watch) = state.stream_watch.as_ref().filter(|_| state.start.is_none()) else {
+            return;
+        };
+        let first = state.dispatcher.next_to_read(state.next).seq;
+        let through = watch.pass(first - 1);
+        if through >= first {
+            state.dispatcher.on_read_of_stream(first, &[], through, self.now());
+            state.next = Place::after(Place::FIRST.epoch, through);
+        }
+    }
+
+    /// Takes the watch of the messages that the group's task reads from its stream.
+    pub(crate) fn set_stream_watch(&self, watch: Option<Arc<StreamWatch>>) {
+        let mut state = self.lock();
+        // Programs may keep the workers of a deleted group.
+        state.stream_watch = watch.filter(|_| !state.is_deleted);
     }
 
     /// Records that the group's task is about to wait, and will read on at `next`. Returns `None` if there is something

@@ -1,0 +1,196 @@
+//! The work for streams follows what is asked of them, not the number of streams, readers or keys. Work is counted, not
+//! timed.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Wake, Waker};
+
+use bellwether::streams::{Append, Expect, ReadStream, StreamItem, StreamName, StreamSettings, Streams};
+use bellwether::{Instance, Node};
+use bellwether_store::recorded_disk::RecordedDisk;
+use bellwether_tests::deadline::soon;
+use bellwether_tests::embedded::*;
+
+async fn start(lab: &Lab, disk: &RecordedDisk) -> Node {
+    let node = lab.without_secret("a").disk(Arc::new(disk.clone()));
+    node.start().await.unwrap()
+}
+
+/// Creates a stream for the topics below its name.
+async fn create(streams: &Streams, name: &str, change: impl FnOnce(&mut StreamSettings)) -> StreamName {
+    let mut settings = StreamSettings::new(Instance::Events, [pattern(&format!("{name}:*"))]);
+    change(&mut settings);
+    let name = StreamName::new(name).unwrap();
+    streams.set(&name, settings).await.unwrap();
+    name
+}
+
+/// Appends a message for each key, and returns the number of the last one.
+async fn append(streams: &Streams, name: &StreamName, keys: impl IntoIterator<Item = u64>) -> u64 {
+    let mut drafts = keys.into_iter().map(|key| draft(&format!("{name}:{key}"), "x"));
+    let first = Append::new(drafts.next().unwrap(), Expect::Any);
+    let append = drafts.fold(first, |all, next| all.and(next, Expect::Any));
+    streams.append(name, append).await.unwrap().last
+}
+
+#[derive(Default)]
+struct Wakes(AtomicUsize);
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn a_reader_wakes_up_only_for_its_topics_and_misses_nothing_of_others() {
+    let node = start(&Lab::default(), &RecordedDisk::default()).await;
+    let streams = node.streams();
+    let name = create(&streams, "s", |settings| settings.max_messages = Some(2)).await;
+    let mut reader = streams.follow(&name, ReadStream::new([pattern("s:7")])).await.unwrap();
+    let wakes = Arc::new(Wakes::default());
+    let waker = Waker::from(wakes.clone());
+    {
+        let mut next = pin!(reader.next_item());
+        assert!(next.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        for key in 1..=6 {
+            append(&streams, &name, [key]).await;
+        }
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+        append(&streams, &name, [7]).await;
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        let item = soon("its message", next).await.unwrap();
+        assert!(
+            matches!(&item, Some(StreamItem::Message(message)) if message.number == 7),
+            "{item:?}"
+        );
+    }
+    let last = append(&streams, &name, [8, 9]).await;
+    assert_eq!(reader.through(), last);
+    let (end, _) = tokio::join!(soon("the end", reader.next()), streams.delete(&name));
+    assert!(end.unwrap().is_none());
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_start_lists_the_journals_of_all_streams_once() {
+    let (lab, disk) = (Lab::default(), RecordedDisk::default());
+    let node = start(&lab, &disk).await;
+    for nth in 0..10 {
+        let name = create(&node.streams(), &format!("s{nth}"), |_| {}).await;
+        append(&node.streams(), &name, [1, 2]).await;
+        node.streams().remove_message(&name, 1).await.unwrap();
+    }
+    node.shutdown().await;
+    let disk = disk.copied();
+    let node = start(&lab, &disk).await;
+    let figures = node.streams().all_figures().await.into_values();
+    assert_eq!(figures.map(|figures| figures.unwrap().messages).sum::<u64>(), 10);
+    assert_eq!(["/purges", "/exchanges"].map(|folder| disk.reads_of(folder)), [1, 1]);
+    node.shutdown().await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn streams_and_their_groups_keep_no_journal_open() {
+    use bellwether::work::{GroupBegin, GroupName, GroupSettings};
+    use bellwether_tests::deadline::until;
+
+    let lab = Lab::default();
+    let node = lab.without_secret("a").start().await.unwrap();
+    let name = create(&node.streams(), "s", |_| {}).await;
+    let (group, mut settings) = (GroupName::new("g").unwrap(), GroupSettings::of_stream(name.clone()));
+    settings.begin = GroupBegin::Earliest;
+    node.set_group(&group, settings).unwrap();
+    append(&node.streams(), &name, [1, 2]).await;
+    soon("a job", node.work(&group).unwrap().next()).await.unwrap().done();
+    node.streams().remove_message(&name, 1).await.unwrap();
+    let data = lab.folder().canonicalize().unwrap().join("a");
+    let folders = ["streams/a/purges", "streams/a/exchanges", "groups/a/states"].map(|folder| data.join(folder));
+    let has_file = |folder| std::fs::read_dir(folder).is_ok_and(|mut files| files.next().is_some());
+    until("all are written", || folders.iter().all(has_file)).await;
+    until("all are closed", || {
+        let open = std::fs::read_dir("/proc/self/fd").unwrap();
+        let mut open = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+        !open.any(|file| folders.iter().any(|folder| file.starts_with(folder)))
+    })
+    .await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_pages_of_all_keys_take_few_searches() {
+    let (lab, disk) = (Lab::default(), RecordedDisk::default());
+    let node = start(&lab, &disk).await;
+    let name = create(&node.streams(), "s", |_| {}).await;
+    append(&node.streams(), &name, 1..=1_000).await;
+    // Then the index is in a file.
+    node.shutdown().await;
+    let node = start(&lab, &disk).await;
+    let list = async |max| {
+        let before = disk.reads_of(".topics");
+        let (mut read, mut numbers) = (ReadStream::new([pattern("s:*")]).last_per_topic().max(max), Vec::new());
+        while numbers.len() < 1_000 {
+            let page = node.streams().read(&name, &read).await.unwrap();
+            assert_eq!((page.messages.len(), page.is_end), (max, page.through == 1_000));
+            numbers.extend(page.messages.iter().map(|message| message.number));
+            read.after = page.through;
+        }
+        assert!(numbers.into_iter().eq(1..=1_000));
+        disk.reads_of(".topics") - before
+    };
+    // The first read opens the stream.
+    list(1_000).await;
+    let (one_page, many_pages) = (list(1_000).await, list(5).await);
+    assert!(
+        one_page > 0 && many_pages <= 4 * one_page,
+        "{one_page} reads, then {many_pages}"
+    );
+    node.shutdown().await;
+}
+
+/// Between two pages, keys are set again or purged, or lose their newest message. Each page is compared with the stream as
+/// it is then.
+#[tokio::test]
+async fn each_page_of_keys_shows_the_present_state() {
+    let node = start(&Lab::default(), &RecordedDisk::default()).await;
+    let streams = node.streams();
+    for history in [1, 3] {
+        let name = format!("s{history}");
+        let name = create(&streams, &name, |settings| {
+            settings.max_messages_per_topic = Some(history)
+        })
+        .await;
+        append(&streams, &name, (0..60).chain(20..40)).await;
+        let all = ReadStream::new([]).last_per_topic();
+        let mut read = all.clone().max(3);
+        for step in 0.. {
+            let present = streams.read(&name, &all).await.unwrap().messages.into_iter();
+            let present: BTreeMap<u64, _> = present.map(|message| (message.number, message.envelope)).collect();
+            let page = streams.read(&name, &read).await.unwrap();
+            let expected = present.range(read.after + 1..=page.through).map(|(number, _)| *number);
+            let numbers = page.messages.iter().map(|message| message.number);
+            assert_eq!(
+                Vec::from_iter(numbers),
+                Vec::from_iter(expected),
+                "page {step} of {name}"
+            );
+            read.after = page.through;
+            let Some((_, next)) = present.range(read.after + 1..).next() else {
+                assert!(step > 10);
+                break;
+            };
+            assert!(!page.is_end);
+            let key = next.topic().split_once(':').unwrap().1.parse().unwrap();
+            match step % 4 {
+                0 => drop(append(&streams, &name, [key]).await),
+                1 => drop(streams.purge(&name, Some(pattern(next.topic())), None).await.unwrap()),
+                2 => drop(streams.remove_message(&name, 61 + step).await.unwrap()),
+                _ => {}
+            }
+        }
+    }
+    node.shutdown().await;
+}
