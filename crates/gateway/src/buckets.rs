@@ -30,6 +30,7 @@ use crate::publish::content_type;
 use crate::request::{Call, InPath, path_parameters, query_flag};
 use crate::response::{json, push_list};
 use crate::routes::list_routes;
+use crate::streams::add_remainders;
 use crate::streams::{HomeQuery, changes_of, parse_limits};
 
 /// Maximum size of a bucket's settings.
@@ -117,7 +118,8 @@ list_routes! {
 
     /// Remove a value
     /// ?purge boolean - also removes earlier values for good
-    /// 200 {key: text, removed: boolean, revision?: count, duplicate?: boolean} - `removed` is false if there was none
+    /// 200 {key: text, removed: boolean, revision?: count, duplicate?: boolean, may_remain_in?: Remainder[]} - `removed` is
+    ///   false if there was none
     DELETE "/v1/kv/{bucket}/keys/{*key}" delete_bucket_value = unset, with BUCKET_NAME KEY CONDITIONS,
         errors BadQuery BadField UnknownBucket WrongRevision HomeAway StreamLost StreamFull StreamConflict TooManyPurges UnknownOutcome
             TooFewCopies NotStored StorageFailed Stopping;
@@ -537,7 +539,9 @@ pub(crate) async fn unset(
         .push(BUCKET_OPERATION, operation)
         .map_err(|err| Refusal::new(Reason::BadField, err.to_string()))?;
     let removed = change.apply(&api, &client).await?;
+    let mut answer = answer(&change.key, Some(removed.is_some()), removed);
     if purges {
+        add_remainders(&api, &change.found.info, &mut answer);
         // The earlier values of a key that has none any more go, too.
         let newest = match removed {
             Some(removed) => removed.last,
@@ -552,7 +556,7 @@ pub(crate) async fn unset(
                 .await?;
         }
     }
-    Ok(json(&answer(&change.key, Some(removed.is_some()), removed)))
+    Ok(json(&answer))
 }
 
 fn answer(key: &str, removed: Option<bool>, appended: Option<Appended>) -> Value {

@@ -3,6 +3,8 @@
 pub(crate) mod append;
 pub(crate) mod messages;
 
+use std::fmt;
+
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -115,12 +117,15 @@ list_routes! {
         errors BadQuery BadField UnknownStream HomeAway StreamLost StreamConflict StorageFailed Stopping;
 
     /// Remove messages of a stream for good
-    /// Without parameters, all messages are removed.
+    /// Without parameters, all messages are removed. Their payloads begin to leave the files of the stream and its copies
+    /// at once.
     /// ?pattern text (orders:7) - only on these topics
     /// ?through count (4711) - only up to this number
-    /// 200 {stream: text, purged: count} - the number of messages that were removed
+    /// ?damaged boolean - only the messages that the disk has damaged and no copy has: accepts their loss
+    /// 200 {stream: text, purged: count, may_remain_in?: Remainder[]} - the number of messages that were removed
+    /// Remainder = {kind: 'instance'|'dead_letters'|'process', name: text}
     DELETE "/v1/streams/{stream}/messages" purge_stream = purge, with STREAM_NAME,
-        errors BadPattern BadField UnknownStream HomeAway StreamLost StreamConflict TooFewCopies TooManyPurges StorageFailed Stopping;
+        errors BadQuery BadPattern BadField UnknownStream HomeAway StreamLost StreamConflict TooFewCopies TooManyPurges StorageFailed Stopping;
 }
 
 /// A stream with what it has at present.
@@ -380,6 +385,7 @@ pub(crate) async fn delete(Call { api, client, .. }: Call, path: InPath) -> Resu
 pub(crate) struct PurgeQuery {
     pattern: Option<String>,
     through: Option<u64>,
+    damaged: Option<String>,
 }
 
 pub(crate) async fn purge(Call { api, client, query }: Call<PurgeQuery>, path: InPath) -> Result<Response, Refusal> {
@@ -389,12 +395,42 @@ pub(crate) async fn purge(Call { api, client, query }: Call<PurgeQuery>, path: I
         .pattern
         .map(|text| parse_pattern(&text, "`pattern`"))
         .transpose()?;
-    api.node.streams().find(&name).await?;
-    let purged = api.node.streams().purge(&name, pattern.clone(), query.through).await?;
+    let only_damaged = query_flag("damaged", query.damaged.as_deref())?;
+    if only_damaged && (pattern.is_some() || query.through.is_some()) {
+        let words = "`damaged` removes all damaged messages and no others: leave out `pattern` and `through`";
+        return Err(Refusal::new(Reason::BadQuery, words));
+    }
+    let streams = api.node.streams();
+    let stream = streams.find(&name).await?;
+    let purged = match only_damaged {
+        true => streams.purge_damaged(&name).await?,
+        false => streams.purge(&name, pattern.clone(), query.through).await?,
+    };
     tracing::info!(stream = %name, by = client.name(), purged, "a client has purged a stream");
-    let details = json!({"pattern": pattern, "through": query.through, "purged": purged});
+    let mut details = json!({"pattern": pattern, "through": query.through, "purged": purged});
+    let mut answer = json!({"stream": name.as_str(), "purged": purged});
+    match only_damaged {
+        true => details["damaged"] = true.into(),
+        false => add_remainders(&api, &stream, &mut answer),
+    }
     client.audit(Change::new(STREAM, name.as_str(), "purge").details(details));
-    Ok(json(&json!({"stream": name.as_str(), "purged": purged})))
+    Ok(json(&answer))
+}
+
+/// Tells in the answer to a purge what else may have the payloads of a stream, since no purge reaches it.
+pub(crate) fn add_remainders(api: &Api, stream: &StreamInfo, answer: &mut Value) {
+    let (node, instance) = (&api.node, stream.settings.instance);
+    let remainder = |kind: &str, name: &dyn fmt::Display| json!({"kind": kind, "name": name.to_string()});
+    let mut all = Vec::from_iter(node.is_on_disk(instance).then(|| remainder("instance", &instance)));
+    let groups = node.groups().into_iter();
+    let groups = groups.filter(|(_, group)| group.stream.as_ref() == Some(&stream.name));
+    all.extend(groups.map(|(name, _)| remainder("dead_letters", &name)));
+    let processes = node.processes().list().into_iter();
+    let processes = processes.filter(|process| process.settings.stream == stream.name);
+    all.extend(processes.map(|process| remainder("process", &process.log.name)));
+    if !all.is_empty() {
+        answer["may_remain_in"] = all.into();
+    }
 }
 
 /// Parses the settings of a stream. Age and size may be numbers, or have a unit. What `GET` and `PUT` return beside the

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::mac::TAG_BYTES;
 use crate::open::Opener;
-use crate::{BatchBuilder, KeyId, Source, StreamHeader, VerifyError};
+use crate::{BatchBuilder, Draft, Envelope, KeyId, Sealer, Source, StreamHeader, VerifyError};
 
 /// Reads back the messages of one feed that this node has stored itself.
 ///
@@ -41,6 +42,15 @@ impl StoredReader {
         let verified = self.opener.open_stored(body, self.key.is_some())?;
         batch.push(verified, body);
         Ok(verified.seq())
+    }
+
+    /// A body that can be stored in place of a message: it has the same number and time, and the content of `draft`. Its
+    /// signature is not valid, so it must not be sent as a message. `None` if the draft is invalid.
+    pub fn body_in_place_of(message: &Envelope, draft: &Draft) -> Option<Vec<u8>> {
+        let sealer = Sealer::new("", None, message.source().clone(), message.instance());
+        let unsigned = sealer.seal_one(draft, message.seq(), message.timestamp()).ok()?;
+        let tag = if message.is_signed() { TAG_BYTES } else { 0 };
+        Some([unsigned.body(), &vec![0; tag]].concat())
     }
 }
 

@@ -27,6 +27,8 @@ named! {
         StreamCopies = "stream-copies",
         /// As a home, ends the keys of a bucket at their own age. Says whether it has been the home of a stream.
         KeyAges = "key-ages",
+        /// Rewrites the files of a copy of a stream, and sends parts of them to mend damage.
+        StreamRewrites = "stream-rewrites",
     }
 }
 

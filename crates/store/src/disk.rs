@@ -18,6 +18,11 @@ pub trait Disk: fmt::Debug + Send + Sync {
         None
     }
 
+    /// The size of the file system that has a folder; `None` if it is unknown.
+    fn space(&self, _folder: &Path) -> Option<DiskSpace> {
+        None
+    }
+
     /// Creates a folder and the folders above it, and syncs their names. Does nothing if it exists.
     fn create_folder(&self, folder: &Path) -> io::Result<()>;
 
@@ -51,17 +56,22 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Deletes a file.
     fn remove(&self, file: &Path) -> io::Result<()>;
 
-    /// Renames a file within its file system, in place of one that has the new name. By default, copies and deletes it.
-    fn rename(&self, file: &Path, to: &Path) -> io::Result<()> {
-        let copy = self.create(to)?;
-        copy.write_at(&read_file(self, file)?, 0)?;
-        copy.sync()?;
-        self.remove(file)
-    }
+    /// Renames a file within its file system, in place of one that has the new name. After a power failure, the new name
+    /// has one of the two files, whole.
+    fn rename(&self, file: &Path, to: &Path) -> io::Result<()>;
 
     /// Makes the names of the files in a folder survive a power failure, if the file system can. After an error, they
     /// may or may not survive.
     fn sync_folder(&self, folder: &Path) -> io::Result<()>;
+}
+
+/// The size of a file system, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Used and free space together.
+    pub capacity: u64,
+    /// Space that a user other than root can still take.
+    pub free: u64,
 }
 
 /// An open file.

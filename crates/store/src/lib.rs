@@ -54,7 +54,7 @@ mod tests;
 
 pub use self::committer::{CommitThread, Committer, Next};
 pub use self::copy::FeedCopy;
-pub use self::disk::{Disk, DiskFile};
+pub use self::disk::{Disk, DiskFile, DiskSpace};
 pub use self::groups::{FeedPart, GroupReader, Groups};
 pub use self::journal::Journal;
 pub use self::listed_disk::ListedDisk;
@@ -65,7 +65,10 @@ pub use self::page_cache::from_page_cache;
 pub use self::record_list::{read_records, write_records};
 pub use self::retention::{AgeClock, Retention};
 pub use self::stream_copy::StreamCopy;
-pub use self::stream_log::{BodyPlace, Bookmark, StreamLog, StreamOrigin, StreamPart, StreamScan, StreamWriter};
-pub use self::topics::{Row, StreamTopics};
+pub use self::stream_log::{
+    BodyPlace, Bookmark, Fate, FileSurvey, Rewrites, StreamFile, StreamLog, StreamOrigin, StreamPart, StreamRewriter,
+    StreamScan, StreamWriter, file_bytes,
+};
+pub use self::topics::{Row, RowFilter, StreamTopics};
 pub use self::verify::{Verified, Witness, hex};
 pub use self::writer::{FeedWriter, Group, WriteError};

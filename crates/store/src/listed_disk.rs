@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, DiskSpace};
 
 /// Remembers the names in each folder in which files were [looked for](Disk::names). All files there must be created
 /// through it. Others may delete files.
@@ -59,6 +59,10 @@ impl Disk for ListedDisk {
 
     fn next_delay(&self) -> Option<Duration> {
         self.disk.next_delay()
+    }
+
+    fn space(&self, folder: &Path) -> Option<DiskSpace> {
+        self.disk.space(folder)
     }
 
     fn create_folder(&self, folder: &Path) -> io::Result<()> {

@@ -24,6 +24,7 @@ use crate::disk::Disk;
 use crate::file_name;
 use crate::lost::Lost;
 use crate::mend::Damage;
+use crate::stream_log::is_of_rewriter;
 
 pub(crate) use self::ends::LastGroup;
 pub(crate) use self::pruning::DELETED_AT_ONCE;
@@ -81,6 +82,8 @@ pub(crate) struct Segment {
     pub(crate) bytes: u64,
     /// The end of the file's messages, once it is known.
     pub(crate) end: Option<SegmentEnd>,
+    /// Tells the file of a stream from those that it has replaced since the log was opened. 0 if it has replaced none.
+    pub(crate) generation: u64,
 }
 
 /// The end of a file.
@@ -105,6 +108,7 @@ impl Segment {
             first,
             bytes,
             end: None,
+            generation: 0,
         }
     }
 
@@ -129,6 +133,7 @@ impl FeedLog {
             match file_name::parse(&name) {
                 Some((epoch, _)) if lost.hides(epoch) => {}
                 None if [WRITABLE, REQUESTED].contains(&&*name) || file_name::parse_note(&name).is_some() => {}
+                None if is_of_rewriter(&name) => {}
                 // A file of this epoch or a later one cannot be ours: each start has a higher epoch.
                 Some(place) if place.0 < source.epoch => {
                     segments.insert(place, Segment::new(place, bytes));

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, DiskSpace};
 use crate::page_cache::read_for_attempt;
 
 /// The file system of the host.
@@ -13,6 +13,15 @@ use crate::page_cache::read_for_attempt;
 pub struct OsDisk;
 
 impl Disk for OsDisk {
+    fn space(&self, folder: &Path) -> Option<DiskSpace> {
+        // Some file systems outside the kernel report zeros.
+        let found = rustix::fs::statvfs(folder).ok().filter(|found| found.f_blocks > 0)?;
+        Some(DiskSpace {
+            capacity: found.f_blocks.saturating_mul(found.f_frsize),
+            free: found.f_bavail.saturating_mul(found.f_frsize),
+        })
+    }
+
     fn create_folder(&self, folder: &Path) -> io::Result<()> {
         if folder.is_dir() {
             return Ok(());

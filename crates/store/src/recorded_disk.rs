@@ -13,7 +13,7 @@ use bellwether_lock::Mutex;
 
 use self::durability::Durability;
 pub use self::durability::after_power_failure;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, DiskSpace};
 
 /// Contents of files by their path.
 pub type Files = BTreeMap<String, Vec<u8>>;
@@ -31,6 +31,8 @@ struct State {
     operations: Vec<Operation>,
     /// Size in bytes of all files that fit.
     capacity: Option<usize>,
+    /// Whether programs can ask for the capacity.
+    shows_space: bool,
     /// Number of syncs until one fails.
     syncs_left: Option<usize>,
     /// Whether no file or folder can be opened.
@@ -63,6 +65,8 @@ pub enum Operation {
     FailedSync(String),
     /// A file was deleted.
     Remove(String),
+    /// A file has got the second name, in place of any other file with that name.
+    Rename(String, String),
     /// The names of the files in this folder were synced.
     SyncFolder(String),
     /// A note of a test: all messages up to this seq were reported as stored.
@@ -121,6 +125,12 @@ impl RecordedDisk {
     /// Limits the size of all files together.
     pub fn set_capacity(&self, capacity: Option<usize>) {
         self.0.lock().capacity = capacity;
+    }
+
+    /// Limits the size of all files together, and tells programs [how much is left](Disk::space).
+    pub fn show_capacity(&self, capacity: usize) {
+        let mut state = self.0.lock();
+        (state.capacity, state.shows_space) = (Some(capacity), true);
     }
 
     /// Lets one sync fail, after this many others.
@@ -243,6 +253,15 @@ impl Disk for RecordedDisk {
         Some(next)
     }
 
+    fn space(&self, _folder: &Path) -> Option<DiskSpace> {
+        let state = self.0.lock();
+        let capacity = state.capacity.filter(|_| state.shows_space)?;
+        Some(DiskSpace {
+            capacity: capacity as u64,
+            free: capacity.saturating_sub(state.used()) as u64,
+        })
+    }
+
     fn create_folder(&self, folder: &Path) -> io::Result<()> {
         self.0.lock().folders.insert(folder.to_owned());
         Ok(())
@@ -306,6 +325,15 @@ impl Disk for RecordedDisk {
         let mut state = self.0.lock();
         state.files.remove(&name).ok_or(ErrorKind::NotFound)?;
         state.operations.push(Operation::Remove(name));
+        Ok(())
+    }
+
+    fn rename(&self, file: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.0.lock();
+        state.find_folder(to.parent().unwrap_or(to))?;
+        let bytes = state.files.remove(&text(file)).ok_or(ErrorKind::NotFound)?;
+        state.files.insert(text(to), bytes);
+        state.operations.push(Operation::Rename(text(file), text(to)));
         Ok(())
     }
 

@@ -81,6 +81,26 @@ impl SegmentReader {
         Ok((read == body.len() && crc32c::crc32c(&body) == row.crc).then_some(body))
     }
 
+    /// Reads the group at a position of the first `end` bytes. `None` if something else is there.
+    pub(crate) fn group_at(&self, at: u64, end: u64) -> io::Result<Option<(Record, Bytes)>> {
+        let mut bytes = [0; RECORD_BYTES];
+        self.read_at(&mut bytes, at)?;
+        let Some(record) = Record::decode(&bytes, self.header.salt, at) else {
+            return Ok(None);
+        };
+        let frames = self.frames_before(&record, at + RECORD_BYTES as u64, end)?;
+        Ok(frames.map(|frames| (record, frames)))
+    }
+
+    /// The first seq and the position of each further group. Reads no frames.
+    pub(crate) fn group_starts(&mut self) -> io::Result<Vec<(u64, u64)>> {
+        let mut starts = Vec::new();
+        while let Some((record, begin)) = self.next_record()? {
+            starts.push((record.first, begin - RECORD_BYTES as u64));
+        }
+        Ok(starts)
+    }
+
     /// Allows reading up to `end`. Returns whether that is more than before.
     pub(crate) fn extend_to(&mut self, end: u64) -> bool {
         let is_more = end > self.end;
@@ -157,8 +177,12 @@ impl SegmentReader {
 
     /// Reads the frames of a group. `None` if they are damaged.
     fn frames(&self, record: &Record, begin: u64) -> io::Result<Option<Bytes>> {
+        self.frames_before(record, begin, self.end)
+    }
+
+    fn frames_before(&self, record: &Record, begin: u64, end: u64) -> io::Result<Option<Bytes>> {
         // Checked before memory is allocated.
-        if begin + u64::from(record.bytes) > self.end {
+        if begin + u64::from(record.bytes) > end {
             return Ok(None);
         }
         let mut frames = vec![0; record.bytes as usize];

@@ -13,19 +13,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bellwether_message::{Epoch, NodeId, StreamHeader, Timestamp};
-use bytes::{Buf, BufMut, Bytes};
+use bellwether_protocol::frame::put_message;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::disk::Disk;
-use crate::format::Link;
+use crate::format::{Link, Record};
 use crate::groups::READ_BYTES;
 use crate::log::FeedLog;
-use crate::stream_log::{StreamLog, StreamScan, file_bytes};
+use crate::stream_log::{IntactGroup, Rewrites, StreamLog, StreamRewriter, StreamScan, file_bytes};
 use crate::writer::{FeedWriter, Group};
 
 /// Appends the groups of another node to a log. After an error, it has to be opened again.
 #[derive(Debug)]
 pub struct StreamCopy {
     log: FeedLog,
+    shared: StreamLog,
     writer: FeedWriter,
     salt: u64,
     last: u64,
@@ -46,31 +48,110 @@ struct Copied {
 }
 
 impl StreamScan {
-    /// Adds the next groups to `copied`, for [`StreamCopy::append`], until it has grown by `bytes`. Damaged groups are left
-    /// out. Returns whether it has come to the number `last`, or to the end of the log. May block.
+    /// Adds the next groups to `copied`, for [`StreamCopy::append`], until it has grown by `bytes`.
+    /// [Damaged](StreamLog::damaged) groups are left out. Returns whether it has come to the number `last`, or to the end of
+    /// the log. May block.
     ///
     /// # Errors
     /// The files cannot be read at present.
     pub fn copy_next(&mut self, copied: &mut Vec<u8>, bytes: usize, last: u64) -> io::Result<bool> {
-        let (full, mut previous) = (copied.len() + bytes, None);
+        let (full, mut previous, splits_through) = (copied.len() + bytes, None, self.splits_through);
         while copied.len() < full && self.next_number() <= last {
-            let Some((header, group)) = self.next_intact()? else {
+            let put = |header: &StreamHeader, group: &IntactGroup| {
+                let mut put = |numbers: (u64, u64), frames: &[u8]| {
+                    let encoded = match previous.as_ref() == Some(header) {
+                        true => Vec::new(),
+                        false => previous.insert(header.clone()).encode(),
+                    };
+                    put_group(copied, &encoded, group, numbers, frames);
+                };
+                match group.first <= splits_through {
+                    true => split(group, put),
+                    false => put(
+                        (group.first, group.last),
+                        &frames_between(group, group.first, group.last),
+                    ),
+                }
+            };
+            if self.with_next_group(put)?.is_none() {
                 return Ok(true);
-            };
-            let encoded = match previous.as_ref() == Some(header) {
-                true => Vec::new(),
-                false => previous.insert(header.clone()).encode(),
-            };
-            copied.put_u16_le(encoded.len() as u16);
-            copied.put_slice(&encoded);
-            copied.put_slice(&group.before);
-            copied.put_u64_le(group.record.first);
-            copied.put_u64_le(group.record.last);
-            copied.put_i64_le(group.record.latest.as_millis());
-            copied.put_u32_le(group.record.bytes);
-            copied.put_slice(&group.frames.unwrap_or_default());
+            }
         }
         Ok(self.next_number() > last)
+    }
+
+    /// Has each message up to a number copied as a group of its own. That is for nodes that never rewrite a file: they take
+    /// the end of any log for the end of a group.
+    pub fn split_through(&mut self, number: u64) {
+        self.splits_through = number;
+    }
+}
+
+impl StreamLog {
+    /// The groups from one number to another, for [`StreamRewriter::mend`], up to the first damaged part and up to about
+    /// `bytes`. May block.
+    ///
+    /// # Errors
+    /// The files cannot be read at present.
+    pub fn copy_part(&self, first: u64, last: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let (mut scan, mut copied, mut next) = (StreamScan::new(self.clone(), first), Vec::new(), first);
+        while copied.len() < bytes && next <= last {
+            let put = |header: &StreamHeader, group: &IntactGroup| {
+                let through = group.last.min(last);
+                (group.first == next || copied.is_empty() && group.first <= last).then(|| {
+                    let frames = frames_between(group, group.first, through);
+                    put_group(&mut copied, &header.encode(), group, (group.first, through), &frames);
+                    through
+                })
+            };
+            let Some(through) = scan.with_next_group(put)?.flatten() else {
+                break;
+            };
+            next = through + 1;
+        }
+        Ok(copied)
+    }
+}
+
+fn put_group(copied: &mut Vec<u8>, header: &[u8], group: &IntactGroup, (first, last): (u64, u64), frames: &[u8]) {
+    copied.put_u16_le(header.len() as u16);
+    copied.put_slice(header);
+    copied.put_slice(&group.before);
+    copied.put_u64_le(first);
+    copied.put_u64_le(last);
+    copied.put_i64_le(group.record.latest.as_millis());
+    copied.put_u32_le(frames.len() as u32);
+    copied.put_slice(frames);
+}
+
+/// The frames of a group that covers only the numbers from `first` to `last` of this one.
+fn frames_between(group: &IntactGroup, first: u64, last: u64) -> Bytes {
+    if (first, last) == (group.record.first, group.record.last) {
+        return group.frames.clone();
+    }
+    let (mut frames, mut previous) = (BytesMut::new(), first - 1);
+    group.for_each(|number, body| {
+        if number <= last {
+            put_message(number - std::mem::replace(&mut previous, number), body, &mut frames);
+        }
+    });
+    frames.freeze()
+}
+
+/// Calls `put` with a group for each message, and an empty group for the numbers between two messages.
+fn split(group: &IntactGroup, mut put: impl FnMut((u64, u64), &[u8])) {
+    let (mut next, mut frame) = (group.first, BytesMut::new());
+    group.for_each(|number, body| {
+        if next < number {
+            put((next, number - 1), &[]);
+        }
+        frame.clear();
+        put_message(1, body, &mut frame);
+        put((number, number), &frame);
+        next = number + 1;
+    });
+    if next <= group.last {
+        put((next, group.last), &[]);
     }
 }
 
@@ -89,11 +170,13 @@ impl StreamCopy {
         }
         let end = last.as_ref().map(|last| (last.segment.place(), last.end));
         let newest = log.all_segments().pop().map(|newest| (newest.place(), newest.bytes));
+        let last = last.map_or(0, |last| last.record.last);
         Ok(Self {
+            shared: StreamLog::to_write(log.clone(), last)?,
             log,
             writer,
             salt,
-            last: last.map_or(0, |last| last.record.last),
+            last,
             epoch: None,
             ends_cleanly: end == newest,
         })
@@ -101,7 +184,38 @@ impl StreamCopy {
 
     /// The files, for readers.
     pub fn log(&self) -> StreamLog {
-        StreamLog::new(self.log.clone())
+        self.shared.clone()
+    }
+
+    /// Lets the next group begin a new file, and returns a rewriter for all others. `salt` is a random number.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    pub fn seal(&mut self, salt: u64) -> io::Result<StreamRewriter> {
+        self.cut(self.last)?;
+        self.writer.leave_file();
+        Ok(self.shared.rewriter(salt))
+    }
+
+    /// Closes the file until the next append.
+    pub fn close(&mut self) {
+        self.writer.close();
+    }
+
+    /// Stores how far the files are rewritten, and interrupts all rewriters.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    pub fn set_rewrites(&mut self, rewrites: Rewrites) -> io::Result<()> {
+        self.shared.while_changing(|changes| {
+            changes.cuts += 1;
+            self.shared.set_rewrites(rewrites)
+        })
+    }
+
+    fn set_last(&mut self, last: u64) {
+        self.last = last;
+        self.shared.set_last(last);
     }
 
     /// Number of the last message; 0 without files.
@@ -137,12 +251,12 @@ impl StreamCopy {
             let groups: Vec<Group<'_>> = groups.iter().map(Copied::group).collect();
             let written = self.writer.append_all(&groups, file_bytes(max_bytes));
             written.map_err(io::Error::other)?;
-            self.last = last.last;
+            self.set_last(last.last);
         }
         Ok(())
     }
 
-    /// Removes everything after the number `last`, which ends a group. When it returns, that survives a power failure.
+    /// Removes everything after the number `last`. When it returns, that survives a power failure.
     ///
     /// # Errors
     /// Any error of the file system.
@@ -151,12 +265,14 @@ impl StreamCopy {
             return Ok(());
         }
         let last = last.min(self.last);
+        self.shared.while_changing(|changes| changes.cuts += 1);
+        self.shared.forget_damaged(last + 1, u64::MAX);
         let kept = self.log.segment_of(last);
         // The name of the next file shows where the kept one ends.
         let mark = kept.map(|kept| (kept.epoch, last + 1));
         for segment in self.log.all_segments().iter().rev() {
             if segment.first > last && Some(segment.place()) != mark {
-                self.log.delete(segment)?;
+                self.shared.delete(segment)?;
             }
         }
         (self.writer, self.epoch) = (FeedWriter::new(self.log.clone(), self.salt), None);
@@ -164,7 +280,8 @@ impl StreamCopy {
             let reader = self.log.try_open(&kept)?.map_err(io::Error::other)?;
             self.writer.end(&reader.header.stream, last).map_err(io::Error::other)?;
         }
-        (self.last, self.ends_cleanly) = (kept.map_or(0, |_| last), true);
+        self.set_last(kept.map_or(0, |_| last));
+        self.ends_cleanly = true;
         Ok(())
     }
 
@@ -173,15 +290,28 @@ impl StreamCopy {
     /// # Errors
     /// Any error of the file system.
     pub fn delete_before(&mut self, first: u64) -> io::Result<()> {
-        while let Some(oldest) = self.log.first_segment() {
+        let oldest_before = || {
+            let oldest = self.log.first_segment()?;
             let behind = self.log.segment_behind(&oldest);
-            if behind.map_or(self.last + 1, |behind| behind.first) > first {
-                return Ok(());
-            }
-            self.log.delete(&oldest)?;
+            (behind.map_or(self.last + 1, |behind| behind.first) <= first).then_some(oldest)
+        };
+        // Most updates delete nothing, and must not wait for a rewriter.
+        if oldest_before().is_some() {
+            self.shared.while_changing(|_| {
+                std::iter::from_fn(oldest_before).try_for_each(|oldest| self.shared.delete(&oldest).map(drop))
+            })?;
         }
-        (self.last, self.epoch, self.ends_cleanly) = (0, None, true);
+        if self.log.first_segment().is_none() {
+            self.set_last(0);
+            (self.epoch, self.ends_cleanly) = (None, true);
+        }
         Ok(())
+    }
+}
+
+impl Drop for StreamCopy {
+    fn drop(&mut self) {
+        self.shared.close_files();
     }
 }
 
@@ -195,6 +325,32 @@ impl Copied {
             frames: &self.frames,
         }
     }
+}
+
+/// Groups that follow each other, each with its header. `None` if they are malformed.
+pub(crate) fn parse_groups(copied: Bytes) -> Option<Vec<(Arc<StreamHeader>, IntactGroup)>> {
+    let groups = parse(copied, 0).filter(|groups| groups.is_sorted_by(|one, next| one.last + 1 == next.first))?;
+    let intact = |Copied {
+                      header,
+                      before,
+                      first,
+                      last,
+                      latest,
+                      frames: [frames],
+                  }| {
+        let record = Record::new((first, last), latest, &[], &before);
+        (
+            header,
+            IntactGroup {
+                first,
+                last,
+                record,
+                before,
+                frames,
+            },
+        )
+    };
+    Some(groups.into_iter().map(intact).collect())
 }
 
 /// `None` if the groups are malformed, or their numbers do not rise from `after` on.

@@ -1,30 +1,55 @@
 //! The log of a stream: one feed whose numbers go on over all epochs of its writer.
 //!
 //! Its files are those of any feed. Each start begins a new epoch, and so a new file, whose name shows the number with
-//! which the stream continues. What an earlier epoch has from that number on was never stored completely.
+//! which the stream continues. A file counts only up to that number: what it has beyond was never stored completely, or
+//! is also in the next file.
+//!
+//! Files are [rewritten](StreamRewriter) without the messages that are removed. The groups still cover all numbers, so a
+//! number that is missing in an intact group was removed, and a number that no intact group covers is damaged. The chain
+//! of hashes holds within a file.
 
 mod open_files;
+mod output;
+mod rewrites;
+mod rewriting;
+mod scan;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bellwether_lock::{Mutex, RwLock};
 use bellwether_message::{
     Batch, BatchBuilder, Envelope, Epoch, Instance, KeyId, NodeId, Source, StoredReader, StreamHeader, Timestamp,
     leb128,
 };
-use bellwether_protocol::frame::{Frame, FrameParser};
 use bytes::Bytes;
 
 use self::open_files::OpenFiles;
+pub(crate) use self::open_files::UNUSED_ROUNDS;
+pub use self::rewrites::Rewrites;
+pub(crate) use self::rewrites::is_of_rewriter;
+use self::rewriting::Changes;
+pub use self::rewriting::{Fate, FileSurvey, StreamFile, StreamRewriter};
+pub(crate) use self::scan::IntactGroup;
+use self::scan::for_each_frame;
+pub use self::scan::{Bookmark, StreamPart, StreamScan};
 use crate::disk::Disk;
+use crate::format::Record;
 use crate::log::{FeedLog, Segment};
 use crate::page_cache::check_may_wait;
 use crate::retention::{AgeClock, Retention};
-use crate::segment_reader::{SegmentReader, StoredGroup};
+use crate::segment_reader::SegmentReader;
 use crate::topics::Row;
 use crate::writer::{FeedWriter, Group, WriteError};
+
+/// Number of damaged parts that a log remembers. Further parts are joined with the part before them.
+const MAX_DAMAGED: usize = 1_024;
+/// The last number of a log that is only read: its files end wherever they do.
+const UNKNOWN: u64 = u64::MAX - 1;
 
 /// Who writes a stream, and what its messages are signed with.
 #[derive(Debug, Clone)]
@@ -41,12 +66,81 @@ pub struct StreamOrigin {
 
 /// The files of a stream, for its readers. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct StreamLog(FeedLog, Arc<OpenFiles>);
+pub struct StreamLog(FeedLog, Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    open: OpenFiles,
+    /// Number of the last message that is stored.
+    last: AtomicU64,
+    /// Locked while files are replaced or deleted.
+    changes: Mutex<Changes>,
+    /// Read while a file is opened, and written while a name gets another file.
+    names: RwLock<()>,
+    rewrites: Mutex<Rewrites>,
+    /// Of files in which messages have moved: 16 bytes for each 4 KiB.
+    starts: Mutex<BTreeMap<(Epoch, u64), Arc<GroupStarts>>>,
+    /// The last number of each damaged part that was met, by its first.
+    damaged: Mutex<BTreeMap<u64, u64>>,
+}
+
+/// Where the groups of a file are.
+#[derive(Debug)]
+struct GroupStarts {
+    generation: u64,
+    /// The first number and the position of each.
+    groups: Vec<(u64, u64)>,
+}
+
+impl GroupStarts {
+    fn position_of(&self, number: u64) -> Option<u64> {
+        let behind = self.groups.partition_point(|(first, _)| *first <= number);
+        Some(self.groups.get(behind.checked_sub(1)?)?.1)
+    }
+}
+
+/// A file in which messages are read by their rows.
+struct Reading {
+    segment: Segment,
+    reader: Arc<SegmentReader>,
+    stored: StoredReader,
+    starts: Option<Arc<GroupStarts>>,
+    /// The group that was read last.
+    group: Option<(Record, Bytes)>,
+}
+
+impl Reading {
+    fn by_row(&mut self, row: &Row) -> io::Result<Option<Envelope>> {
+        let body = self.reader.body(row, self.segment.bytes)?;
+        let found = body.and_then(|body| read_one(&mut self.stored, &body));
+        Ok(found.filter(|message| message.seq() == row.number))
+    }
+
+    /// Looks for a message in the group that covers its number. `None` if that group is not found.
+    fn by_group(&mut self, number: u64) -> io::Result<Option<Option<Envelope>>> {
+        let covers = |(record, _): &(Record, Bytes)| (record.first..=record.last).contains(&number);
+        if !self.group.as_ref().is_some_and(covers)
+            && let Some(at) = self.starts.as_ref().and_then(|starts| starts.position_of(number))
+        {
+            self.group = self.reader.group_at(at, self.segment.bytes)?;
+        }
+        let Some((record, frames)) = self.group.as_ref().filter(|group| covers(group)) else {
+            return Ok(None);
+        };
+        let mut found = None;
+        for_each_frame(record.first, frames, |known, _, body| {
+            if known == number {
+                found = read_one(&mut self.stored, body);
+            }
+        });
+        Ok(Some(found))
+    }
+}
 
 /// Appends to a stream. There is one for each [`StreamLog`].
 #[derive(Debug)]
 pub struct StreamWriter {
-    log: FeedLog,
+    log: StreamLog,
     salt: u64,
     header: StreamHeader,
     writer: FeedWriter,
@@ -112,6 +206,8 @@ impl StreamLog {
             // After a crash or a failed sync, the page cache may have more than the disk.
             writer.write_again(last).map_err(io::Error::other)?;
         }
+        let last = last.map_or(0, |last| last.record.last);
+        let log = Self::to_write(log, last)?;
         let writer = StreamWriter {
             log: log.clone(),
             salt,
@@ -123,11 +219,113 @@ impl StreamLog {
             },
             writer,
         };
-        Ok((Self::new(log), writer, last.map_or(0, |last| last.record.last)))
+        Ok((log, writer, last))
     }
 
+    /// A log that is only read, perhaps while another process writes it.
     pub(crate) fn new(log: FeedLog) -> Self {
-        Self(log, Arc::default())
+        let shared = Shared {
+            open: OpenFiles::default(),
+            last: AtomicU64::new(UNKNOWN),
+            changes: Mutex::default(),
+            names: RwLock::default(),
+            rewrites: Mutex::default(),
+            starts: Mutex::default(),
+            damaged: Mutex::default(),
+        };
+        Self(log, Arc::new(shared))
+    }
+
+    /// A log that this node writes, and that ends with the number `last`.
+    pub(crate) fn to_write(log: FeedLog, last: u64) -> io::Result<Self> {
+        let this = Self::new(log);
+        this.set_last(last);
+        *this.1.rewrites.lock() = Rewrites::recover(&this.0)?;
+        Ok(this)
+    }
+
+    /// Called once the files have the messages up to this number.
+    pub(crate) fn set_last(&self, last: u64) {
+        self.1.last.store(last, Ordering::Release);
+    }
+
+    fn last(&self) -> u64 {
+        self.1.last.load(Ordering::Acquire)
+    }
+
+    /// The first and the last number of each damaged part that was met since the log was opened, and is not mended.
+    pub fn damaged(&self) -> Vec<(u64, u64)> {
+        self.1
+            .damaged
+            .lock()
+            .iter()
+            .map(|(first, last)| (*first, *last))
+            .collect()
+    }
+
+    /// Notes that the messages from one number to another cannot be read.
+    pub fn note_damaged(&self, mut first: u64, mut last: u64) {
+        let mut damaged = self.1.damaged.lock();
+        let is_full = damaged.len() >= MAX_DAMAGED;
+        let before = damaged.range(..=first).next_back();
+        if let Some((begin, _)) = before.filter(|(_, end)| **end + 1 >= first || is_full) {
+            first = *begin;
+        }
+        while let Some((begin, end)) = damaged
+            .range(first..=last + 1)
+            .next()
+            .map(|(begin, end)| (*begin, *end))
+        {
+            damaged.remove(&begin);
+            last = last.max(end);
+        }
+        damaged.insert(first, last);
+    }
+
+    /// Forgets the damage from one number to another: it is mended, or these messages are removed.
+    pub fn forget_damaged(&self, first: u64, last: u64) {
+        let mut damaged = self.1.damaged.lock();
+        let touched: Vec<_> = damaged.extract_if(..=last, |_, end| *end >= first).collect();
+        for (begin, end) in touched {
+            damaged.extend((begin < first).then(|| (begin, first - 1)));
+            damaged.extend((last < end).then(|| (last + 1, end)));
+        }
+    }
+
+    /// Where the groups of a file are, if that is known.
+    fn known_starts(&self, segment: &Segment) -> Option<Arc<GroupStarts>> {
+        let known = self.1.starts.lock().get(&segment.place()).cloned();
+        known.filter(|known| known.generation == segment.generation)
+    }
+
+    /// Finds out where the groups of the file with a number are. May block.
+    fn read_starts(&self, number: u64) -> io::Result<Option<Arc<GroupStarts>>> {
+        check_may_wait()?;
+        let Some((segment, _, Some(mut reader))) = self.open_from(number)? else {
+            return Ok(None);
+        };
+        let (generation, groups) = (segment.generation, reader.group_starts()?);
+        let starts = Arc::new(GroupStarts { generation, groups });
+        self.1.starts.lock().insert(segment.place(), starts.clone());
+        Ok(Some(starts))
+    }
+
+    /// Opens the file with a number, or the oldest file. Also returns the number up to which it counts. The reader is
+    /// `None` if the file cannot be understood.
+    fn open_from(&self, number: u64) -> io::Result<Option<(Segment, u64, Option<SegmentReader>)>> {
+        let _names = self.1.names.read();
+        while let Some((segment, until)) = self.0.segment_from(number) {
+            match self.0.try_open(&segment)? {
+                Err(err) if err.is_deleted() => self.0.forget(&segment),
+                opened => return Ok(Some((segment, until, opened.ok()))),
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn delete(&self, segment: &Segment) -> io::Result<bool> {
+        self.1.starts.lock().remove(&segment.place());
+        self.0.delete(segment)
     }
 
     /// The epochs that have files, each with its first number, the oldest first.
@@ -152,35 +350,34 @@ impl StreamLog {
         self.0.bytes()
     }
 
-    /// Reads messages by their rows. Those that are no longer there are left out. May block, except
+    /// Reads messages by their rows. Those that are removed or [damaged](Self::damaged) are left out. May block, except
     /// [in an attempt](crate::from_page_cache). The files stay open [until they are unused](Self::close_unused).
     ///
     /// # Errors
     /// The files cannot be read at present.
     pub fn read(&self, rows: &[Row]) -> io::Result<Vec<Envelope>> {
-        let mut messages = Vec::with_capacity(rows.len());
-        let mut open: Option<(Segment, Arc<SegmentReader>, StoredReader)> = None;
+        let (mut messages, mut open) = (Vec::with_capacity(rows.len()), None::<Reading>);
         for row in rows {
             let Some(segment) = self.0.segment_of(row.number) else {
                 continue;
             };
-            if open.as_ref().is_none_or(|(known, ..)| known.place() != segment.place()) {
+            if open.as_ref().is_none_or(|open| open.segment != segment) {
                 let before = open.take();
-                open = self.1.open(&self.0, &segment)?.map(|reader| {
-                    let stored = match before {
-                        Some((_, before, stored)) if before.header.stream == reader.header.stream => stored,
+                open = self.1.open.open(&self.0, &segment)?.map(|reader| Reading {
+                    stored: match before {
+                        Some(before) if before.reader.header.stream == reader.header.stream => before.stored,
                         _ => StoredReader::new(&reader.header.stream),
-                    };
-                    (segment, reader, stored)
+                    },
+                    starts: self.known_starts(&segment),
+                    group: None,
+                    segment,
+                    reader,
                 });
             }
-            let Some((_, reader, stored)) = &mut open else { continue };
-            let body = reader.body(row, segment.bytes);
-            let found = body.inspect_err(|err| self.1.on_error(&segment, err))?;
-            let found = found.and_then(|body| read_one(stored, &body));
-            match found.filter(|message| message.seq() == row.number) {
-                Some(message) => messages.push(message),
-                // The file was written again without some messages, or a part of it is damaged.
+            let found = open.as_mut().map_or(Ok(None), |open| self.read_in(open, row));
+            match found.inspect_err(|err| self.1.open.on_error(&segment, err))? {
+                Some(found) => messages.extend(found),
+                // The file is damaged, or was replaced just now.
                 None => {
                     check_may_wait()?;
                     messages.extend(self.find(row.number)?);
@@ -190,15 +387,31 @@ impl StreamLog {
         Ok(messages)
     }
 
-    /// Closes the files that stay open between reads, for good. A reader that is left must not keep deleted files on disk.
+    /// Reads a message, or finds that it is removed. `None` if the file shows neither.
+    fn read_in(&self, open: &mut Reading, row: &Row) -> io::Result<Option<Option<Envelope>>> {
+        if let Some(found) = open.by_group(row.number)? {
+            return Ok(Some(found));
+        }
+        let found = open.by_row(row)?;
+        if found.is_some() || open.starts.is_some() {
+            return Ok(found.map(Some));
+        }
+        // A row keeps the place that its message had before the file was rewritten.
+        open.starts = self.read_starts(row.number)?;
+        open.by_group(row.number)
+    }
+
+    /// Closes the files that stay open between reads, and ends all rewriting, for good. A reader that is left must not
+    /// keep deleted files on disk. Waits while a file is replaced.
     pub fn close_files(&self) {
-        self.1.end();
+        self.1.changes.lock().has_ended = true;
+        self.1.open.end();
     }
 
     /// Closes the files that were deleted, or not [read](Self::read) during the last ten calls. Returns whether any are
     /// still open. May block: the space of a deleted file is freed now.
     pub fn close_unused(&self) -> bool {
-        self.1.close_unused(&self.0)
+        self.1.open.close_unused(&self.0)
     }
 
     /// Searches for a message without the index. May block.
@@ -210,22 +423,6 @@ impl StreamLog {
         let found = scan.next_part()?.into_iter().flat_map(|part| part.messages);
         let mut found = found.map(|(message, _)| message);
         Ok(found.find(|message| message.seq() == number))
-    }
-
-    /// The topics of the messages from one number to another, with their numbers. May block.
-    ///
-    /// # Errors
-    /// The files cannot be read at present.
-    pub fn topics_of(&self, first: u64, last: u64) -> io::Result<Vec<(Box<str>, u64)>> {
-        let (mut scan, mut topics) = (StreamScan::new(self.clone(), first), Vec::new());
-        while scan.next <= last
-            && let Some(part) = scan.next_part()?
-        {
-            let messages = part.messages.iter().map(|(message, _)| message);
-            let messages = messages.filter(|message| message.seq() <= last);
-            topics.extend(messages.map(|message| (message.topic().into(), message.seq())));
-        }
-        Ok(topics)
     }
 
     /// Returns a number from which all messages can be read that were stored within `time` before the newest one, and
@@ -254,13 +451,21 @@ impl StreamLog {
         Some((first.first, next.first - 1))
     }
 
-    /// Deletes the [oldest file](Self::oldest_file).
+    /// Deletes the [oldest file](Self::oldest_file), unless it has messages after the number `through`.
     ///
     /// # Errors
     /// Any error of the file system. The file is still there.
-    pub fn delete_oldest_file(&self) -> io::Result<()> {
+    pub fn delete_oldest_file(&self, through: u64) -> io::Result<()> {
+        let _changes = self.1.changes.lock();
         match self.0.first_segment() {
-            Some(first) if self.0.segment_behind(&first).is_some() => self.0.delete(&first).map(drop),
+            Some(first)
+                if self
+                    .0
+                    .segment_behind(&first)
+                    .is_some_and(|next| next.first <= through + 1) =>
+            {
+                self.delete(&first).map(drop)
+            }
             _ => Ok(()),
         }
     }
@@ -269,7 +474,7 @@ impl StreamLog {
 impl StreamWriter {
     /// Node and epoch in the ids of new messages.
     pub fn source(&self) -> Arc<Source> {
-        self.log.source().clone()
+        self.log.0.source().clone()
     }
 
     /// Writes messages, all or none, which follow those before. When it returns, they survive a power failure. All must
@@ -298,6 +503,7 @@ impl StreamWriter {
             frames: &frames,
         };
         self.writer.append(&group, file_bytes(max_bytes))?;
+        self.log.set_last(group.last);
         let mut at = self.writer.position() - frames.iter().map(|frames| frames.len() as u64).sum::<u64>();
         let mut places = Vec::new();
         for batch in batches {
@@ -320,227 +526,35 @@ impl StreamWriter {
         self.writer.finish(&header)
     }
 
+    /// Lets the next message begin a new file, and returns a rewriter for all others. `salt` is a random number.
+    pub fn seal(&mut self, salt: u64) -> StreamRewriter {
+        // The mark only tells later damage from a crash, and a full disk must not keep files from shrinking.
+        let _ = self.finish();
+        self.writer.leave_file();
+        self.log.rewriter(salt)
+    }
+
+    /// Closes the file until the next append.
+    pub fn close(&mut self) {
+        self.writer.close();
+    }
+
     /// Deletes all files. The next message begins a new one.
     ///
     /// # Errors
     /// Any error of the file system. The newest files are still there.
     pub fn delete_files(&mut self) -> io::Result<()> {
-        self.writer = FeedWriter::new(self.log.clone(), self.salt);
-        while let Some(first) = self.log.first_segment() {
+        self.writer = FeedWriter::new(self.log.0.clone(), self.salt);
+        let _changes = self.log.1.changes.lock();
+        while let Some(first) = self.log.0.first_segment() {
             self.log.delete(&first)?;
         }
         Ok(())
     }
 }
 
-/// Reads a stream in order, over all damage.
-#[derive(Debug)]
-pub struct StreamScan {
-    log: FeedLog,
-    /// Number of the next message.
-    next: u64,
-    open: Option<OpenFile>,
-}
-
-/// Where a [`StreamScan`] can continue without reading its file from the beginning.
-#[derive(Debug, Clone, Copy)]
-pub struct Bookmark {
-    /// Number of the next message.
-    pub next: u64,
-    segment: (Epoch, u64),
-    position: u64,
-}
-
-#[derive(Debug)]
-struct OpenFile {
-    segment: Segment,
-    /// First number of the next file. Messages from there on were not stored completely in this one.
-    until: u64,
-    reader: SegmentReader,
-    stored: StoredReader,
-}
-
-/// Messages that were stored together.
-#[derive(Debug)]
-pub struct StreamPart {
-    /// The messages, with their places.
-    pub messages: Vec<(Envelope, BodyPlace)>,
-    /// Number of the last one, also if it cannot be read.
-    pub through: u64,
-}
-
-impl StreamScan {
-    /// Reads from a number on.
-    pub fn new(log: StreamLog, from: u64) -> Self {
-        Self {
-            log: log.0,
-            next: from.max(1),
-            open: None,
-        }
-    }
-
-    /// Reads from a number on, which is that of the bookmark or a later one.
-    ///
-    /// # Errors
-    /// The files cannot be read at present.
-    pub fn from_bookmark(log: StreamLog, from: u64, bookmark: Bookmark) -> io::Result<Self> {
-        let mut this = Self::new(log, from);
-        if let Some(segment) = this
-            .log
-            .segment_of(this.next)
-            .filter(|segment| segment.place() == bookmark.segment)
-        {
-            this.open_file(segment)?;
-            if let Some(open) = &mut this.open {
-                open.reader.seek(bookmark.position);
-            }
-        }
-        Ok(this)
-    }
-
-    /// Number of the next message.
-    pub fn next_number(&self) -> u64 {
-        self.next
-    }
-
-    /// The place where the next part begins.
-    pub fn bookmark(&self) -> Option<Bookmark> {
-        let open = self.open.as_ref()?;
-        Some(Bookmark {
-            next: self.next,
-            segment: open.segment.place(),
-            position: open.reader.position(),
-        })
-    }
-
-    /// Reads the next part. `None` at the end; may block.
-    ///
-    /// # Errors
-    /// The files cannot be read at present, and reading can be continued later.
-    pub fn next_part(&mut self) -> io::Result<Option<StreamPart>> {
-        while let Some(group) = self.next_group()? {
-            if let Some(part) = self.take_group(&group) {
-                return Ok(Some(part));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Reads the next group that has messages and is not damaged, as it is stored, with the header of its file.
-    pub(crate) fn next_intact(&mut self) -> io::Result<Option<(&StreamHeader, StoredGroup)>> {
-        while let Some(group) = self.next_group()? {
-            let (record, until) = (group.record, self.open.as_ref().map_or(0, |open| open.until));
-            if group.frames.is_some() && (self.next..until).contains(&record.first) && !record.is_end() {
-                self.next = record.last + 1;
-                return Ok(self.open.as_ref().map(|open| (&open.reader.header.stream, group)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the next group of the files that reaches the next number, and leaves its file open.
-    fn next_group(&mut self) -> io::Result<Option<StoredGroup>> {
-        loop {
-            let Some(open) = &mut self.open else {
-                let Some(segment) = self.log.segment_of(self.next).or_else(|| self.log.first_segment()) else {
-                    return Ok(None);
-                };
-                self.next = self.next.max(segment.first);
-                if !self.open_file(segment)? {
-                    return Ok(None);
-                }
-                continue;
-            };
-            // In this order: once there is a next file, this one does not grow any more.
-            let behind = self.log.segment_behind(&open.segment);
-            let group = match open.reader.next_group(self.next) {
-                Ok(group) => group,
-                Err(err) => {
-                    // It has to be opened again.
-                    self.open = None;
-                    return Err(err);
-                }
-            };
-            if group.is_some() {
-                return Ok(group);
-            }
-            let present = self.log.refreshed(&open.segment);
-            if present.is_some_and(|present| open.reader.extend_to(present.bytes)) {
-                continue;
-            }
-            let Some(behind) = behind else { return Ok(None) };
-            self.next = self.next.max(behind.first);
-            self.open = None;
-        }
-    }
-
-    /// Opens a file, or the next one that can be read. Returns false if there is none.
-    fn open_file(&mut self, mut segment: Segment) -> io::Result<bool> {
-        loop {
-            let behind = self.log.segment_behind(&segment);
-            match self.log.try_open(&segment)? {
-                Ok(reader) => {
-                    self.open = Some(OpenFile {
-                        segment,
-                        until: behind.map_or(u64::MAX, |behind| behind.first),
-                        stored: StoredReader::new(&reader.header.stream),
-                        reader,
-                    });
-                    return Ok(true);
-                }
-                Err(err) if err.is_deleted() => self.log.forget(&segment),
-                Err(err) => {
-                    let file = self.log.path(&segment);
-                    tracing::warn!(file = %file.display(), err = &err as &dyn std::error::Error, "cannot read a file of a stream");
-                }
-            }
-            let Some(behind) = behind else { return Ok(false) };
-            self.next = self.next.max(behind.first);
-            segment = behind;
-        }
-    }
-
-    /// Takes the messages of a group from the next number on. `None` if all of them were written again elsewhere.
-    fn take_group(&mut self, group: &StoredGroup) -> Option<StreamPart> {
-        let open = self.open.as_mut()?;
-        let through = group.record.last.min(open.until - 1);
-        let (mut batches, mut places) = (Vec::new(), Vec::new());
-        if let Some(frames) = &group.frames {
-            let mut batch = open.stored.batch();
-            let mut at = open.reader.position() - frames.len() as u64;
-            let (mut parser, mut number) = (FrameParser::default(), group.record.first - 1);
-            parser.push(frames.clone());
-            while let Ok(Some(Frame::Message { delta, body })) = parser.next_frame() {
-                number = number.saturating_add(delta);
-                at += framing(delta, body);
-                if number >= self.next && number <= through {
-                    if batch.is_full() || BatchBuilder::is_large(body) {
-                        batches.extend(batch.finish());
-                    }
-                    if open.stored.read(body, &mut batch) != Ok(number) {
-                        break;
-                    }
-                    places.push(BodyPlace::new(at, body));
-                }
-                at += body.len() as u64;
-            }
-            batches.extend(batch.finish());
-        } else if through >= self.next {
-            let file = self.log.path(&open.segment);
-            tracing::warn!(file = %file.display(), first = group.record.first, last = through, "messages of a stream are damaged and left out");
-        }
-        let is_new = through >= self.next;
-        self.next = self.next.max(through + 1);
-        let messages = batches.iter().flat_map(Batch::envelopes).zip(places);
-        is_new.then(|| StreamPart {
-            messages: messages.collect(),
-            through,
-        })
-    }
-}
-
 /// Size in bytes from which on the next file begins, in a stream with this limit.
-pub(crate) fn file_bytes(max_bytes: Option<u64>) -> u64 {
+pub fn file_bytes(max_bytes: Option<u64>) -> u64 {
     let limits = Retention {
         bytes: max_bytes.unwrap_or(u64::MAX),
         age: Duration::ZERO,

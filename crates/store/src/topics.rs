@@ -9,7 +9,7 @@
 
 mod run;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,6 +43,24 @@ pub struct Row {
     pub bytes: u32,
     /// CRC-32C of its body.
     pub crc: u32,
+}
+
+/// The rows that a [compaction](StreamTopics::compact) keeps.
+pub struct RowFilter<'a> {
+    /// Rows after this number are kept, and replace no others.
+    pub through: u64,
+    /// A row is dropped if its topic has a version that is higher by this number.
+    pub limit: Option<u64>,
+    /// Whether any other row is kept. Gets its topic, and whether it is the last one of that topic.
+    pub keeps: &'a dyn Fn(&str, &Row, bool) -> bool,
+}
+
+impl std::fmt::Debug for RowFilter<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RowFilter")
+            .field("through", &self.through)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The topics of one stream. Methods that return errors may read files.
@@ -107,7 +125,7 @@ impl StreamTopics {
             let path = folder.join(format(range));
             let follows = files.last().is_none_or(|before| before.range.1 + 1 == range.0);
             let run = match follows {
-                true => Run::open(&*disk, path.clone(), bytes)?,
+                true => Run::open(&disk, path.clone(), bytes)?,
                 false => None,
             };
             match run.map(Arc::new) {
@@ -156,6 +174,8 @@ impl StreamTopics {
         let (_writing, _merging) = (self.writing.lock(), self.merging.lock());
         *self.recent.lock() = Recent::from_number(next);
         let files = std::mem::take(&mut *self.files.lock());
+        // For readers that have begun with them, as in `replace`.
+        files.iter().for_each(|file| drop(file.run.file()));
         // The newest first: a crash leaves the beginning.
         files
             .iter()
@@ -245,52 +265,131 @@ impl StreamTopics {
                 return Ok(());
             };
             let range = (first.range.0, last.range.1);
-            let result = match range.1 <= removed {
-                true => None,
-                false => Some(self.merge_files(&merged, range, removed)?),
+            let filter = RowFilter {
+                through: u64::MAX,
+                limit: None,
+                keeps: &|_, row, _| row.number > removed,
             };
-            {
-                let mut files = self.files.lock();
-                let files = Arc::make_mut(&mut *files);
-                // Others can only have been added behind them.
-                let begin = files.partition_point(|file| file.range.0 < range.0);
-                files.splice(begin..begin + merged.len(), result);
-            }
-            for file in merged {
-                self.disk.remove(file.run.path())?;
-            }
+            let is_needed = range.1 > removed;
+            self.replace(&merged, is_needed.then_some(&filter))?;
         }
         Ok(())
     }
 
-    /// Writes the rows of consecutive files to one, except those of removed messages.
-    fn merge_files(&self, files: &[IndexFile], range: (u64, u64), removed: u64) -> io::Result<IndexFile> {
+    /// Merges all files into one, which has only the rows of a filter.
+    ///
+    /// # Errors
+    /// Any error of the file system. The index is as it was.
+    pub fn compact(&self, filter: &RowFilter<'_>) -> io::Result<()> {
+        let _merging = self.merging.lock();
+        self.check_running()?;
+        self.replace(&self.files(), Some(filter))
+    }
+
+    /// Replaces consecutive files by one with the rows of a filter; without a filter, by none.
+    fn replace(&self, old: &[IndexFile], filter: Option<&RowFilter<'_>>) -> io::Result<()> {
+        let Some(range) = old
+            .first()
+            .zip(old.last())
+            .map(|(first, last)| (first.range.0, last.range.1))
+        else {
+            return Ok(());
+        };
+        for file in old {
+            // For readers that have begun with it. If this fails, they do, too.
+            let _ = file.run.file();
+        }
+        let new = filter.map(|filter| self.merge_files(old, range, filter)).transpose()?;
+        // The new file has the name of a single old one.
+        let is_replaced = new.is_some() && old.len() == 1;
+        {
+            let mut files = self.files.lock();
+            let files = Arc::make_mut(&mut *files);
+            // Others can only have been added behind them.
+            let begin = files.partition_point(|file| file.range.0 < range.0);
+            files.splice(begin..begin + old.len(), new);
+        }
+        if filter.is_some() {
+            // A power failure must not bring back rows that were dropped.
+            self.disk.sync_folder(&self.folder)?;
+        }
+        let mut unused = old.iter().filter(|_| !is_replaced);
+        unused.try_for_each(|file| self.disk.remove(file.run.path()))
+    }
+
+    /// Writes the rows of consecutive files to one, as far as a filter keeps them.
+    fn merge_files(&self, files: &[IndexFile], range: (u64, u64), filter: &RowFilter<'_>) -> io::Result<IndexFile> {
         let [_, unfinished] = UNFINISHED;
         let mut writer = RunWriter::create(&*self.disk, self.folder.join(unfinished))?;
         let cursors = files.iter().map(|file| Cursor::at(&file.run, "", 0));
         let mut cursors = cursors.collect::<io::Result<Vec<Cursor>>>()?;
+        // The newest rows of the topic, which later rows may replace.
+        let mut newest = VecDeque::<Row>::new();
         while let Some(topic) = first_topic(&cursors) {
             self.check_running()?;
+            let put = |writer: &mut RunWriter, newest: &mut VecDeque<Row>, left: u64| {
+                while newest.len() as u64 > left
+                    && let Some(row) = newest.pop_front()
+                {
+                    if (filter.keeps)(&topic, &row, newest.is_empty()) {
+                        writer.add(&topic, &row)?;
+                    }
+                }
+                io::Result::Ok(())
+            };
             // The rows of later files have higher numbers.
             for cursor in &mut cursors {
                 while let Some((known, row)) = cursor.row()
                     && known == topic.as_bytes()
                 {
-                    if row.number > removed {
+                    if row.number > filter.through {
+                        put(&mut writer, &mut newest, 0)?;
                         writer.add(&topic, &row)?;
+                    } else {
+                        let is_replaced =
+                            |old: &mut Row| filter.limit.is_some_and(|limit| old.version + limit <= row.version);
+                        while newest.pop_front_if(is_replaced).is_some() {}
+                        newest.push_back(row);
+                        put(&mut writer, &mut newest, filter.limit.unwrap_or(1))?;
                     }
                     cursor.advance()?;
                 }
             }
+            put(&mut writer, &mut newest, 0)?;
         }
         let state = files.last().map_or(&[][..], |last| &last.run.state);
         self.finish(writer, range, state)
     }
 
+    /// Whether a read has met damage. The index has to be [made again](Self::clear) then.
+    pub fn is_damaged(&self) -> bool {
+        self.files().iter().any(|file| file.run.is_damaged())
+    }
+
+    /// Reads all files, to find damage. Returns their size in bytes.
+    ///
+    /// # Errors
+    /// Any error of the file system, and damage.
+    pub fn check(&self) -> io::Result<u64> {
+        self.files()
+            .iter()
+            .map(|file| file.run.check().map(|()| file.bytes))
+            .sum()
+    }
+
+    /// Closes the files that were not read during the last ten calls. Returns whether any are still open.
+    pub fn close_unused(&self) -> bool {
+        // Files that are being replaced have to stay open.
+        let Some(_merging) = self.merging.try_lock() else {
+            return true;
+        };
+        self.files().iter().filter(|file| file.run.close_unused()).count() > 0
+    }
+
     fn finish(&self, writer: RunWriter, range: (u64, u64), state: &[u8]) -> io::Result<IndexFile> {
         let path = self.folder.join(format(range));
         let bytes = writer.finish(&*self.disk, state, &path)?;
-        let run = Run::open(&*self.disk, path, bytes)?;
+        let run = Run::open(&self.disk, path, bytes)?;
         let run = run.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the disk has changed an index file"))?;
         Ok(IndexFile {
             range,

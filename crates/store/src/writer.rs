@@ -25,6 +25,8 @@ pub struct FeedWriter {
     salt: u64,
     /// The file to append to. `None` after an error: the old one may still have a part of a group.
     file: Option<OpenFile>,
+    /// The file to append to while it is [closed](Self::close), and its key.
+    closed: Option<(Segment, KeyId)>,
     link: Link,
     latest: Timestamp,
     /// When a file was last found under its name.
@@ -62,6 +64,7 @@ impl FeedWriter {
             log,
             salt,
             file: None,
+            closed: None,
             link: Link::default(),
             latest: Timestamp::from_millis(i64::MIN),
             found_at: None,
@@ -87,6 +90,7 @@ impl FeedWriter {
             return Ok(());
         };
         self.buffer.clear();
+        self.reopen()?;
         let file = self.file.take();
         let file = file.filter(|file| file.key == first.stream.key && file.segment.bytes < file_bytes);
         if let Some(file) = file {
@@ -100,7 +104,33 @@ impl FeedWriter {
     /// Continues after a group that another writer has written, in the same epoch or an earlier one. `latest` is the
     /// latest publishing time up to there. The next group begins a new file.
     pub(crate) fn continue_from(&mut self, link: Link, latest: Timestamp) {
-        (self.file, self.link, self.latest) = (None, link, latest);
+        self.leave_file();
+        (self.link, self.latest) = (link, latest);
+    }
+
+    /// Lets the next group begin a new file.
+    pub(crate) fn leave_file(&mut self) {
+        (self.file, self.closed) = (None, None);
+    }
+
+    /// Frees the file descriptor and the buffer until the next group.
+    pub(crate) fn close(&mut self) {
+        if let Some(OpenFile { segment, key, .. }) = self.file.take() {
+            (self.closed, self.buffer) = (Some((segment, key)), Vec::new());
+        }
+    }
+
+    fn reopen(&mut self) -> Result<(), WriteError> {
+        let Some((segment, key)) = self.closed else {
+            return Ok(());
+        };
+        let path = self.log.path(&segment);
+        let file = self.log.disk().open_to_write(&path).map_err(|err| match err.kind() {
+            ErrorKind::NotFound => WriteError::new(FIND, path, err),
+            _ => WriteError::new("open", path, err),
+        })?;
+        (self.file, self.closed) = (Some(OpenFile { file, segment, key }), None);
+        Ok(())
     }
 
     /// Writes the groups again that another writer may have left without a successful sync. It may have ended before
@@ -135,6 +165,7 @@ impl FeedWriter {
     /// # Errors
     /// [`WriteError`]; no message is affected.
     pub fn finish(&mut self, stream: &StreamHeader) -> Result<(), WriteError> {
+        self.reopen()?;
         let Some(last) = self.file.as_ref().and_then(|file| file.segment.end).map(|end| end.last) else {
             return Ok(());
         };

@@ -5,6 +5,7 @@
 //! - [`AppendedKeys`]: recognises appends that are repeated.
 //! - [`Bucket`]: which topic a key has in a key-value bucket.
 //! - [`Removed`] and [`Usage`]: what purges and limits have removed; [`Protections`]: what must not change.
+//! - [`rewriting`]: when files are rewritten, and what stays in them.
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
 //! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
@@ -32,6 +33,7 @@ mod removed;
 pub mod replication;
 mod republish;
 mod restoring;
+pub mod rewriting;
 mod settings;
 mod usage;
 
@@ -50,7 +52,7 @@ pub(crate) use self::problems::{Examined, Measured, Outage, Space};
 pub use self::problems::{ProblemKind, ProblemLevel, StreamProblem};
 pub use self::protections::{Protected, Protections};
 pub use self::ranges::Ranges;
-pub use self::removed::{MAX_PURGES, Purge, Removed, TooManyPurges};
+pub use self::removed::{Erasures, MAX_PURGES, Purge, Removed, TooManyPurges};
 pub use self::republish::{Level, Republish};
 pub use self::restoring::{Cut, Offer, Restoration};
 pub use self::settings::{

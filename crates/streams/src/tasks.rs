@@ -6,6 +6,7 @@ mod buckets;
 mod changing;
 mod context;
 mod copies;
+mod damage;
 mod directory;
 mod error;
 mod examining;
@@ -16,14 +17,18 @@ mod homed;
 mod moment;
 mod of_processes;
 mod opening;
+mod pass;
 mod questions;
 mod queue;
 mod reader;
 mod reading;
 mod refused;
 mod removing;
+mod rewriting;
 mod router;
+mod space;
 mod stream;
+mod stub;
 mod watches;
 mod writer;
 
@@ -53,6 +58,7 @@ pub use self::homed::Homed;
 use self::questions::{Captured, Create, Figures, FiguresOf, Topics, Wanted};
 pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
+pub use self::stub::is_stub;
 pub use self::watches::StreamWatch;
 use crate::rules::{Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings};
 
@@ -154,7 +160,7 @@ pub struct StreamFigures {
     /// Number of its [copies](StreamSettings::copies) that are missing, away, or still being filled.
     #[serde(default)]
     pub missing_copies: usize,
-    /// Number of its messages that are damaged in the files of its home, and not mended yet.
+    /// Number of its messages that are damaged in the files of its home, and that no copy has given.
     #[serde(default)]
     pub damaged_messages: u64,
     /// Bytes by which all streams of its home can still grow: up to their limit, or to the part of the disk that stays
@@ -640,8 +646,8 @@ impl Streams {
     }
 
     /// Removes messages for good: those that match `pattern`, or all, up to the number `through`, or all at present.
-    /// Returns how many there were. They are no longer read, also after a restart. Their files are deleted once nothing
-    /// else is in them.
+    /// Returns how many there were. They are no longer read, also after a restart. Their payloads begin to leave the files
+    /// of the stream and its copies at once.
     ///
     /// # Errors
     /// [`PurgeError`]; unless stated otherwise there, nothing was removed.
@@ -673,6 +679,20 @@ impl Streams {
             through: number,
         };
         Ok(self.remove(name, purge).await? > 0)
+    }
+
+    /// Accepts the loss of the messages that the disk has [damaged](StreamFigures::damaged_messages), and removes them.
+    /// Returns how many there were. Reads and conditions that were refused for them work again.
+    ///
+    /// # Errors
+    /// [`PurgeError`], also while a copy may still give them.
+    pub async fn purge_damaged(&self, name: &StreamName) -> Result<u64, PurgeError> {
+        let stream = self.0.directory.find(name).await?;
+        if self.0.node.lacks(&stream.home, Feature::StreamRewrites) {
+            return Err(questions::outdated(&stream.home).into());
+        }
+        let purged = self.0.router.ask_home(&stream.home, questions::PurgeDamaged(stream.id));
+        purged.await?.map_err(|refused| refused.of_purge(name, &stream.home))
     }
 
     async fn remove(&self, name: &StreamName, purge: Purge) -> Result<u64, PurgeError> {

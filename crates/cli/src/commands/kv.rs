@@ -142,7 +142,9 @@ impl Kv {
                 let mut query = path_of(bucket).segment("keys").segment(key).query();
                 query.add_given("purge", purge.then_some("true"));
                 let answer = self.ask(Method::Delete, &query, "")?;
-                match answer.parse::<Value>()?["removed"] == true {
+                let removed = answer.parse::<Value>()?;
+                super::streams::warn_of_remainders(&removed);
+                match removed["removed"] == true {
                     true => answer.print_as(format_args!("removed {key}")),
                     false => Err(no_value(bucket, key)),
                 }

@@ -239,7 +239,7 @@ struct Purge {
     /// Name of the stream
     stream: StreamName,
     /// Remove only events on these topics, such as `orders:7`
-    #[arg(required_unless_present_any = ["through", "all"])]
+    #[arg(required_unless_present_any = ["through", "all", "damaged"])]
     pattern: Option<Pattern>,
     /// Remove only events up to this number
     #[arg(long, value_name = "NUMBER")]
@@ -247,6 +247,9 @@ struct Purge {
     /// Remove all events
     #[arg(long, conflicts_with_all = ["pattern", "through"])]
     all: bool,
+    /// Remove only the events that the disk has damaged and no copy has: accepts their loss
+    #[arg(long, conflicts_with_all = ["pattern", "through", "all"])]
+    damaged: bool,
 }
 
 impl Streams {
@@ -407,9 +410,11 @@ impl Streams {
         let mut query = path_of(&purge.stream).segment("messages").query();
         query.add_given("pattern", purge.pattern.as_ref().map(Pattern::as_str));
         query.add_given("through", purge.through.map(|number| number.to_string()).as_deref());
+        query.add_given("damaged", purge.damaged.then_some("true"));
         let answer = self.ask(Method::Delete, &query)?;
-        let purged = answer.parse::<Value>()?["purged"].clone();
-        answer.print_as(format_args!("removed {purged} events"))
+        let purged = answer.parse::<Value>()?;
+        warn_of_remainders(&purged);
+        answer.print_as(format_args!("removed {} events", purged["purged"]))
     }
 }
 
@@ -450,7 +455,30 @@ impl Read {
     }
 }
 
+/// Prints what the answer to a purge says may still have the payloads.
+pub(super) fn warn_of_remainders(answer: &Value) {
+    let remainders = answer["may_remain_in"].as_array().into_iter().flatten();
+    print_warnings(remainders.map(|remainder| {
+        let name = remainder["name"].as_str().unwrap_or_default();
+        let place = match remainder["kind"].as_str() {
+            Some("instance") => format!("the files of the instance `{name}`, until its retention ends"),
+            Some("dead_letters") => format!("dead letters of the group `{name}`"),
+            Some("process") => format!("the log of the process `{name}`, as long as it keeps their runs"),
+            _ => format!("`{name}`"),
+        };
+        format!("what was purged may still be in {place}")
+    }));
+}
+
 fn warn_of_removal(removed: Removal) {
+    if let Some((first, last)) = removed.damaged {
+        print_warnings([format!(
+            "events from number {first} to {last} are damaged on disk, and no copy has them: `bellwether doctor` has the remedy"
+        )]);
+        if (first, last) == (removed.first, removed.last) {
+            return;
+        }
+    }
     let how = if removed.is_replaced {
         "replaced by newer ones"
     } else {

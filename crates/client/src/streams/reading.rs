@@ -77,6 +77,10 @@ pub struct Removal {
     /// Whether all were only replaced by newer messages on their topics.
     #[serde(rename = "replaced")]
     pub is_replaced: bool,
+    /// The first and the last number of messages among them that nobody has removed: the disk has damaged them, and no
+    /// copy has them. They may be of other topics.
+    #[serde(default)]
+    pub damaged: Option<(u64, u64)>,
 }
 
 /// What a reader finds in a stream.

@@ -49,8 +49,8 @@ list_routes! {
     /// ?format 'json'|'ndjson'|'sse' - default: by the Accept header, else json
     /// header last-event-id text - the `id:` of the last event received, its number; the stream continues after it
     /// 200 {messages: StreamMessage[], through: count, end: boolean, lineage?: text, beyond_end?: {last: count},
-    ///   removed?: {first last: count, replaced: boolean}} - a page. The next one is `after` the number in `through`,
-    ///   unless this is the `end`
+    ///   removed?: {first last: count, replaced: boolean, damaged?: count[]}} - a page. The next one is `after` the
+    ///   number in `through`, unless this is the `end`
     /// 200 application/x-ndjson text - lines
     /// 200 text/event-stream text - server-sent events
     /// StreamMessage = {number version: count, message: Message, lineage?: text}

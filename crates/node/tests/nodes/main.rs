@@ -28,6 +28,8 @@ mod storage;
 mod stream_alerts;
 mod stream_copies;
 mod stream_cost;
+mod stream_damage;
+mod stream_files;
 mod stream_readers;
 mod streams;
 mod streams_of_the_mesh;

@@ -13,37 +13,37 @@ use bellwether_tests::embedded::*;
 
 use crate::streams_of_the_mesh::{INSTANCE, append, next, orders, read, settings};
 
-fn with_copies(copies: usize) -> StreamSettings {
+pub(crate) fn with_copies(copies: usize) -> StreamSettings {
     let mut settings = settings();
     settings.copies = copies;
     settings
 }
 
 /// Waits until a node knows that the stream has this many holders, and returns them.
-async fn holders(node: &Node, count: usize) -> Vec<NodeId> {
+pub(crate) async fn holders(node: &Node, count: usize) -> Vec<NodeId> {
     let listed = async || Some(node.streams().get(&orders())?.holders).filter(|holders| holders.len() == count);
     eventually("the holders are listed", listed).await
 }
 
 /// The folder of the only stream of which a node has files.
-fn folder_of(lab: &Lab, node: &str) -> Option<PathBuf> {
+pub(crate) fn folder_of(lab: &Lab, node: &str) -> Option<PathBuf> {
     let folders = fs::read_dir(lab.folder().join(node).join("streams").join(node)).ok()?;
     let folder = folders.flatten().find(|entry| entry.file_name().len() == 16)?;
     Some(folder.path())
 }
 
 /// Stops a node, and deletes its disk.
-async fn lose(lab: &Lab, node: Node) {
+pub(crate) async fn lose(lab: &Lab, node: Node) {
     node.shutdown().await;
     fs::remove_dir_all(lab.folder().join(node.id().as_str())).unwrap();
 }
 
-async fn wait_until_gone(node: &Node, gone: &str) {
+pub(crate) async fn wait_until_gone(node: &Node, gone: &str) {
     let is_gone = || node.members().iter().all(|member| member.node.as_str() != gone);
     until("the node has left", is_gone).await;
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().flatten() {
         match entry.path().is_dir() {
@@ -68,11 +68,11 @@ async fn go_back(lab: &Lab, a: Node) {
     fs::rename(lab.folder().join("backup"), streams).unwrap();
 }
 
-fn billing() -> GroupName {
+pub(crate) fn billing() -> GroupName {
     GroupName::new("billing").unwrap()
 }
 
-fn set_billing(node: &Node) {
+pub(crate) fn set_billing(node: &Node) {
     let mut settings = GroupSettings::of_stream(orders());
     settings.begin = GroupBegin::Earliest;
     node.set_group(&billing(), settings).unwrap();

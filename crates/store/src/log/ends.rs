@@ -100,7 +100,9 @@ impl FeedLog {
             is_final: record.is_end(),
             is_cut: !ends_file,
         };
-        if let Some(known) = self.segments().get_mut(&segment.place()) {
+        if let Some(known) = self.segments().get_mut(&segment.place())
+            && known.generation == segment.generation
+        {
             known.end = Some(end);
         }
         Ok(Some(end))

@@ -100,6 +100,21 @@ impl FeedLog {
         segments.values().rev().find(|segment| segment.first <= number).copied()
     }
 
+    /// Like [`segment_of`](Self::segment_of), or the oldest file. Also returns the number from which on later files count
+    /// instead; `u64::MAX` for the last file.
+    pub(crate) fn segment_from(&self, number: u64) -> Option<(Segment, u64)> {
+        let (mut until, mut oldest) = (u64::MAX, None);
+        for segment in self.segments().values().rev() {
+            if segment.first <= number {
+                return Some((*segment, until));
+            }
+            if segment.first < until {
+                (oldest, until) = (Some((*segment, until)), segment.first);
+            }
+        }
+        oldest
+    }
+
     /// Returns the file that follows in the same epoch.
     pub(crate) fn segment_after(&self, segment: &Segment) -> Option<Segment> {
         let behind = (Excluded(segment.place()), Included((segment.epoch, u64::MAX)));

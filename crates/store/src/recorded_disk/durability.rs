@@ -47,6 +47,10 @@ impl Durability {
                 written[synced.len()..].fill(0);
             }
             Operation::Remove(name) => drop(self.names_now.remove(name)),
+            Operation::Rename(from, to) => {
+                let file = self.names_now.remove(from);
+                self.names_now.extend(file.map(|file| (to.clone(), file)));
+            }
             Operation::SyncFolder(folder) => {
                 let is_inside = |name: &String| Path::new(name).parent() == Some(Path::new(folder));
                 self.names.retain(|name, _| !is_inside(name));

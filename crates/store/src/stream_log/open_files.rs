@@ -16,7 +16,7 @@ use crate::segment_reader::SegmentReader;
 /// Files that stay open, of all streams of this process. Further files are opened for each read.
 static DESCRIPTORS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(spare_descriptors().min(128)));
 /// Rounds without a read after which a file is closed.
-const UNUSED_ROUNDS: u8 = 10;
+pub(crate) const UNUSED_ROUNDS: u8 = 10;
 
 /// The open files, by their epoch and first number.
 #[derive(Debug, Default)]
@@ -29,6 +29,7 @@ pub(super) struct OpenFiles {
 #[derive(Debug)]
 struct Kept {
     reader: Arc<SegmentReader>,
+    generation: u64,
     unused_rounds: u8,
     _descriptor: SemaphorePermit<'static>,
 }
@@ -36,7 +37,9 @@ struct Kept {
 impl OpenFiles {
     /// Returns a file, and opens it if necessary. `None` if it is gone or cannot be understood.
     pub(super) fn open(&self, log: &FeedLog, segment: &Segment) -> io::Result<Option<Arc<SegmentReader>>> {
-        if let Some(kept) = self.files.lock().get_mut(&segment.place()) {
+        if let Some(kept) = self.files.lock().get_mut(&segment.place())
+            && kept.generation == segment.generation
+        {
             kept.unused_rounds = 0;
             return Ok(Some(kept.reader.clone()));
         }
@@ -47,6 +50,7 @@ impl OpenFiles {
         if let Ok(_descriptor) = DESCRIPTORS.try_acquire() {
             let kept = Kept {
                 reader: reader.clone(),
+                generation: segment.generation,
                 unused_rounds: 0,
                 _descriptor,
             };
@@ -78,7 +82,8 @@ impl OpenFiles {
         let mut files = self.files.lock();
         let closed = files.extract_if(.., |place, kept| {
             kept.unused_rounds += 1;
-            kept.unused_rounds > UNUSED_ROUNDS || log.refreshed(&Segment::new(*place, 0)).is_none()
+            let present = log.refreshed(&Segment::new(*place, 0));
+            kept.unused_rounds > UNUSED_ROUNDS || present.is_none_or(|present| present.generation != kept.generation)
         });
         // Closed after the lock: to free the space of a deleted file takes time.
         let _closed: Vec<_> = closed.collect();

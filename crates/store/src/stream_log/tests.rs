@@ -1,3 +1,5 @@
+mod rewriting;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -147,7 +149,7 @@ fn a_reader_continues_at_its_bookmark_and_follows() {
     let bookmark = scan.bookmark().unwrap();
     assert_eq!(bookmark.next, 5);
     for from in [5, 10] {
-        let mut scan = StreamScan::from_bookmark(stream.log.clone(), from, bookmark).unwrap();
+        let mut scan = StreamScan::from_bookmark(stream.log.clone(), from, bookmark);
         assert_eq!(read(&mut scan), (from..=20).collect::<Vec<_>>());
         assert!(scan.next_part().unwrap().is_none());
     }
@@ -188,11 +190,9 @@ fn old_files_are_deleted_but_for_the_last_one_unless_all_are() {
     // With a limit of one byte, a file ends behind a mebibyte.
     (0..4).for_each(|_| stream.append(1, 700_000));
     assert_eq!(stream.log.oldest_file(), Some((1, 2)));
-    assert_eq!(
-        stream.log.topics_of(1, 2).unwrap(),
-        [("t:1".into(), 1), ("t:2".into(), 2)]
-    );
-    (0..3).for_each(|_| stream.log.delete_oldest_file().unwrap());
+    stream.log.delete_oldest_file(1).unwrap();
+    assert_eq!(stream.log.oldest_file(), Some((1, 2)));
+    (0..3).for_each(|_| stream.log.delete_oldest_file(4).unwrap());
     assert_eq!((stream.log.oldest_file(), stream.read_from(1)), (None, vec![3, 4]));
     stream.writer.delete_files().unwrap();
     assert_eq!((stream.read_from(1), disk.used()), (vec![], 0));

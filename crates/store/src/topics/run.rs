@@ -16,13 +16,18 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use bellwether_lock::Mutex;
 use bellwether_message::Digest;
 use bytes::{Buf, BufMut};
 use crc32c::crc32c;
 
 use super::Row;
 use crate::disk::{Disk, DiskFile};
+use crate::page_cache::check_may_wait;
+use crate::segment_reader::is_passing;
+use crate::stream_log::UNUSED_ROUNDS;
 
 /// Size in bytes from which on a block is ended. A lookup reads and searches one block.
 const BLOCK_BYTES: usize = 4 * 1024;
@@ -39,8 +44,11 @@ const ROW_BYTES: usize = 28;
 /// An index file. It is never changed.
 #[derive(Debug)]
 pub(super) struct Run {
+    disk: Arc<dyn Disk>,
     path: PathBuf,
-    file: Box<dyn DiskFile>,
+    /// The file while it is open, and the number of rounds since it was read.
+    file: Mutex<Option<(Arc<dyn DiskFile>, u8)>>,
+    is_damaged: AtomicBool,
     /// State of the stream after the last message.
     pub(super) state: Vec<u8>,
     filter: Filter,
@@ -79,7 +87,7 @@ impl Run {
     ///
     /// # Errors
     /// Any error of the file system.
-    pub(super) fn open(disk: &dyn Disk, path: PathBuf, bytes: u64) -> io::Result<Option<Self>> {
+    pub(super) fn open(disk: &Arc<dyn Disk>, path: PathBuf, bytes: u64) -> io::Result<Option<Self>> {
         let file = disk.open(&path)?;
         let mut footer = [0; FOOTER_BYTES];
         let Some(end) = bytes.checked_sub(FOOTER_BYTES as u64) else {
@@ -93,10 +101,10 @@ impl Run {
         }
         let mut tail = vec![0; size as usize];
         let is_whole = file.read_at(&mut tail, end - u64::from(size))? == tail.len() && crc32c(&tail) == crc;
-        Ok(is_whole.then(|| Self::read_tail(path, file, &tail)).flatten())
+        Ok(is_whole.then(|| Self::read_tail(disk.clone(), path, &tail)).flatten())
     }
 
-    fn read_tail(path: PathBuf, file: Box<dyn DiskFile>, mut tail: &[u8]) -> Option<Self> {
+    fn read_tail(disk: Arc<dyn Disk>, path: PathBuf, mut tail: &[u8]) -> Option<Self> {
         let state = take_sized(&mut tail)?.to_vec();
         let filter = Filter(take_sized(&mut tail)?.to_vec());
         let (mut blocks, mut at) = (Vec::new(), 0);
@@ -112,8 +120,10 @@ impl Run {
             at += u64::from(bytes);
         }
         Some(Self {
+            disk,
             path,
-            file,
+            file: Mutex::default(),
+            is_damaged: AtomicBool::new(false),
             state,
             filter,
             blocks,
@@ -122,6 +132,37 @@ impl Run {
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Opens the file, unless it is open. It can be read then even if it is deleted.
+    pub(super) fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
+        if let Some((file, unused_rounds)) = &mut *self.file.lock() {
+            *unused_rounds = 0;
+            return Ok(file.clone());
+        }
+        check_may_wait()?;
+        let file = Arc::from(self.disk.open(&self.path)?);
+        Ok(self.file.lock().get_or_insert((file, 0)).0.clone())
+    }
+
+    /// Ends a round, and closes the file if it was not read for several. Returns whether it is still open.
+    pub(super) fn close_unused(&self) -> bool {
+        let mut file = self.file.lock();
+        file.take_if(|(_, unused_rounds)| {
+            *unused_rounds += 1;
+            *unused_rounds > UNUSED_ROUNDS
+        });
+        file.is_some()
+    }
+
+    /// Whether a block could not be read.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
+    /// Reads all blocks.
+    pub(super) fn check(&self) -> io::Result<()> {
+        (0..self.blocks.len()).try_for_each(|index| self.block(index).map(drop))
     }
 
     /// Whether the file may have messages of a topic.
@@ -174,11 +215,14 @@ impl Run {
             return Ok(Block::default());
         };
         let mut bytes = vec![0; start.bytes as usize];
-        let read = self.file.read_at(&mut bytes, start.at)?;
+        let read = match self.file().and_then(|file| file.read_at(&mut bytes, start.at)) {
+            Err(err) if !is_passing(&err) => 0,
+            read => read?,
+        };
         let crc = bytes.split_off(bytes.len().saturating_sub(size_of::<u32>()));
         if read != start.bytes as usize || crc != crc32c(&bytes).to_le_bytes() {
-            let path = self.path.display();
-            let text = format!("{path} is damaged: delete it, and restart the node, which makes it again");
+            self.is_damaged.store(true, Ordering::Relaxed);
+            let text = format!("{} is damaged, and is being made again", self.path.display());
             return Err(io::Error::new(ErrorKind::InvalidData, text));
         }
         let mut block = Block {
@@ -400,12 +444,9 @@ struct Filter(Vec<u8>);
 
 impl Filter {
     fn new(hashes: &[u64]) -> Self {
-        let mut bits = vec![0; (hashes.len() * FILTER_BITS).div_ceil(8)];
-        for (byte, bit) in hashes
-            .iter()
-            .flat_map(|hash| places(*hash, bits.len()))
-            .collect::<Vec<_>>()
-        {
+        let bytes = (hashes.len() * FILTER_BITS).div_ceil(8);
+        let mut bits = vec![0; bytes];
+        for (byte, bit) in hashes.iter().flat_map(|hash| places(*hash, bytes)) {
             if let Some(byte) = bits.get_mut(byte) {
                 *byte |= bit;
             }

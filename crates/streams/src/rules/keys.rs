@@ -38,6 +38,8 @@ pub struct AppendedKeys {
     complete_since: Duration,
     /// Whether all keys are known that were used before the node started.
     knows_earlier: bool,
+    /// The first number and the time of the last append whose key was forgotten early.
+    evicted: Option<(u64, Duration)>,
 }
 
 type Digest = [u64; 2];
@@ -59,10 +61,7 @@ impl AppendedKeys {
         first_sent: Option<Duration>,
         now: Duration,
     ) -> Result<Option<Appended>, KeysIncomplete> {
-        while let Some((oldest, _)) = self.ages.front().filter(|(_, at)| now > *at + KEY_WINDOW) {
-            self.answers.remove(oldest);
-            self.ages.pop_front();
-        }
+        self.expire(now);
         match (self.answers.get(&self.digest(key)), first_sent) {
             (Some(known), _) => Ok(Some(Appended {
                 is_repeated: true,
@@ -82,12 +81,27 @@ impl AppendedKeys {
         if self.ages.len() >= MAX_KEYS
             && let Some((oldest, at)) = self.ages.pop_front()
         {
-            self.answers.remove(&oldest);
+            self.evicted = self.answers.remove(&oldest).map(|appended| (appended.first, at));
             self.knows_earlier = false;
             self.complete_since = at + ON_THE_WAY;
         }
         self.answers.insert(digest, appended);
         self.ages.push_back((digest, now));
+    }
+
+    /// The number from which the files have to keep the keys of their messages, for the next start; `u64::MAX` if none
+    /// counts. That includes the last key that was forgotten early, by which the next start finds that some are missing.
+    pub fn needed_from(&mut self, now: Duration) -> u64 {
+        self.expire(now);
+        let evicted = self.evicted.filter(|(_, at)| now <= *at + KEY_WINDOW);
+        let oldest = || Some(self.answers.get(&self.ages.front()?.0)?.first);
+        evicted.map(|(first, _)| first).or_else(oldest).unwrap_or(u64::MAX)
+    }
+
+    fn expire(&mut self, now: Duration) {
+        while let Some((oldest, _)) = self.ages.pop_front_if(|(_, at)| now > *at + KEY_WINDOW) {
+            self.answers.remove(&oldest);
+        }
     }
 
     /// Records that the keys have been added that were used in the [window](KEY_WINDOW) before the node started.
@@ -138,6 +152,7 @@ mod tests {
         };
         assert_eq!(keys.find("a", None, seconds(130)), Ok(Some(repeated)));
         assert_eq!(keys.find("b", None, seconds(130)), Ok(None));
+        assert_eq!([130, 131].map(|now| keys.needed_from(seconds(now))), [1, u64::MAX]);
         assert_eq!(keys.find("a", None, seconds(131)), Ok(None));
         assert_eq!(keys.find("a", Some(seconds(100)), seconds(131)), Ok(None));
         assert_eq!(keys.find("a", Some(seconds(120)), seconds(131)), Err(KeysIncomplete));
@@ -158,6 +173,7 @@ mod tests {
             keys.add(&nth.to_string(), answer(nth), seconds(1 + nth.min(1)));
         }
         let now = seconds(4);
+        assert_eq!(keys.needed_from(now), 0);
         assert_eq!(keys.find("0", None, now), Ok(None));
         assert!(keys.find("1", None, now).unwrap().is_some());
         assert_eq!(keys.find("0", Some(seconds(3)), now), Err(KeysIncomplete));

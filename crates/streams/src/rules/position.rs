@@ -80,6 +80,10 @@ pub struct Removal {
     /// Whether all were only replaced by newer messages on their topics.
     #[serde(rename = "replaced")]
     pub is_replaced: bool,
+    /// The first and the last number of messages among them that nobody has removed: the disk has damaged them, and no
+    /// copy has them. They may be of other topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damaged: Option<(u64, u64)>,
 }
 
 impl Removal {
@@ -90,16 +94,29 @@ impl Removal {
             first,
             last,
             is_replaced,
+            damaged: None,
         });
         (known.first, known.last) = (known.first.min(first), known.last.max(last));
         known.is_replaced &= is_replaced;
+    }
+
+    /// Widens `known` by messages that are damaged.
+    #[doc(hidden)]
+    pub fn add_damaged(known: &mut Option<Self>, first: u64, last: u64) {
+        Self::add(known, first, last, false);
+        if let Some(known) = known {
+            let (begin, end) = known.damaged.unwrap_or((first, last));
+            known.damaged = Some((begin.min(first), end.max(last)));
+        }
     }
 
     /// The part up to a number, if there is one.
     #[doc(hidden)]
     pub fn through(self, number: u64) -> Option<Self> {
         let last = self.last.min(number);
-        (self.first <= last).then_some(Self { last, ..self })
+        let damaged = self.damaged.filter(|(first, _)| *first <= last);
+        let damaged = damaged.map(|(begin, end)| (begin, end.min(last)));
+        (self.first <= last).then_some(Self { last, damaged, ..self })
     }
 }
 

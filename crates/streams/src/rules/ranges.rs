@@ -85,10 +85,41 @@ impl Ranges {
 
     /// Number of members between these two, both included.
     pub fn count(&self, first: u64, last: u64) -> u64 {
-        let before = self.around(first).map(|(begin, _)| begin);
-        let ranges = self.0.range(before.unwrap_or(first)..=last.max(first));
-        let further = ranges.filter_map(|(begin, end)| (*end).min(last).checked_sub((*begin).max(first)));
-        further.map(|further| further.saturating_add(1)).sum()
+        let parts = self.within(first, last);
+        parts.map(|(begin, end)| (end - begin).saturating_add(1)).sum()
+    }
+
+    /// The parts of the set between two numbers, both included.
+    pub fn within(&self, first: u64, last: u64) -> impl Iterator<Item = (u64, u64)> {
+        let ranges = self.0.range(self.first_of(first).unwrap_or(first)..=last.max(first));
+        let parts = ranges.map(move |(begin, end)| (first.max(*begin), last.min(*end)));
+        parts.filter(|(begin, end)| begin <= end)
+    }
+
+    /// Whether any number between these two is in the set, both included.
+    pub fn overlaps(&self, first: u64, last: u64) -> bool {
+        self.within(first, last).next().is_some()
+    }
+
+    /// The numbers between these two that are not in the set, as ranges.
+    pub fn missing(&self, first: u64, last: u64) -> Vec<(u64, u64)> {
+        let (mut next, mut missing) = (Some(first), Vec::new());
+        for (begin, end) in self.within(first, last) {
+            missing.extend(next.filter(|next| *next < begin).map(|next| (next, begin - 1)));
+            next = end.checked_add(1);
+        }
+        missing.extend(next.filter(|next| *next <= last).map(|next| (next, last)));
+        missing
+    }
+
+    /// The highest number in the set; 0 if it is empty.
+    pub fn last(&self) -> u64 {
+        self.0.last_key_value().map_or(0, |(_, last)| *last)
+    }
+
+    /// Number of the ranges.
+    pub fn ranges(&self) -> usize {
+        self.0.len()
     }
 
     /// The ranges, each with its first and its last number, in order.
@@ -100,6 +131,20 @@ impl Ranges {
     fn around(&self, number: u64) -> Option<(u64, u64)> {
         let (first, last) = self.0.range(..=number).next_back()?;
         (*last >= number).then_some((*first, *last))
+    }
+}
+
+impl Extend<(u64, u64)> for Ranges {
+    fn extend<T: IntoIterator<Item = (u64, u64)>>(&mut self, ranges: T) {
+        ranges.into_iter().for_each(|(first, last)| self.insert(first, last));
+    }
+}
+
+impl FromIterator<(u64, u64)> for Ranges {
+    fn from_iter<T: IntoIterator<Item = (u64, u64)>>(ranges: T) -> Self {
+        let mut all = Self::default();
+        all.extend(ranges);
+        all
     }
 }
 

@@ -87,8 +87,10 @@ impl Restoration {
             true => offers.first()?,
             false => offers.iter().max_by_key(|offer| (offer.log.last, is_own(offer)))?,
         };
-        let purges = offers.iter().flat_map(|offer| offer.removed.purges());
-        purges.for_each(|purge| removed.add(purge));
+        for offer in offers {
+            removed.extend(offer.removed.purges());
+            removed.erasures.raise(offer.removed.erasures);
+        }
         let last = offers.iter().map(|offer| offer.last()).max()?;
         let is_complete = |offer: &Offer| {
             let is_equal = offer.log.agreed_with(&source.log) == offer.log.last && offer.last() >= last;

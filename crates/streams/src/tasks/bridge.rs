@@ -31,6 +31,7 @@ use tokio::time::{sleep, timeout};
 
 use super::context::NodeContext;
 use super::stream::Stream;
+use super::stub::is_stub;
 use super::{APPENDED_AS, ORIGIN};
 use crate::rules::StreamId;
 
@@ -80,8 +81,8 @@ pub(super) struct Bridge {
     has_captured: watch::Sender<()>,
     /// Notified when the progress has to survive a power failure now.
     is_needed: Notify,
-    /// Notified when the progress was stored because of that.
-    written: watch::Sender<()>,
+    /// Notified when the progress was stored because of that, with what the disk has then. `None` after an error.
+    written: watch::Sender<Option<Progress>>,
     /// Whether there has been a subscription.
     has_subscribed: AtomicBool,
     /// Whether it has read what all nodes retain, since the stream was opened.
@@ -127,7 +128,7 @@ impl Bridge {
             has_progress: Notify::new(),
             has_captured: watch::Sender::new(()),
             is_needed: Notify::new(),
-            written: watch::Sender::new(()),
+            written: watch::Sender::new(None),
             has_subscribed: AtomicBool::new(false),
             has_caught_up: watch::Sender::new(false),
             settings: watch::Sender::new(Timestamp::from_millis(0)),
@@ -156,11 +157,18 @@ impl Bridge {
         timeout(CAPTURED_WITHIN, waiting).await.is_ok()
     }
 
-    /// Stores the progress.
-    pub(super) async fn store(&self) {
+    /// Stores the progress. Returns up to which numbers it covers what was published and what was captured; `None` if it
+    /// cannot be stored.
+    pub(super) async fn store(&self) -> Option<(u64, u64)> {
         let mut written = self.written.subscribe();
         self.is_needed.notify_one();
-        let _ = timeout(WITHIN, written.changed()).await;
+        timeout(WITHIN, written.changed()).await.ok()?.ok()?;
+        written.borrow().as_ref().map(|stored| (stored.published, stored.last))
+    }
+
+    /// Appended messages up to this number were published.
+    pub(super) fn published(&self) -> u64 {
+        self.progress.lock().published
     }
 
     /// Captures what is left, once nothing more is published.
@@ -332,6 +340,7 @@ impl Stream {
                 () = progressed => (false, false),
             };
             let progress = self.bridge.progress.lock().clone();
+            let mut is_stored = false;
             if progress != stored || is_needed {
                 let record = progress.clone();
                 let writing = move || {
@@ -343,15 +352,16 @@ impl Stream {
                 let written;
                 (journal, written) = on_disk(&*self.node.disk, writing).await;
                 match written {
-                    Ok(()) => stored = progress,
+                    Ok(()) => (stored, is_stored) = (progress, true),
                     Err(err) => {
+                        self.node.wake_keeper();
                         journal.want_rewrite();
                         tracing::warn!(stream = %self.name(), %err, "cannot store how far a stream has read its topics");
                     }
                 }
             }
             if is_needed {
-                self.bridge.written.send_replace(());
+                self.bridge.written.send_replace(is_stored.then(|| stored.clone()));
             }
             if self.bridge.has_subscribed.load(Ordering::Relaxed) {
                 self.bridge.raise(State::Live);
@@ -369,6 +379,7 @@ impl Stream {
             let last = stored.borrow_and_update().last;
             let after = self.bridge.progress.lock().published;
             if after >= last {
+                scan.iter_mut().for_each(StreamScan::close);
                 if stored.changed().await.is_err() {
                     return;
                 }
@@ -446,7 +457,7 @@ impl Stream {
         Ok(match next {
             Some(part) => {
                 let messages = part.messages.into_iter().map(|(message, _)| message);
-                (messages.collect(), part.through)
+                (messages.filter(|message| !is_stub(message)).collect(), part.through)
             }
             // What follows was removed or is damaged.
             None => (Vec::new(), self.stored.borrow().last),

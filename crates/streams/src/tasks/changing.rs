@@ -9,7 +9,6 @@ use tokio::sync::oneshot;
 
 use super::SetStreamError;
 use super::queue::Request;
-use super::removing::ROWS_AT_ONCE;
 use super::stream::Stream;
 use super::writer::Writer;
 use crate::rules::{Definition, Purge, Usage};
@@ -31,7 +30,8 @@ impl Stream {
             let name = self.name();
             return Err(SetStreamError::MoreOnEachTopic { name, limit });
         }
-        let stored = self.remove(purges, Usage::default());
+        // The index may lack their rows, so a later purge would not find their payloads.
+        let stored = self.erase(purges, Usage::default(), [(1, u64::MAX)].into_iter().collect());
         Ok(stored.map_err(|err| self.storage_error(err))?)
     }
 
@@ -39,12 +39,15 @@ impl Stream {
     fn replaced_messages(&self, limit: u64) -> io::Result<Vec<Purge>> {
         let (removed, mut purges) = (self.moment().removed, Vec::new());
         for (topic, version) in self.topics_above(limit)? {
-            let row = self.topics.find_version(&topic, version, limit + 1)?;
-            let row = row.filter(|row| row.number > removed.through_of(&topic));
-            purges.extend(row.zip(Topic::new(&topic).ok()).map(|(row, topic)| Purge {
+            // Rewritten files lack some of the versions, so the purge reaches up to the first one that stays.
+            let mut staying = (1..=limit).map(|nth| self.topics.find_version(&topic, version + nth, limit));
+            let first = staying.find_map(Result::transpose).transpose()?;
+            let through = first.map(|row| row.number - 1);
+            let through = through.filter(|through| *through > removed.through_of(&topic));
+            purges.extend(through.zip(Topic::new(&topic).ok()).map(|(through, topic)| Purge {
                 pattern: Some(Pattern::from(topic)),
                 from: None,
-                through: row.number,
+                through,
             }));
         }
         Ok(purges)
@@ -54,20 +57,12 @@ impl Stream {
     fn count_above(&self, limit: u64) -> io::Result<Usage> {
         let (moment, mut usage) = (self.moment(), Usage::default());
         for (topic, through) in self.topics_above(limit)? {
-            let mut after = 0;
-            'topic: loop {
-                let rows = self.topics.rows(&topic, after, ROWS_AT_ONCE)?;
-                let Some(last) = rows.last() else { break };
-                after = last.number;
-                for row in rows.into_iter().filter(|row| !moment.removed.has(&topic, row.number)) {
-                    if row.version > through {
-                        break 'topic;
-                    }
-                    if moment.has(&topic, row.number, row.version)? {
-                        usage.add(row.bytes.into());
-                    }
+            moment.for_each_row(&topic, (moment.removed.through_of(&topic), moment.last), |row| {
+                if row.version <= through && moment.has(&topic, row.number, row.version)? {
+                    usage.add(row.bytes.into());
                 }
-            }
+                Ok(())
+            })?;
         }
         Ok(usage)
     }
@@ -115,6 +110,10 @@ impl Writer {
             state.usage = state.usage.without(replaced);
             state.set_settings(&name, settings);
         });
+        if replaced != Usage::default() {
+            // Otherwise the next start would count them, if a crash comes first.
+            let _ = stream.remove(vec![Purge::all_through(0)], Usage::default());
+        }
         self.remove_expired(stream);
         stream.bridge.settings.send_replace(stream.node.broker.timestamp());
         stream.node.on_stored();

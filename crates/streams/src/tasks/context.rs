@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -13,19 +13,24 @@ use bellwether_mesh::{Feature, Member, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_store::{Disk, ListedDisk};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::StreamError;
+use super::homed::HOME_BYTES;
 use super::questions::{Asks, Question, STREAM, frame, unframe};
 use super::reading::Listings;
+use super::space::Space;
 use crate::rules::{StreamId, StreamName};
 
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
 /// Longest wait for the first join of this node, before it says what it knows of a stream.
 pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Number of passes over all files of a stream that run at once, and of passes that only erase.
+const PASSES: usize = 2;
 
 /// What streams need of the parts of a node that are built on them, or beside them.
 pub trait Host: fmt::Debug + Send + Sync {
@@ -75,14 +80,18 @@ pub(super) struct NodeContext {
     pub(super) folder: PathBuf,
     pub(super) listings: Listings,
     host: Box<dyn Host>,
-    /// Size of the files of all streams of this home, at the last round of the keeper.
-    pub(super) file_bytes: AtomicU64,
     started: Instant,
     /// Notified when the keeper has something to do.
     has_work: Notify,
+    /// Notified when a request waits for the keeper.
+    is_needed: Notify,
     /// Notified when a stream has another last message, or is deleted.
     pub(super) stored: watch::Sender<()>,
-    is_full: AtomicBool,
+    /// Size in bytes of the files of the streams whose home this is, a moment ago.
+    stream_bytes: AtomicU64,
+    pub(super) space: Space,
+    /// For whole passes, and for erasures, which must not wait behind those.
+    passes: [Semaphore; 2],
 }
 
 impl NodeContext {
@@ -92,15 +101,17 @@ impl NodeContext {
             broker: parts.broker.clone(),
             mesh: parts.mesh.cloned(),
             supervisor: parts.supervisor.clone(),
+            space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
             folder,
             listings: Listings::default(),
             host: parts.host,
-            file_bytes: AtomicU64::new(0),
             started: Instant::now(),
             has_work: Notify::new(),
+            is_needed: Notify::new(),
             stored: watch::Sender::new(()),
-            is_full: AtomicBool::new(false),
+            stream_bytes: AtomicU64::new(0),
+            passes: [PASSES; 2].map(Semaphore::new),
         }
     }
 
@@ -138,9 +149,26 @@ impl NodeContext {
         self.stored.send_replace(());
     }
 
-    /// Called when messages were read by the index. Their files stay open until the keeper closes them.
-    pub(super) fn on_read(&self) {
+    /// Has the keeper look at the files within a second: some were left open, or may have to be rewritten or mended.
+    pub(super) fn wake_keeper(&self) {
         self.has_work.notify_one();
+    }
+
+    /// Has the keeper look at the files now, because a request waits for that.
+    pub(super) fn hurry_keeper(&self) {
+        self.is_needed.notify_one();
+        self.has_work.notify_one();
+    }
+
+    /// Waits for [`hurry_keeper`](Self::hurry_keeper).
+    pub(super) async fn is_needed_at_once(&self) {
+        self.is_needed.notified().await;
+    }
+
+    /// Waits until few enough passes run. The result has to be kept during the pass.
+    pub(super) async fn permit_to_rewrite(&self, is_whole: bool) -> Option<SemaphorePermit<'_>> {
+        let [whole, erasing] = &self.passes;
+        if is_whole { whole } else { erasing }.acquire().await.ok()
     }
 
     /// This node and all others.
@@ -155,11 +183,21 @@ impl NodeContext {
 
     /// Whether the files of all streams have as many bytes as they may.
     pub(super) fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+        self.stream_bytes() >= HOME_BYTES
     }
 
-    pub(super) fn set_full(&self, is_full: bool) {
-        self.is_full.store(is_full, Ordering::Relaxed);
+    /// Bytes by which the streams can still grow.
+    pub(super) fn free_bytes(&self) -> u64 {
+        let allowed = HOME_BYTES.saturating_sub(self.stream_bytes());
+        allowed.min(self.space.known_room())
+    }
+
+    pub(super) fn stream_bytes(&self) -> u64 {
+        self.stream_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_stream_bytes(&self, bytes: u64) {
+        self.stream_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// This node.

@@ -13,9 +13,11 @@
 
 mod held;
 mod holding;
+mod mending;
 mod moving;
 mod replicating;
 mod restoring;
+mod rewriting;
 mod sending;
 
 use std::io;
@@ -28,13 +30,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::holding::Holdings;
+pub(super) use self::mending::Mending;
 pub(super) use self::replicating::Copying;
 pub(super) use self::sending::changed;
 use super::GroupStates;
 use super::bridge::Progress;
 use super::directory::Directory;
 use super::questions::{Asks, frame, questions, split_head};
-use crate::rules::{Definition, LogOutline, Purge, StreamId};
+use crate::rules::rewriting::Order;
+use crate::rules::{Cut, Definition, Erasures, LogOutline, Purge, StreamId};
 
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
 pub(super) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
@@ -46,9 +50,9 @@ questions! {
     enum CopyQuestion {
         [
             /// The home in this definition begins a session.
-            Survey(Definition) -> Surveyed,
+            Survey(Box<Definition>) -> Surveyed,
             /// Changes a copy in this session. Batches follow. Answered with the last number of the copy.
-            Update(StreamId, u64, CopyUpdate) -> u64,
+            Update(StreamId, u64, Box<CopyUpdate>) -> u64,
             /// What the copy has beside its log, in this session.
             State(StreamId, u64) -> CopyUpdate,
             /// The batches of the copy in this session, from a number on. They follow the answer, which says whether they
@@ -59,6 +63,11 @@ questions! {
             /// A node that is not listed has this log. Answered with the number up to which the log is right, and whether
             /// the node is to keep it.
             Compare(StreamId, NodeId, LogOutline) -> (u64, bool),
+            /// Begins a pass over the files of a copy with these purges, in this session, unless one runs. Without an
+            /// order, only asks.
+            Rewrite(StreamId, u64, Option<(Order, Vec<Purge>)>) -> Rewritten,
+            /// A part of the log that the asking node cannot read. Its batches follow the answer; none if it is not there.
+            Part(StreamId, PartWanted) -> (),
         ]
     }
 }
@@ -70,6 +79,41 @@ pub(crate) struct Surveyed {
     log: LogOutline,
     /// Whether the copy has caught up since it was begun.
     is_whole: bool,
+    #[serde(default)]
+    rewritten: Rewritten,
+}
+
+impl Surveyed {
+    /// Whether what a `cut` leaves of this log can be continued by another one, which ends with the number `last`.
+    fn fits(&self, cut: Cut, last: u64, erasures: Erasures) -> bool {
+        let Rewritten { through, erased, .. } = self.rewritten;
+        // It would lack messages that only another history has replaced or purged.
+        let has_other_past =
+            cut.last < through.min(self.log.last) || last < through || (1..erased).contains(&erasures.round);
+        self.log.epochs.is_empty() || (!has_other_past && erased >= erasures.forgotten)
+    }
+}
+
+/// How far the files of a copy are [rewritten](bellwether_store::Rewrites).
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Rewritten {
+    through: u64,
+    erased: u64,
+    is_unfinished: bool,
+    /// Whether a pass had begun before the question, and has not ended.
+    was_running: bool,
+}
+
+/// Which part of a log is wanted.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PartWanted {
+    first: u64,
+    last: u64,
+    /// The log into which it has to fit.
+    log: LogOutline,
+    /// It has to be erased up to this round.
+    erased: u64,
 }
 
 /// Changes to a copy. Whatever is absent stays as it is.
@@ -88,6 +132,15 @@ pub(crate) struct CopyUpdate {
     first: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     purges: Vec<Purge>,
+    /// With a later round of forgotten purges, `purges` replace all earlier ones.
+    #[serde(skip_serializing_if = "Erasures::is_none")]
+    erasures: Erasures,
+    /// The files that the batches come from are rewritten up to this number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rewritten: Option<u64>,
+    /// With `cut`: they are erased up to this round.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erased: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     progress: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -15,11 +15,12 @@ use tokio::time::sleep;
 use super::queue::{Request, Waiting};
 use super::reading::version_of;
 use super::stream::Stream;
+use super::stub::is_stub;
 use super::writer::Writer;
 use super::{Append, PurgeError};
 use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 
-/// Messages that are removed before the stream serves its other requests. Each may take a sync.
+/// Messages that are removed before the stream serves its other requests.
 const AT_ONCE: usize = 128;
 /// Shortest time between two rounds.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -84,8 +85,8 @@ impl Stream {
             return Ok(None);
         }
         let row = self.topics.newest_before(topic.as_str(), number + 1)?;
-        self.node.on_read();
-        Ok(self.log.read(row.as_slice())?.pop())
+        self.node.wake_keeper();
+        Ok(self.log.read(row.as_slice())?.pop().filter(|message| !is_stub(message)))
     }
 }
 
@@ -110,13 +111,8 @@ impl Writer {
             stream.next_expiry.send_replace(Some(now.after(AGAIN_AFTER)));
             return;
         }
-        let one = Purge {
-            pattern: None,
-            from: Some(1),
-            through: 1,
-        };
         // First: after an error, the whole log is read again. The markers of a bucket need no purge.
-        if let Err(err) = stream.with_state(|state| state.removed.check(&one))
+        if let Err(err) = stream.with_state(|state| state.removed.check(&Purge::between((1, 1))))
             && !ages.is_bucket
         {
             tracing::warn!(stream = %stream.name(), %err, "messages of a stream have expired, and stay");
@@ -141,6 +137,8 @@ impl Writer {
         }
         let due: Vec<u64> = std::iter::from_fn(|| self.expiring.take(now)).take(AT_ONCE).collect();
         let (mut numbers, mut purges, mut emptied) = (Ranges::default(), Vec::new(), Vec::new());
+        let mut singles = Vec::new();
+        let has_space = stream.with_state(|state| state.removed.has_plenty_of_space());
         for number in due {
             let Some(message) = find(stream, number).map_err(storage)? else {
                 continue;
@@ -156,21 +154,28 @@ impl Writer {
                 let marker = stream.with_state(|state| state.ages.marker_by_own_age);
                 self.markers.extend(marker.map(|marker| (topic, marker)));
                 self.expiring.add(now.after(AGAIN_AFTER), number);
-            } else if is_of_key && has_history {
-                purges.push((Some(Pattern::from(topic)), None, number));
+            } else if is_of_key && (has_history || has_space) {
+                // Nothing stays of the key then, and the purge can be forgotten.
+                let (pattern, from, through) = (Some(Pattern::from(topic)), None, number);
+                purges.push(Purge { pattern, from, through });
             } else {
+                emptied.extend(is_value.then(|| topic.clone()));
+                singles.push((topic, number));
+            }
+        }
+        // Earlier values of these keys are counted with them.
+        for (topic, number) in singles {
+            let has_it = |purge: &Purge| purge.pattern.as_ref().is_some_and(|key| key.matches(topic.as_str()));
+            if !purges.iter().any(has_it) {
                 numbers.insert(number, number);
-                emptied.extend(is_value.then_some(topic));
             }
         }
-        purges.extend(numbers.iter().map(|(first, through)| (None, Some(first), through)));
-        for (pattern, from, through) in purges {
-            match self.purge(stream, Purge { pattern, from, through }) {
-                // They are not read as values, and are tried again after the next start.
-                Err(PurgeError::TooMany(_)) if is_bucket => {}
-                purged => drop(purged?),
-            }
+        purges.extend(numbers.iter().map(Purge::between));
+        if is_bucket {
+            // Otherwise they are not read as values, and are tried again after the next start.
+            purges.retain(|purge| stream.with_state(|state| state.removed.check(purge).is_ok()));
         }
+        self.purge_expired(stream, purges)?;
         for topic in emptied {
             let noted = self.on_too_old(stream, topic, |ages| ages.marker_by_own_age);
             noted.map_err(storage)?;
@@ -186,7 +191,7 @@ impl Writer {
         while let Some(part) = scan.next_part()? {
             for (message, _) in part.messages {
                 if let Some(time) = message.head().headers().expires_at()
-                    && stream.has(message.topic(), message.seq(), version_of(&message))?
+                    && stream.moment().has_stored(&message)?
                 {
                     self.expiring.add(time, message.seq());
                 }
@@ -227,13 +232,11 @@ impl Writer {
 /// The message with a number, unless it is removed.
 fn find(stream: &Stream, number: u64) -> io::Result<Option<Envelope>> {
     // Messages mostly expire in their order, so the scan goes on where the last one has ended.
-    let mut scan = stream.scan(number)?;
+    let mut scan = stream.scan(number);
     let mut part = scan.next_part()?.into_iter().flat_map(|part| part.messages);
     stream.remember(&scan);
     let Some((message, _)) = part.find(|(message, _)| message.seq() == number) else {
         return Ok(None);
     };
-    Ok(stream
-        .has(message.topic(), number, version_of(&message))?
-        .then_some(message))
+    Ok(stream.moment().has_stored(&message)?.then_some(message))
 }

@@ -8,6 +8,7 @@ use bellwether_mesh::on_disk;
 use bellwether_message::{Envelope, Pattern, Timestamp};
 
 use super::homed::Homed;
+use super::queue::Erase;
 use super::reader::{Place, StreamReader};
 use super::reading::version_of;
 use super::stream::{State, Stream};
@@ -206,13 +207,8 @@ impl StreamFeed {
 
     /// Removes messages that are done.
     pub async fn remove(&self, done: &Ranges) -> Result<(), PurgeError> {
-        for (first, through) in done.iter() {
-            let purge = Purge {
-                pattern: None,
-                from: Some(first),
-                through,
-            };
-            self.stream.purge(purge).await?;
+        for range in done.iter() {
+            self.stream.purge(Purge::between(range), Erase::Later).await?;
         }
         Ok(())
     }

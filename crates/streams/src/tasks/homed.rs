@@ -1,10 +1,11 @@
 //! The streams whose home is this node: opens, serves and ends them.
 
 mod changes;
+mod checking;
 mod following;
 mod keeper;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -23,6 +24,7 @@ use super::copies::Holdings;
 use super::directory::Directory;
 use super::examining::Outages;
 use super::questions::OrRefused;
+use super::queue::Erase;
 use super::refused::Refused;
 use super::stream::Stream;
 use super::{GroupStates, PurgeError, StreamError, StreamFigures};
@@ -114,10 +116,7 @@ impl Homed {
                     }),
                 }
             })?;
-            if !self.has_keeper.swap(true, Ordering::Relaxed) {
-                let keeping = keeper::run(Arc::downgrade(self), self.node.clone());
-                self.node.supervisor.spawn("streams", keeping);
-            }
+            self.start_keeper();
             open.entry(definition.id).or_default().clone()
         };
         let stream = match cell.get() {
@@ -144,11 +143,32 @@ impl Homed {
         }
     }
 
+    /// Starts the tasks that look after files, unless they run.
+    pub(super) fn start_keeper(self: &Arc<Self>) {
+        if !self.has_keeper.swap(true, Ordering::Relaxed) {
+            let _runtime = self.runtime.enter();
+            let (this, supervisor) = (Arc::downgrade(self), &self.node.supervisor);
+            supervisor.spawn("streams", keeper::run(this.clone(), self.node.clone()));
+            supervisor.spawn("check of streams", checking::run(this, self.node.clone()));
+        }
+    }
+
+    /// The streams and the copies of which this node has files.
+    fn with_files(&self) -> BTreeSet<StreamId> {
+        let open = self.all_open().into_iter().map(|stream| stream.id);
+        open.chain(self.holdings.all()).collect()
+    }
+
     async fn open_first(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
-        let (this, definition) = (self.clone(), self.make_complete(id).await?);
-        let name = definition.name.clone();
-        let opened = on_disk(&*self.node.disk, move || this.open_files(&definition)).await;
-        let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
+        let definition = self.make_complete(id).await?;
+        let stream = loop {
+            let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
+            let opened = on_disk(&*self.node.disk, move || this.open_files(&known)).await;
+            let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
+            if !self.mend_opened(&stream).await {
+                break stream;
+            }
+        };
         self.directory.add_follower(id, &stream.copying);
         Ok(stream)
     }
@@ -250,7 +270,7 @@ impl Homed {
                 pattern,
                 ..purge.clone()
             };
-            purged += stream.purge(purge).await?;
+            purged += stream.purge(purge, Erase::Now).await?;
         }
         Ok(purged)
     }

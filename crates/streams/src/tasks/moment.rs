@@ -1,13 +1,18 @@
 //! A stream as it was at one moment, so that a read sees one state while the writer goes on.
 //!
-//! The index only gets further rows. So the last number and what was removed then tell what the stream had.
+//! The index only gets further rows. So the last number and what was removed then tell what the stream had, until a pass
+//! [overtakes](Moment::is_overtaken) the moment.
 
 use std::io;
 use std::sync::Arc;
 
+use bellwether_message::Envelope;
 use bellwether_store::Row;
 
+use super::reading::version_of;
+use super::removing::ROWS_AT_ONCE;
 use super::stream::Stream;
+use super::stub::is_stub;
 use crate::rules::{Ages, Newest, Removed, StreamSettings, Usage};
 
 /// The state of a stream at one moment. Cheap to take; while one is held, a removal copies the list of purges.
@@ -20,6 +25,9 @@ pub(super) struct Moment<'a> {
     pub(super) removed: Arc<Removed>,
     pub(super) settings: Arc<StreamSettings>,
     pub(super) ages: Ages,
+    /// As in the state of the stream.
+    pub(super) passes: u64,
+    pub(super) rewritten: u64,
 }
 
 impl Stream {
@@ -34,6 +42,8 @@ impl Stream {
                 removed: state.removed.clone(),
                 settings: state.settings.clone(),
                 ages: state.ages,
+                passes: state.passes,
+                rewritten: state.rewritten,
             }
         })
     }
@@ -50,6 +60,52 @@ impl Stream {
 }
 
 impl Moment<'_> {
+    /// Whether a pass has begun since, so that files and index may lack what the stream had at this moment.
+    pub(super) fn is_overtaken(&self) -> bool {
+        self.stream.with_state(|state| state.passes) != self.passes
+    }
+
+    /// Whether a message from the files is neither a stub, nor purged, nor replaced.
+    pub(super) fn has_stored(&self, message: &Envelope) -> io::Result<bool> {
+        Ok(!is_stub(message) && self.has(message.topic(), message.seq(), version_of(message))?)
+    }
+
+    /// Calls `visit` with the rows of a topic after one number and up to another, removed or not.
+    pub(super) fn for_each_row(
+        &self,
+        topic: &str,
+        (mut after, through): (u64, u64),
+        mut visit: impl FnMut(&Row) -> io::Result<()>,
+    ) -> io::Result<()> {
+        while after < through {
+            let rows = self.stream.topics.rows(topic, after, ROWS_AT_ONCE)?;
+            let mut wanted = rows.iter().filter(|row| row.number <= through);
+            wanted.try_for_each(&mut visit)?;
+            after = rows.get(ROWS_AT_ONCE - 1).map_or(through, |last| last.number);
+        }
+        Ok(())
+    }
+
+    /// Counts all messages by the index.
+    pub(super) fn count_all(&self) -> io::Result<Usage> {
+        let (mut usage, mut topics) = (Usage::default(), Vec::new());
+        let limit = self.settings.max_messages_per_topic.unwrap_or(u64::MAX);
+        self.stream.topics.for_each_topic("", |topic, newest| match limit {
+            1 if self.removed.has(topic, newest.number) => {}
+            1 => usage.add(newest.bytes.into()),
+            _ => topics.push((Box::<str>::from(topic), newest.version)),
+        })?;
+        for (topic, newest) in topics {
+            self.for_each_row(&topic, (self.removed.through_of(&topic), self.last), |row| {
+                if !self.removed.single().contains(row.number) && newest.saturating_sub(row.version) < limit {
+                    usage.add(row.bytes.into());
+                }
+                Ok(())
+            })?;
+        }
+        Ok(usage)
+    }
+
     /// The newest message of a topic. Its version is that of the last one, also if that was removed alone.
     pub(super) fn newest(&self, topic: &str) -> io::Result<Newest> {
         let through = self.removed.through_of(topic);

@@ -6,6 +6,7 @@ use bellwether_mesh::on_disk;
 use bellwether_message::Timestamp;
 
 use super::homed::Homed;
+use super::queue::Erase;
 use super::{PurgeError, StreamError};
 use crate::rules::{Purge, StreamId};
 
@@ -22,8 +23,7 @@ impl Homed {
     pub async fn trim_log(self: &Arc<Self>, id: StreamId, needed: u64) -> Result<(), PurgeError> {
         let (stream, through) = (self.open_own(id).await?, needed.saturating_sub(1));
         if through >= stream.figures().first {
-            let (pattern, from) = (None, None);
-            stream.purge(Purge { pattern, from, through }).await?;
+            stream.purge(Purge::all_through(through), Erase::Later).await?;
         }
         Ok(())
     }

@@ -15,9 +15,10 @@ use super::reading::version_of;
 use super::removing::{Snapshot, StoredPurge};
 use super::request_key;
 use super::stream::{State, Stream};
+use super::stub::is_stub;
 use super::writer::{AwaitingCopies, Writer};
 use crate::rules::replication::Event;
-use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge};
+use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Usage};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
@@ -35,13 +36,9 @@ impl Homed {
         // Only streams that are not deleted are opened.
         let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
         let instance = settings.instance;
+        node.space.make_room();
         let (journal, mut removed, after_purge) = StoredPurge::read_all(&node, id)?;
-
-        removed.add(Purge {
-            pattern: None,
-            from: None,
-            through: settings.additions.begins_after,
-        });
+        removed.add(Purge::all_through(settings.additions.begins_after));
 
         let folder = node.folder_of(id);
         let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
@@ -65,12 +62,16 @@ impl Homed {
         let indexed = written.and_then(|(_, _, state)| serde_json::from_slice::<Snapshot>(&state).ok());
         let newest = after_purge.filter(|then| indexed.is_none_or(|indexed| then.purges > indexed.purges));
         // What the end of the log had may be lost, with messages that count there.
-        let known = newest
+        let mut known = newest
             .or(indexed)
             .filter(|known| known.last <= last)
             .unwrap_or_default();
+        let is_incomplete = known.is_incomplete || indexed.is_some_and(|indexed| indexed.is_incomplete);
+        if is_incomplete {
+            (known.last, known.usage) = (0, Usage::default());
+        }
         let rows_until = match indexed {
-            Some(indexed) if known != Snapshot::default() => indexed.last,
+            Some(indexed) if known != Snapshot::default() && !is_incomplete => indexed.last,
             _ => {
                 if is_planted(Planted::PurgeUndoneByIndex) {
                     removed = Default::default();
@@ -79,12 +80,16 @@ impl Homed {
                 removed.through()
             }
         };
-        removed.add(Purge {
-            pattern: None,
-            from: None,
-            through: known.removed,
-        });
-        let state = State::new(&definition.name, settings, removed, known);
+        removed.add(Purge::all_through(known.removed));
+        if let Some(first) = log.first_in_files().filter(|first| *first > removed.through() + 1) {
+            // The oldest file is missing.
+            log.note_damaged(removed.through() + 1, first - 1);
+        }
+        let mut state = State::new(&definition.name, settings, removed, known);
+        let (rewrites, round) = (log.rewrites(), state.removed.erasures.round);
+        state.rewritten = rewrites.through;
+        state.has_old_purges = round == 0 && rewrites.through == 0 && state.removed.purges().next().is_some();
+        state.dirty.extend((round > rewrites.erased).then_some((1, u64::MAX)));
         let keys = recent_keys(&log)?;
         let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
         let stream = Stream::new(
@@ -97,8 +102,16 @@ impl Homed {
             (epoch, last + 1),
         );
         let stream = Arc::new(stream);
-        stream.catch_up(rows_until, known.last)?;
-        stream.with_state(|state| state.last = last);
+        let has_gaps = stream.catch_up(rows_until, known.last)?;
+        let has_limit = stream.with_state(|state| {
+            state.last = last;
+            state.settings.max_messages_per_topic.is_some()
+        });
+        if has_gaps && has_limit {
+            // A message that is in the files may have been replaced by one that is not.
+            let usage = stream.moment().count_all()?;
+            stream.with_state(|state| state.usage = usage);
+        }
         stream.apply_limits();
         stream.stored.send_modify(|stored| stored.last = last);
         stream.copying.on(Event::Synced(last));
@@ -112,11 +125,24 @@ impl Homed {
 }
 
 impl Stream {
-    /// Adds the messages after `rows_until` to the index. Those up to `counted` are counted already.
-    fn catch_up(self: &Arc<Self>, rows_until: u64, counted: u64) -> io::Result<()> {
+    /// Adds the messages after `rows_until` to the index. Those up to `counted` are counted already. Returns whether any of
+    /// the others are missing.
+    fn catch_up(self: &Arc<Self>, rows_until: u64, counted: u64) -> io::Result<bool> {
         let mut scan = StreamScan::new(self.log.clone(), rows_until + 1);
+        let note_blind = || {
+            let damaged = self.log.damaged().into_iter();
+            let unread = damaged.map(|(first, last)| (first.max(rows_until + 1), last));
+            self.with_state(|state| state.blind.extend(unread));
+        };
+        let mut added = 0;
         while let Some(part) = scan.next_part()? {
+            note_blind();
             for (message, place) in part.messages {
+                // Only a message that was removed alone still gives its topic a version.
+                if is_stub(&message) && !self.with_state(|state| state.removed.single().contains(message.seq())) {
+                    continue;
+                }
+                added += u64::from(message.seq() > counted);
                 let row = place.row(message.seq(), version_of(&message));
                 match row.number <= counted {
                     true => self.with_state(|state| {
@@ -128,7 +154,8 @@ impl Stream {
             }
             self.write_rows()?;
         }
-        Ok(())
+        note_blind();
+        Ok(added < (scan.next_number() - 1).saturating_sub(rows_until.max(counted)))
     }
 }
 

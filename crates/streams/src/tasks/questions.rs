@@ -124,6 +124,8 @@ questions! {
             WasHome(StreamName) -> bool,
             /// The deleted streams with this name, each with its last number if that is known.
             Deleted(StreamName) -> Vec<(StreamId, Option<u64>)>,
+            /// Removes the messages that are damaged. Answered with their number.
+            PurgeDamaged(StreamId) -> OrRefused<u64>,
         ]
     }
 }
@@ -137,6 +139,7 @@ impl Question {
         match self {
             Self::Delete(Delete(id))
             | Self::Purge(Purge(id, _))
+            | Self::PurgeDamaged(PurgeDamaged(id))
             | Self::Read(Read(id, _))
             | Self::Topics(Topics(id, _))
             | Self::Captured(Captured(id, _))

@@ -5,6 +5,7 @@
 //! appends and purges are refused.
 
 use std::collections::VecDeque;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -13,10 +14,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
 
+use super::rewriting::Sealed;
 use super::stream::Stream;
 use super::{Append, AppendError, PurgeError, SetStreamError};
 use crate::rules::replication::Event;
-use crate::rules::{Appended, Definition, Purge};
+use crate::rules::{Appended, Definition, Purge, Removed};
 
 /// Appends are stored together up to this size in bytes. One that is larger is stored alone.
 const BATCH_BYTES: usize = 512 * 1024;
@@ -38,7 +40,19 @@ pub(super) struct Queue {
 #[derive(Debug)]
 pub(super) enum Request {
     Append(Waiting),
-    Purge(Purge, oneshot::Sender<Result<u64, PurgeError>>),
+    Purge(Purge, Erase, oneshot::Sender<Result<u64, PurgeError>>),
+    /// Removes the messages that the disk has damaged.
+    PurgeDamaged(oneshot::Sender<Result<u64, PurgeError>>),
+    /// Counts the messages by the index.
+    CountAgain,
+    /// Ends the present file, so that all can be rewritten.
+    Seal {
+        /// Whether no file is to keep any removed payload.
+        erases_all: bool,
+        answer: oneshot::Sender<io::Result<Sealed>>,
+    },
+    /// Forgets these purges, whose messages no file has any more.
+    Forget(Arc<Removed>),
     /// Stores the next definition and follows it, between two appends. Answered like `Directory::store`.
     Change(Box<Definition>, oneshot::Sender<Result<bool, SetStreamError>>),
     /// Removes messages that have become too old.
@@ -49,6 +63,15 @@ pub(super) enum Request {
     Overdue,
     /// Marks the end of the log, and closes the stream.
     Stop,
+}
+
+/// When the payloads of removed messages leave the files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Erase {
+    /// At once: somebody has asked for the purge.
+    Now,
+    /// When that frees enough space.
+    Later,
 }
 
 /// An append that waits to be stored.

@@ -2,21 +2,27 @@
 
 mod listing;
 
+use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_mesh::on_disk;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 pub(super) use self::listing::Listings;
 use super::moment::Moment;
 use super::stream::Stream;
+use super::stub::is_stub;
 use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
-use crate::rules::{Marker, Removal};
+use crate::rules::{Marker, Ranges, Removal};
 
 /// A page ends with the message that reaches this size in bytes.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -26,8 +32,10 @@ const SEARCHED_BYTES: usize = 16 * 1024 * 1024;
 const FEW_TOPICS: usize = 4;
 /// Number of places at which readers have stopped and may go on.
 const MAX_BOOKMARKS: usize = 64;
-/// Attempts of a read whose files are deleted meanwhile. The last one reports them as removed.
+/// Attempts of a read whose files are deleted or rewritten meanwhile. The last one reports them as removed.
 const ATTEMPTS: usize = 3;
+/// Longest wait of a read for damaged messages to be fetched from a copy.
+const MENDED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Places in the files where readers have stopped, the newest last.
 #[derive(Debug, Default)]
@@ -59,11 +67,53 @@ pub(super) struct Found {
     end: u64,
     /// Number of selected messages that are not returned yet, if they are counted.
     pending: u64,
+    /// Number of the passes that had begun. A later one may take the messages of the rows.
+    passes: u64,
 }
 
 impl Stream {
     /// Reads the next messages.
     pub(super) async fn page(self: &Arc<Self>, read: &ReadStream) -> Result<Page, StreamError> {
+        let mut until = None;
+        loop {
+            let attempted = self.damage.attempted.subscribe();
+            let page = self.page_as_it_is(read).await?;
+            if self.may_be_returned(read, &page, attempted, &mut until).await? {
+                return Ok(page);
+            }
+        }
+    }
+
+    /// Whether a page has all that is known. If it lacks damaged messages that a copy may give, waits for the next attempt,
+    /// but not beyond `until`.
+    async fn may_be_returned(
+        &self,
+        read: &ReadStream,
+        page: &Page,
+        mut attempted: watch::Receiver<()>,
+        until: &mut Option<Instant>,
+    ) -> Result<bool, StreamError> {
+        let Some((first, last)) = page.removed.and_then(|removed| removed.damaged) else {
+            return Ok(true);
+        };
+        let holes = self.holes();
+        let mut holes = holes.within(first, last).peekable();
+        if holes.peek().is_some() && holes.all(|hole| self.damage.is_lost(hole)) {
+            // An earlier value would be taken for the present one, and a process would go on without an event.
+            return match read.last_per_topic || self.settings().process.is_some() {
+                true => Err(self.damaged((first, last))),
+                false => Ok(true),
+            };
+        }
+        self.node.hurry_keeper();
+        let until = *until.get_or_insert_with(|| Instant::now() + MENDED_WITHIN);
+        match timeout_at(until, attempted.changed()).await {
+            Ok(_) if !self.is_ending() => Ok(false),
+            _ => Err(self.damaged((first, last))),
+        }
+    }
+
+    async fn page_as_it_is(self: &Arc<Self>, read: &ReadStream) -> Result<Page, StreamError> {
         let moment = self.moment_for(read);
         moment.check_position(read)?;
         let is_bug = is_planted(Planted::ReadAcrossWrite) && read.last_per_topic;
@@ -77,9 +127,9 @@ impl Stream {
         }
         drop(moment);
         let reading = move || {
-            this.read_whole(&read, |moment| {
-                let known = moment.page_in_memory(&read);
-                let mut page = known.map_or_else(|| moment.page_on_disk(&read), Ok)?;
+            this.read_whole(&read, |moment, read| {
+                let known = moment.page_in_memory(read);
+                let mut page = known.map_or_else(|| moment.page_on_disk(read), Ok)?;
                 if read.counts {
                     page.pending = moment.count(&read.clone().after(page.through))?;
                 }
@@ -99,41 +149,58 @@ impl Stream {
         topics: usize,
     ) -> Result<(Page, Found), StreamError> {
         self.moment().check_position(read)?;
-        let (this, read) = (self.clone(), read.clone());
+        let (this, own) = (self.clone(), read.clone());
         let reading = move || {
-            if !found.rows.is_empty() {
-                let moment = this.moment_for(&read);
-                let page = moment.read_found(&mut found, read.max)?;
-                return Ok((moment.finish(&read, page), found));
+            let moment = this.moment_for(&own);
+            if !found.rows.is_empty() && found.passes == moment.passes {
+                let page = moment.read_found(&own, &mut found)?;
+                if !moment.is_overtaken() {
+                    return Ok((moment.finish(&own, page), found));
+                }
             }
-            let page = this.read_whole(&read, |moment| {
-                found = moment.newest_of_topics(&read, topics)?;
-                found.pending = if read.counts { moment.count(&read)? } else { 0 };
-                moment.read_found(&mut found, read.max)
+            let page = this.read_whole(&own, |moment, read| {
+                found = moment.newest_of_topics(read, topics)?;
+                found.pending = if read.counts { moment.count(read)? } else { 0 };
+                found.passes = moment.passes;
+                moment.read_found(read, &mut found)
             })?;
             Ok((page, found))
         };
-        let read = on_disk(&*self.node.disk, reading).await;
-        read.map_err(|err| self.storage_error(err))
+        let (page, found) = on_disk(&*self.node.disk, reading)
+            .await
+            .map_err(|err| self.storage_error(err))?;
+        match page.removed.is_some_and(|removed| removed.damaged.is_some()) {
+            true => Ok((self.page(read).await?, Found::default())),
+            false => Ok((page, found)),
+        }
     }
 
-    /// Reads a page at one moment, and at a later one if files that it needs were deleted meanwhile. May block.
+    /// Reads a page at one moment, and at a later one if files that it needs were deleted or rewritten meanwhile. May
+    /// block.
     fn read_whole(
         &self,
         read: &ReadStream,
-        mut read_at: impl FnMut(&Moment<'_>) -> io::Result<Page>,
+        mut read_at: impl FnMut(&Moment<'_>, &ReadStream) -> io::Result<Page>,
     ) -> io::Result<Page> {
-        let mut attempts = 0;
+        let (mut attempts, mut read) = (0, Cow::Borrowed(read));
         loop {
-            let moment = self.moment_for(read);
-            let mut page = read_at(&moment)?;
+            let moment = self.moment_for(&read);
+            if moment.lacks_state_of(&read) {
+                // The listing goes on to the present, and so gets the messages that have replaced those it lacks.
+                (read.to_mut().until, read.to_mut().is_as_of_until) = (u64::MAX, false);
+                continue;
+            }
+            let mut page = read_at(&moment, &read)?;
             attempts += 1;
-            match moment.deleted_since(read) {
+            match moment.deleted_since(&read) {
+                // Passes begin a second apart, or more if the stream is so large that a read takes that long.
+                _ if moment.is_overtaken() && attempts < 10 * ATTEMPTS => continue,
+                _ if moment.is_overtaken() => return Err(io::Error::other("it is rewritten faster than it is read")),
                 Some(_) if attempts < ATTEMPTS => continue,
                 Some(through) => Removal::add(&mut page.removed, read.after + 1, through, false),
                 None => {}
             }
-            return Ok(moment.finish(read, page));
+            return Ok(moment.finish(&read, page));
         }
     }
 
@@ -141,6 +208,8 @@ impl Stream {
         let mut moment = self.moment();
         if read.is_as_of_until {
             moment.last = moment.last.min(read.until);
+            let now = self.node.uptime();
+            self.with_state(|state| state.listed_at = Some(now));
         }
         moment
     }
@@ -167,11 +236,11 @@ impl Stream {
     }
 
     /// Reads the files from a number on.
-    pub(super) fn scan(&self, number: u64) -> io::Result<StreamScan> {
+    pub(super) fn scan(&self, number: u64) -> StreamScan {
         let bookmark = self.bookmarks.lock().before(number);
         match bookmark {
             Some(bookmark) => StreamScan::from_bookmark(self.log.clone(), number, bookmark),
-            None => Ok(StreamScan::new(self.log.clone(), number)),
+            None => StreamScan::new(self.log.clone(), number),
         }
     }
 
@@ -185,6 +254,11 @@ impl Moment<'_> {
     /// The last number that a read can reach.
     fn end(&self, read: &ReadStream) -> u64 {
         self.last.min(read.until)
+    }
+
+    /// Whether a listing needs messages that were replaced since it began, and that a pass may have taken.
+    fn lacks_state_of(&self, read: &ReadStream) -> bool {
+        read.is_as_of_until && read.until < self.rewritten && self.settings.max_messages_per_topic.is_some()
     }
 
     /// Whether the index has all that a read needs. It does not show which messages are markers.
@@ -235,6 +309,9 @@ impl Moment<'_> {
     /// Reads from the newest messages, if memory has all that follow.
     fn page_in_memory(&self, read: &ReadStream) -> Option<Page> {
         let last = self.end(read);
+        if self.lacks_state_of(read) {
+            return None;
+        }
         if read.after >= last {
             return Some(Page {
                 through: read.after,
@@ -275,9 +352,9 @@ impl Moment<'_> {
 
     /// Reads a few topics by the index, if the page cache has all that is needed.
     fn page_in_cache(&self, read: &ReadStream) -> Option<Page> {
-        let is_short = self.is_by_index(read) && read.patterns.len() <= FEW_TOPICS;
+        let is_short = self.is_by_index(read) && read.patterns.len() <= FEW_TOPICS && !self.lacks_state_of(read);
         let page = is_short.then(|| from_page_cache(|| self.page_on_disk(read))).flatten();
-        page.filter(|_| self.deleted_since(read).is_none())
+        page.filter(|_| self.deleted_since(read).is_none() && !self.is_overtaken())
     }
 
     fn page_on_disk(&self, read: &ReadStream) -> io::Result<Page> {
@@ -297,15 +374,18 @@ impl Moment<'_> {
             (false, true) => self.rows_of_topics(read, after, &mut removed)?,
             (false, false) => return self.search(read, after),
         };
-        let page = self.read_found(&mut found, read.max)?;
-        Ok(Page { removed, ..page })
+        let mut page = self.read_found(read, &mut found)?;
+        if let Some(removed) = removed {
+            Removal::add(&mut page.removed, removed.first, removed.last, removed.is_replaced);
+        }
+        Ok(page)
     }
 
     /// Reads the next of the rows that were found.
-    fn read_found(&self, found: &mut Found, max: usize) -> io::Result<Page> {
+    fn read_found(&self, read: &ReadStream, found: &mut Found) -> io::Result<Page> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while bytes < PAGE_BYTES
-            && rows.len() < max
+            && rows.len() < read.max
             && let Some(row) = found.rows.pop_front()
         {
             bytes += row.bytes as usize;
@@ -317,14 +397,43 @@ impl Moment<'_> {
         };
         found.pending = found.pending.saturating_sub(rows.len() as u64);
         let messages = self.stream.log.read(&rows);
-        self.stream.node.on_read();
+        self.stream.node.wake_keeper();
+        let mut messages = messages?;
+        messages.retain(|message| !is_stub(message));
         Ok(Page {
-            messages: messages?.into_iter().map(StreamMessage::new).collect(),
+            removed: self.damage_among(read, (&rows, &messages), through),
+            messages: messages.into_iter().map(StreamMessage::new).collect(),
             through,
             is_end: through >= found.end,
             pending: found.pending,
             ..Page::default()
         })
+    }
+
+    /// What a read by the index lacks for damage, up to a number: `rows` without messages, and what the index lacks.
+    fn damage_among(
+        &self,
+        read: &ReadStream,
+        (rows, messages): (&[Row], &[Envelope]),
+        through: u64,
+    ) -> Option<Removal> {
+        let (mut damaged, mut found) = (None, messages.iter().peekable());
+        let holes = (rows.len() > messages.len()).then(|| self.stream.holes());
+        for row in rows {
+            if found.next_if(|message| message.seq() == row.number).is_none()
+                && holes.as_ref().is_some_and(|holes| holes.contains(row.number))
+            {
+                Removal::add_damaged(&mut damaged, row.number, row.number);
+            }
+        }
+        // Nothing that comes before the newest message of a single topic matters.
+        let is_single = read.last_per_topic && read.has_only_topics() && read.patterns.len() == 1;
+        let after = rows.first().filter(|_| is_single).map_or(read.after, |row| row.number);
+        let blind = self.stream.with_state(|state| state.blind.clone());
+        for (first, last) in self.removed.others_among(blind.within(after + 1, through)).iter() {
+            Removal::add_damaged(&mut damaged, first, last);
+        }
+        damaged
     }
 
     /// The next messages of a few topics, by the index. Those that are gone are added to `removed`.
@@ -337,14 +446,24 @@ impl Moment<'_> {
             let purged = after.max(self.removed.through_of(topic));
             let (first_version, replaced) = self.replaced_on(topic)?;
             let begin = purged.max(replaced);
-            if begin > after
-                && let Some(first) = index.rows(topic, after, 1)?.pop().filter(|row| row.number <= begin)
-            {
+            let first = match begin > after {
+                true => index.rows(topic, after, 1)?.pop().filter(|row| row.number <= begin),
+                false => None,
+            };
+            if let Some(first) = first {
                 Removal::add(removed, first.number, begin, first.number > purged);
+            }
+            if after < self.rewritten {
+                self.add_rewritten(topic, after, removed)?;
             }
             let wanted = index.rows(topic, begin, read.max.saturating_add(1))?;
             if let Some(row) = wanted.get(read.max) {
                 through = through.min(row.number);
+            }
+            for (row, next) in wanted.iter().zip(wanted.iter().skip(1)) {
+                if next.version > row.version + 1 && row.number + 1 < next.number {
+                    Removal::add(removed, row.number + 1, next.number - 1, next.version <= first_version);
+                }
             }
             for row in wanted {
                 let is_purged = self.removed.has(topic, row.number);
@@ -357,6 +476,28 @@ impl Moment<'_> {
         rows.retain(|row| row.number <= through);
         rows.sort_unstable_by_key(|row| row.number);
         Ok(Found::of(rows.into(), read.max, through, end))
+    }
+
+    /// Adds the messages of a topic that may have come between a number and its next row, and that a pass has taken.
+    fn add_rewritten(&self, topic: &str, after: u64, removed: &mut Option<Removal>) -> io::Result<()> {
+        let index = &self.stream.topics;
+        let (next, purged) = (index.rows(topic, after, 1)?.pop(), self.removed.through_of(topic));
+        if purged > after {
+            Removal::add(removed, after + 1, purged.min(self.rewritten), false);
+        }
+        let Some(next) = next.filter(|next| next.number > after + 1 && next.version > 1) else {
+            return Ok(());
+        };
+        let before = index.newest_before(topic, after + 1)?;
+        if before.is_none_or(|before| before.version + 1 < next.version) {
+            let last = (next.number - 1).min(self.rewritten);
+            let is_single = self.removed.single().overlaps(after + 1, last);
+            let is_replaced = self.settings.max_messages_per_topic.is_some() && !is_single;
+            if is_single || is_replaced || self.removed.erasures.forgotten_through > after {
+                Removal::add(removed, after + 1, last, is_replaced);
+            }
+        }
+        Ok(())
     }
 
     /// The first version of a topic that is not replaced, and a number up to which all its messages are; 0 if none is known.
@@ -416,22 +557,22 @@ impl Moment<'_> {
             let Some(newest) = self.row_then(&topic, newest)?.filter(|row| row.number > after) else {
                 continue;
             };
-            // From there on, versions have no gaps.
-            let Some(first) = index.rows(&topic, after, 1)?.pop() else {
-                continue;
-            };
-            let mut messages = (newest.version + 1).saturating_sub(first.version).min(limit);
-            for (from, through) in self
-                .removed
-                .single()
-                .iter()
-                .filter(|(_, through)| *through >= first.number)
-            {
-                let rows = index.rows(&topic, from - 1, (through - from) as usize + 1)?;
-                let is_counted = |row: &&Row| {
-                    (first.number..=through).contains(&row.number) && newest.version.saturating_sub(row.version) < limit
-                };
-                messages = messages.saturating_sub(rows.iter().filter(is_counted).count() as u64);
+            // A pass may have taken the rows of messages that were removed alone. Behind these, versions have no gaps.
+            let gaps_until = self.removed.single().last().min(self.rewritten).min(newest.number);
+            let is_kept = |row: &Row| newest.version.saturating_sub(row.version) < limit;
+            let mut messages = 0;
+            self.for_each_row(&topic, (after, gaps_until), |row| {
+                messages += u64::from(is_kept(row) && !self.removed.single().contains(row.number));
+                Ok(())
+            })?;
+            let first = index.rows(&topic, after.max(gaps_until), 1)?.pop();
+            if let Some(first) = first.filter(|first| first.number <= newest.number) {
+                messages += (newest.version + 1).saturating_sub(first.version).min(limit);
+                for (from, through) in self.removed.single().within(first.number, newest.number) {
+                    let rows = index.rows(&topic, from - 1, (through - from) as usize + 1)?;
+                    let removed = rows.iter().filter(|row| row.number <= through && is_kept(row));
+                    messages = messages.saturating_sub(removed.count() as u64);
+                }
             }
             if messages > 0 {
                 topics.push((topic, messages));
@@ -503,12 +644,35 @@ impl Moment<'_> {
 
     /// Goes through the files.
     fn search(&self, read: &ReadStream, after: u64) -> io::Result<Page> {
-        let (last, mut scan) = (self.end(read), self.stream.scan(after + 1)?);
-        let (mut bytes, mut searched) = (0, 0);
         let mut page = Page {
             through: after,
             ..Page::default()
         };
+        let mut gaps = Ranges::default();
+        self.search_into(read, &mut page, &mut gaps)?;
+        let holes = self.stream.holes();
+        for (first, last) in holes.within(after + 1, page.through) {
+            Removal::add_damaged(&mut page.removed, first, last);
+        }
+        // The topics of messages that a pass has taken are unknown, so those are named that may have been selected.
+        let purged = LazyCell::new(|| self.removed.purged_among(&read.patterns));
+        for (first, last) in gaps.within(after + 1, page.through) {
+            let single = self.removed.single().within(first, last);
+            single.for_each(|(first, last)| Removal::add(&mut page.removed, first, last, false));
+            if first <= *purged {
+                Removal::add(&mut page.removed, first, last.min(*purged), false);
+            }
+            if self.settings.max_messages_per_topic.is_some() {
+                Removal::add(&mut page.removed, first, last, true);
+            }
+        }
+        Ok(page)
+    }
+
+    /// Fills a page from its number `through` on. Adds the numbers that the files no longer have to `gaps`.
+    fn search_into(&self, read: &ReadStream, page: &mut Page, gaps: &mut Ranges) -> io::Result<()> {
+        let (last, mut scan) = (self.end(read), self.stream.scan(page.through + 1));
+        let (mut bytes, mut searched) = (0, 0);
         while page.through < last && searched < SEARCHED_BYTES {
             let bookmark = scan.bookmark();
             let Some(part) = scan.next_part()? else {
@@ -516,8 +680,10 @@ impl Moment<'_> {
                 page.through = last;
                 break;
             };
+            let mut next = part.first;
             for (envelope, place) in part.messages {
                 let number = envelope.seq();
+                gaps.insert(std::mem::replace(&mut next, number + 1), number - 1);
                 if number > last {
                     break;
                 }
@@ -525,28 +691,28 @@ impl Moment<'_> {
                 if !read.selects(envelope.topic()) {
                     continue;
                 }
-                let message = StreamMessage::new(envelope);
-                let topic = message.envelope.topic();
-                if !self.has(topic, number, message.version)? {
-                    let is_replaced = !self.removed.has(topic, number);
-                    if !(is_replaced && read.is_watching && Marker::is_one(&message.envelope)) {
+                if !self.has_stored(&envelope)? {
+                    let has_limit = self.settings.max_messages_per_topic.is_some();
+                    let is_replaced = has_limit && !self.removed.has(envelope.topic(), number);
+                    if !(is_replaced && read.is_watching && Marker::is_one(&envelope)) {
                         Removal::add(&mut page.removed, number, number, is_replaced);
                         continue;
                     }
                 }
                 if page.messages.len() >= read.max || bytes >= PAGE_BYTES {
                     self.stream.bookmarks.lock().add(bookmark);
-                    return Ok(page);
+                    return Ok(());
                 }
                 page.through = number;
                 bytes += place.bytes as usize;
-                page.messages.push(message);
+                page.messages.push(StreamMessage::new(envelope));
             }
+            gaps.insert(next, part.through);
             page.through = part.through.min(last);
         }
         self.stream.remember(&scan);
         page.is_end = page.through >= last;
-        Ok(page)
+        Ok(())
     }
 }
 
@@ -560,6 +726,7 @@ impl Found {
             rows,
             end,
             pending: 0,
+            passes: 0,
         }
     }
 }

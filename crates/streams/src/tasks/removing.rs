@@ -1,6 +1,6 @@
 //! Removes messages from a stream, by purges and by limits, and stores what was removed.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,14 @@ use tokio::sync::oneshot;
 use super::PurgeError;
 use super::context::NodeContext;
 use super::expiry::{AGAIN_AFTER, MAX_MARKERS, MAX_PAUSE};
-use super::queue::Request;
+use super::moment::Moment;
+use super::queue::{Erase, Request};
 use super::reading::{literal_beginning, version_of};
 use super::stream::{State, Stream};
+use super::stub::is_stub;
 use super::writer::Writer;
 use crate::rules::replication::Event;
-use crate::rules::{Protected, Purge, Removed, StreamId, Usage, WhenFull};
+use crate::rules::{Erasures, Protected, Purge, Ranges, Removed, StreamId, Usage, WhenFull};
 
 /// Rows of a topic that are read together.
 pub(super) const ROWS_AT_ONCE: usize = 1_024;
@@ -40,6 +42,9 @@ pub(super) struct Snapshot {
     /// Number and size of the messages that are not removed.
     #[serde(flatten)]
     pub(super) usage: Usage,
+    /// Whether damaged messages are missing in the index and in the usage. The next start reads the whole log then.
+    #[serde(default, rename = "incomplete", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_incomplete: bool,
 }
 
 /// A purge on disk, in `streams/NODE/purges/ID-N.journal`.
@@ -49,6 +54,8 @@ pub(super) struct StoredPurge {
     pub(super) purge: Purge,
     /// The state after it.
     pub(super) then: Snapshot,
+    #[serde(default, skip_serializing_if = "Erasures::is_none")]
+    erasures: Erasures,
 }
 
 impl StoredPurge {
@@ -59,18 +66,25 @@ impl StoredPurge {
         let (journal, purges) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
         let then = purges.iter().map(|stored| stored.then).max_by_key(|then| then.purges);
         let mut removed = Removed::default();
-        purges.into_iter().for_each(|stored| removed.add(stored.purge));
+        for stored in purges {
+            removed.erasures.raise(stored.erasures);
+            removed.add(stored.purge);
+        }
         Ok((journal, removed, then))
     }
 
     /// Writes and syncs purges. `purges` returns the new ones, or all if it is passed `true`.
     pub(super) fn write(
         journal: &mut Journal,
-        then: Snapshot,
+        (then, erasures): (Snapshot, Erasures),
         purges: impl FnOnce(bool) -> Vec<Purge>,
     ) -> io::Result<()> {
-        let purges = purges(journal.wants_rewrite()).into_iter();
-        journal.store(purges.filter_map(|purge| serde_json::to_vec(&Self { purge, then }).ok()))
+        let mut purges = purges(journal.wants_rewrite());
+        if purges.is_empty() && !erasures.is_none() {
+            purges.push(Purge::all_through(0));
+        }
+        let encode = |purge| serde_json::to_vec(&Self { purge, then, erasures }).ok();
+        journal.store(purges.into_iter().filter_map(encode))
     }
 }
 
@@ -88,37 +102,48 @@ impl State {
 
 impl Stream {
     /// Removes messages for good. Returns their number.
-    pub(super) async fn purge(self: &Arc<Self>, purge: Purge) -> Result<u64, PurgeError> {
+    pub(super) async fn purge(self: &Arc<Self>, purge: Purge, erase: Erase) -> Result<u64, PurgeError> {
         let (answer, answered) = oneshot::channel();
-        self.ask(Request::Purge(purge, answer));
+        self.ask(Request::Purge(purge, erase, answer));
         answered.await.unwrap_or_else(|_| Err(self.gone().into()))
     }
 
     /// Stores purges, and then removes the messages. `purged` is how many there are.
     pub(super) fn remove(&self, new: Vec<Purge>, purged: Usage) -> io::Result<()> {
+        self.erase(new, purged, Ranges::default())
+    }
+
+    /// Like [`remove`](Self::remove), and has the files with the `dirty` numbers erased.
+    pub(super) fn erase(&self, new: Vec<Purge>, purged: Usage, dirty: Ranges) -> io::Result<()> {
         if new.is_empty() {
             return Ok(());
         }
         // Locked until the purge has its effect, so that the next one has the right state.
         let mut journal = self.journal.lock();
-        let journal = journal
-            .as_mut()
-            .ok_or_else(|| io::Error::other("the stream has ended"))?;
-        let (mut then, mut purges) = self.with_state(|state| {
-            let known: Vec<Purge> = match journal.wants_rewrite() {
-                true => state.removed.purges().collect(),
-                false => Vec::new(),
-            };
-            (state.snapshot(), known)
-        });
+        let journal = journal.as_mut().ok_or_else(has_ended)?;
+        let (mut then, mut erasures) = self.with_state(|state| (state.snapshot(), state.removed.erasures));
         then.purges += new.len() as u64;
         then.usage = then.usage.without(purged);
         let of_all = new
             .iter()
             .filter(|purge| purge.pattern.is_none() && purge.from.is_none());
         then.removed = of_all.fold(then.removed, |removed, purge| removed.max(purge.through));
-        purges.extend(new.iter().cloned());
-        StoredPurge::write(journal, then, |_| purges)?;
+        if !dirty.is_empty() {
+            // By the clock, so that a home that has lost its last purges does not use their rounds again.
+            let now = u64::try_from(self.node.broker.timestamp().as_millis()).unwrap_or_default();
+            erasures.round = now.max(erasures.round + 1);
+        }
+        let mut write = || {
+            StoredPurge::write(journal, (then, erasures), |is_all| match is_all {
+                true => self.moment().removed.purges().chain(new.iter().cloned()).collect(),
+                false => new.clone(),
+            })
+        };
+        // On a full disk, the purge is what frees space.
+        write().or_else(|err| match self.node.space.make_room_after(&err) {
+            true => write(),
+            false => Err(err),
+        })?;
         self.with_state(|state| {
             for purge in new.iter().cloned() {
                 if state.recent_purges.len() == RECENT_PURGES {
@@ -129,22 +154,45 @@ impl Stream {
             }
             (state.purges, state.noted) = (then.purges, then.removed);
             state.usage = state.usage.without(purged);
+            if !dirty.is_empty() {
+                Arc::make_mut(&mut state.removed).erasures = erasures;
+                state.dirty.extend(dirty.iter());
+            }
         });
         self.copying.on(Event::Purged(then.purges));
         self.watches.on_removed(&new);
         Ok(())
     }
 
+    /// Has no file keep any removed payload after the next pass.
+    pub(super) fn erase_all(&self) -> io::Result<()> {
+        let all = [(1, u64::MAX)].into_iter().collect();
+        self.erase(vec![Purge::all_through(0)], Usage::default(), all)?;
+        self.with_state(|state| state.has_old_purges = false);
+        Ok(())
+    }
+
+    /// Forgets the purges of topics among `erased`, whose messages no file has any more. Only the writer calls this.
+    pub(super) fn forget_purges(&self, erased: &Removed) -> io::Result<()> {
+        let mut journal = self.journal.lock();
+        let journal = journal.as_mut().ok_or_else(has_ended)?;
+        let (then, mut removed) = self.with_state(|state| (state.snapshot(), state.removed.clone()));
+        Arc::make_mut(&mut removed).forget(erased);
+        journal.want_rewrite();
+        StoredPurge::write(journal, (then, removed.erasures), |_| removed.purges().collect())?;
+        self.with_state(|state| {
+            // It may have their messages.
+            state.drop_tail();
+            state.removed = removed;
+        });
+        Ok(())
+    }
+
     /// Stores what limits have removed. Otherwise it could be there again after a crash.
     pub(super) fn note_removed(&self) -> io::Result<()> {
         let (through, noted) = self.with_state(|state| (state.removed.through(), state.noted));
-        let purge = Purge {
-            pattern: None,
-            from: None,
-            through,
-        };
         match through > noted {
-            true => self.remove(vec![purge], Usage::default()),
+            true => self.remove(vec![Purge::all_through(through)], Usage::default()),
             false => Ok(()),
         }
     }
@@ -155,13 +203,26 @@ impl Stream {
             return Ok(());
         }
         self.note_removed()?;
-        let noted = self.with_state(|state| state.noted);
+        if self.rewriting.schedule.lock().is_running() {
+            return Ok(());
+        }
+        // Idempotency keys that still count stay until a pass puts stubs in place of their messages.
+        let keys_from = if self.node.space.is_short() {
+            u64::MAX
+        } else {
+            self.keys_from()
+        };
+        let noted = self.with_state(|state| state.noted).min(keys_from.saturating_sub(1));
         while let Some((_, last)) = self.log.oldest_file().filter(|(_, last)| *last <= noted) {
             self.with_state(|state| state.note_deleted(last));
-            self.log.delete_oldest_file()?;
+            self.log.delete_oldest_file(noted)?;
         }
         Ok(())
     }
+}
+
+fn has_ended() -> io::Error {
+    io::Error::other("the stream has ended")
 }
 
 impl Writer {
@@ -193,8 +254,7 @@ impl Writer {
         if let Some(through) = cut.through {
             stream.with_state(|state| {
                 state.usage = state.usage.without(cut.usage);
-                let (pattern, from) = (None, None);
-                state.remove(Purge { pattern, from, through });
+                state.remove(Purge::all_through(through));
             });
             stream.node.on_stored();
         }
@@ -228,7 +288,7 @@ impl Writer {
             if !is_over && self.markers.len() + cut.aged.len() >= MAX_MARKERS {
                 return Ok(Some(now));
             }
-            if moment.has(&oldest.topic, oldest.number, oldest.version)? {
+            if !oldest.is_stub && moment.has(&oldest.topic, oldest.number, oldest.version)? {
                 cut.usage.add(oldest.bytes);
                 let is_told = is_too_old && oldest.sets_value && ages.marker_by_max_age.is_some();
                 if is_told && moment.newest(&oldest.topic)?.number == oldest.number {
@@ -254,7 +314,7 @@ impl Writer {
     }
 
     /// Removes messages for good. Returns their number.
-    pub(super) fn purge(&mut self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
+    pub(super) fn purge(&mut self, stream: &Arc<Stream>, purge: Purge, erase: Erase) -> Result<u64, PurgeError> {
         if stream.with_state(|state| state.protections.is_sealed) {
             return Err(stream.refusal(Protected::Sealed).into());
         }
@@ -267,26 +327,44 @@ impl Writer {
             ..purge
         };
         let storage = |err| PurgeError::Stream(stream.storage_error(err));
-        let purged = self.count(stream, &purge).map_err(storage)?;
+        let mut rows = Ranges::default();
+        let purged = self.count(stream, &purge, &mut rows).map_err(storage)?;
         // Work groups remove one message after the other. The files also show how far the topics were captured.
         let is_single = purge.from.is_some();
-        stream.remove(vec![purge], purged).map_err(storage)?;
+        let dirty = match erase {
+            Erase::Now => stream.moment().dirty_after(&purge, rows),
+            Erase::Later => Ranges::default(),
+        };
+        stream.erase(vec![purge], purged, dirty).map_err(storage)?;
         let is_empty = stream.with_state(|state| state.usage.messages == 0 && state.last > 0) && !is_single;
-        if is_empty {
+        if is_empty && stream.holes().is_empty() {
             self.delete_all(stream, last).map_err(storage)?;
         }
         stream.node.on_stored();
         Ok(purged.messages)
     }
 
+    /// Removes messages that have expired, with one sync. No two of the purges name the same message.
+    pub(super) fn purge_expired(&mut self, stream: &Arc<Stream>, purges: Vec<Purge>) -> Result<(), PurgeError> {
+        if purges.is_empty() {
+            return Ok(());
+        }
+        if stream.with_state(|state| state.protections.is_sealed) {
+            return Err(stream.refusal(Protected::Sealed).into());
+        }
+        let (storage, mut purged) = (|err| PurgeError::Stream(stream.storage_error(err)), Usage::default());
+        for purge in &purges {
+            let more = self.count(stream, purge, &mut Ranges::default()).map_err(storage)?;
+            (purged.messages, purged.bytes) = (purged.messages + more.messages, purged.bytes + more.bytes);
+        }
+        stream.remove(purges, purged).map_err(storage)?;
+        stream.node.on_stored();
+        Ok(())
+    }
+
     /// Deletes all files of a stream without messages. The number of the last one is kept with the purges.
     fn delete_all(&mut self, stream: &Arc<Stream>, last: u64) -> io::Result<()> {
-        let all = Purge {
-            pattern: None,
-            from: None,
-            through: last,
-        };
-        stream.remove(vec![all], Usage::default())?;
+        stream.remove(vec![Purge::all_through(last)], Usage::default())?;
         stream.with_state(|state| {
             state.drop_tail();
             state.note_deleted(last);
@@ -295,18 +373,18 @@ impl Writer {
         stream.topics.clear(last + 1)
     }
 
-    /// Counts the messages that a purge removes.
-    fn count(&self, stream: &Arc<Stream>, purge: &Purge) -> io::Result<Usage> {
+    /// Counts the messages that a purge removes. For a pattern, adds the numbers of the files with their rows to `files`.
+    fn count(&self, stream: &Arc<Stream>, purge: &Purge, files: &mut Ranges) -> io::Result<Usage> {
         let mut usage = Usage::default();
         let (all, last) = stream.with_state(|state| (state.usage, state.last));
         if let Some(from) = purge.from {
-            let mut scan = stream.scan(from)?;
+            let mut scan = stream.scan(from);
             while scan.next_number() <= purge.through
                 && let Some(part) = scan.next_part()?
             {
                 let messages = part.messages.iter();
                 for (message, place) in messages.filter(|(message, _)| message.seq() <= purge.through) {
-                    if stream.has(message.topic(), message.seq(), version_of(message))? {
+                    if stream.moment().has_stored(message)? {
                         usage.add(place.bytes.into());
                     }
                 }
@@ -325,37 +403,49 @@ impl Writer {
                 && first.number <= purge.through
             {
                 through = first.number;
-                if stream.has(&first.topic, first.number, first.version)? {
+                if !first.is_stub && stream.has(&first.topic, first.number, first.version)? {
                     usage.add(first.bytes);
                 }
             }
             return Ok(usage);
         };
-        let mut topics = HashSet::new();
-        stream
-            .topics
-            .for_each_topic(literal_beginning(pattern.as_str()), |topic, _| {
-                if pattern.matches(topic) {
-                    topics.insert(Box::<str>::from(topic));
-                }
-            })?;
+        let mut topics = Vec::new();
+        match pattern.is_literal() {
+            true => topics.push(Box::<str>::from(pattern.as_str())),
+            false => stream
+                .topics
+                .for_each_topic(literal_beginning(pattern.as_str()), |topic, _| {
+                    topics.extend(pattern.matches(topic).then(|| topic.into()));
+                })?,
+        }
+        let (moment, all_files) = (stream.moment(), stream.log.files());
         for topic in topics {
-            let mut after = 0;
-            loop {
-                let rows = stream.topics.rows(&topic, after, ROWS_AT_ONCE)?;
-                let Some(last) = rows.last() else { break };
-                after = last.number;
-                for row in rows.iter().filter(|row| row.number <= purge.through) {
-                    if stream.has(&topic, row.number, row.version)? {
-                        usage.add(row.bytes.into());
-                    }
+            moment.for_each_row(&topic, (0, purge.through), |row| {
+                let file = all_files.get(all_files.partition_point(|file| file.last < row.number));
+                files.extend(file.map(|file| (file.first, file.last)));
+                if moment.has(&topic, row.number, row.version)? {
+                    usage.add(row.bytes.into());
                 }
-                if after >= purge.through {
-                    break;
-                }
-            }
+                Ok(())
+            })?;
         }
         Ok(usage)
+    }
+}
+
+impl Moment<'_> {
+    /// The numbers at which files may have a payload of a purge. The index has its rows at the numbers `rows`.
+    fn dirty_after(&self, purge: &Purge, mut rows: Ranges) -> Ranges {
+        // Number 0 is in no file, and still asks for a round.
+        rows.insert(0, 0);
+        if purge.pattern.is_none() || self.settings.max_messages_per_topic.is_some() || self.ages.has_own {
+            rows.insert(purge.from.unwrap_or(1), purge.through);
+            return rows;
+        }
+        // The index lacks the rows of removed and of damaged messages, which the files may still have.
+        rows.insert(1, self.removed.through());
+        rows.extend(self.removed.single().iter().chain(self.stream.log.damaged()));
+        rows
     }
 }
 
@@ -387,9 +477,15 @@ struct OldMessage {
     time: Timestamp,
     /// False for a marker, and for the removal of a key.
     sets_value: bool,
+    is_stub: bool,
 }
 
 impl Oldest {
+    /// Closes its file until the next read.
+    pub(super) fn close(&mut self) {
+        self.scan.iter_mut().for_each(StreamScan::close);
+    }
+
     /// Returns the first message after `removed`, the number up to which everything is removed. `None` if there is none.
     fn first(&mut self, log: &StreamLog, removed: u64) -> io::Result<Option<&OldMessage>> {
         loop {
@@ -414,6 +510,7 @@ impl Oldest {
                 bytes: place.bytes.into(),
                 time: envelope.timestamp(),
                 sets_value: sets_value(envelope.head().headers()),
+                is_stub: is_stub(&envelope),
             });
             self.ready.extend(messages);
         }

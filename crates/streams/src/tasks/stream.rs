@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Batch, Epoch, Timestamp};
@@ -14,15 +15,17 @@ use tokio::task::spawn_blocking;
 use super::bridge::Bridge;
 use super::context::NodeContext;
 use super::copies::Copying;
+use super::damage::Damage;
 use super::directory::Directory;
 use super::queue::Queue;
 use super::reading::Bookmarks;
 use super::removing::Snapshot;
+use super::rewriting::Rewriting;
 use super::watches::Watches;
 use super::writer::Writer;
 use super::{StreamError, StreamFigures, TooFewCopies};
 use crate::rules::{
-    Ages, Definition, Lineage, Protections, Purge, Removed, StreamId, StreamName, StreamSettings, Usage,
+    Ages, Definition, Lineage, Protections, Purge, Ranges, Removed, StreamId, StreamName, StreamSettings, Usage,
 };
 
 /// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
@@ -58,6 +61,10 @@ pub(crate) struct Stream {
     pub(super) bridge: Bridge,
     pub(super) copying: Arc<Copying>,
     pub(super) bookmarks: Mutex<Bookmarks>,
+    pub(super) rewriting: Rewriting,
+    pub(super) damage: Damage,
+    /// Set by the writer: the idempotency keys of the messages from this number on still count.
+    pub(super) keys_from: AtomicU64,
     /// Whether its tasks are started.
     pub(super) is_started: AtomicBool,
 }
@@ -96,6 +103,18 @@ pub(super) struct State {
     pub(super) recent_purges: VecDeque<Purge>,
     /// The number up to which everything is removed, as it was stored last.
     pub(super) noted: u64,
+    /// Files with these numbers may have payloads that have to be erased.
+    pub(super) dirty: Ranges,
+    /// Whether a released version has removed messages, and so has erased none.
+    pub(super) has_old_purges: bool,
+    /// Number of passes that have begun. A read during which it changes may lack messages.
+    pub(super) passes: u64,
+    /// Files and index may lack what was removed or replaced up to this number.
+    pub(super) rewritten: u64,
+    /// When a page of a listing was last read, which needs replaced messages for its next page.
+    pub(super) listed_at: Option<Duration>,
+    /// Damaged messages that the index lacks.
+    pub(super) blind: Ranges,
     /// The newest messages.
     pub(super) tail: VecDeque<Batch>,
     pub(super) tail_bytes: usize,
@@ -138,6 +157,9 @@ impl Stream {
             bridge,
             copying: Arc::new(Copying::new(definition.clone())),
             bookmarks: Mutex::default(),
+            rewriting: Rewriting::default(),
+            damage: Damage::default(),
+            keys_from: AtomicU64::new(0),
             is_started: AtomicBool::new(false),
         }
     }
@@ -173,10 +195,10 @@ impl Stream {
             first: moment.removed.through() + 1,
             last: moment.last,
             file_bytes,
-            home_file_bytes: Some(self.node.file_bytes.load(Ordering::Relaxed)),
+            home_file_bytes: Some(self.node.stream_bytes()),
             missing_copies,
-            damaged_messages: 0,
-            free_bytes: None,
+            damaged_messages: self.lost_messages(),
+            free_bytes: Some(self.node.free_bytes()),
         }
     }
 
@@ -229,12 +251,20 @@ impl Stream {
     }
 
     /// Passes the new rows to the next write of the index.
-    pub(super) fn freeze(&self) {
+    fn freeze(&self) {
         self.with_state(|state| {
             // Numbers can always be encoded.
             let snapshot = serde_json::to_vec(&state.snapshot()).unwrap_or_default();
             self.topics.freeze(state.last, snapshot)
         });
+    }
+
+    /// Writes all rows of the index that are in memory.
+    pub(super) fn write_index(&self) -> io::Result<()> {
+        // Earlier rows may still be frozen.
+        self.topics.write()?;
+        self.freeze();
+        self.topics.write()
     }
 
     pub(super) fn write_frozen(&self) -> io::Result<()> {
@@ -272,6 +302,8 @@ impl Stream {
     }
 
     pub(super) fn storage_error(&self, source: io::Error) -> StreamError {
+        // The index may be damaged, or the disk full.
+        self.node.wake_keeper();
         StreamError::Storage {
             name: self.name(),
             source,
@@ -295,6 +327,12 @@ impl State {
             purges: known.purges,
             recent_purges: VecDeque::new(),
             noted: known.removed,
+            dirty: Ranges::default(),
+            has_old_purges: false,
+            passes: 0,
+            rewritten: 0,
+            listed_at: None,
+            blind: Ranges::default(),
             tail: VecDeque::new(),
             tail_bytes: 0,
         }
@@ -328,7 +366,20 @@ impl State {
             removed: self.removed.through(),
             purges: self.purges,
             usage: self.usage,
+            is_incomplete: self.is_blind(),
         }
+    }
+
+    /// Whether the index lacks messages that are not removed.
+    pub(super) fn is_blind(&self) -> bool {
+        self.blind
+            .iter()
+            .any(|(first, last)| !self.removed.has_all(first, last))
+    }
+
+    /// Called before files or rows lose what was removed or replaced up to a number.
+    pub(super) fn on_rewrite(&mut self, through: u64) {
+        (self.passes, self.rewritten) = (self.passes + 1, self.rewritten.max(through));
     }
 
     /// Keeps the newest messages for readers that follow.

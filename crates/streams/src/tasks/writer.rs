@@ -19,11 +19,12 @@ use super::homed::HOME_BYTES;
 use super::queue::{Request, Waiting};
 use super::reading::version_of;
 use super::removing::Oldest;
+use super::rewriting::Sealed;
 use super::stream::Stream;
-use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, TooFewCopies};
+use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, StreamError, TooFewCopies};
 use crate::rules::replication::Event;
 use crate::rules::{
-    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, SteadyClock,
+    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, Ranges, SteadyClock,
     StreamSettings, Usage,
 };
 
@@ -54,6 +55,8 @@ pub(super) enum AwaitingCopies {
     Messages(Box<WriteBatch>, Vec<BodyPlace>),
     /// A purge, and the number of its messages.
     Purge(oneshot::Sender<Result<u64, PurgeError>>, u64),
+    /// The state by which the files are to be rewritten.
+    Seal(oneshot::Sender<io::Result<Sealed>>, Box<Sealed>),
     /// Anything that nobody waits for: the files as they were opened, or a purge that is overdue.
     Other,
 }
@@ -74,6 +77,9 @@ pub(super) struct WriteBatch {
     /// Keys of the appends in this batch.
     keys: HashMap<String, Appended>,
     answers: Vec<Answering>,
+    /// Bytes that the disk can still take: of any append, and of one that removes a value.
+    room: (u64, u64),
+    holes: Ranges,
 }
 
 /// The answer to an append, until its batch is stored.
@@ -122,6 +128,21 @@ impl Answering {
     }
 }
 
+impl WriteBatch {
+    /// Checks that the node has space for more bytes. The removal of a key may take a part of the reserve.
+    fn check_disk(&self, stream: &Stream, bytes: u64, is_removal: bool) -> Result<(), AppendError> {
+        if stream.node.is_full() && !is_removal {
+            return Err(AppendError::HomeFull { limit: HOME_BYTES });
+        }
+        if bytes > if is_removal { self.room.1 } else { self.room.0 } {
+            // Now less is worth a pass.
+            stream.node.wake_keeper();
+            return Err(AppendError::NotStored(StorageProblem::Full));
+        }
+        Ok(())
+    }
+}
+
 impl Writer {
     pub(super) fn new(log: StreamWriter, keys: AppendedKeys, clock: AgeClock, sealer: &Sealer) -> Self {
         Self {
@@ -146,17 +167,22 @@ impl Writer {
             match request {
                 Request::Append(waiting) => appends.push(waiting),
                 // A caller that has gone needs no answer, here and below.
-                Request::Purge(_, answer) if self.awaiting_copies.is_some() => {
+                Request::Purge(.., answer) | Request::PurgeDamaged(answer) if self.awaiting_copies.is_some() => {
                     // The request may be a repetition of the purge that waits.
                     let may_be_stored = !matches!(self.awaiting_copies, Some(AwaitingCopies::Messages(..)));
                     drop(answer.send(Err(stream.too_few_copies(may_be_stored).into())));
                 }
-                Request::Purge(purge, answer) => match self.purge(stream, purge) {
-                    Ok(purged) if stream.await_copies() => {
-                        self.awaiting_copies = Some(AwaitingCopies::Purge(answer, purged))
-                    }
-                    purged => drop(answer.send(purged)),
-                },
+                Request::Purge(purge, erase, answer) => {
+                    let purged = self.purge(stream, purge, erase);
+                    self.answer_purge(stream, purged, answer);
+                }
+                Request::PurgeDamaged(answer) => {
+                    let purged = Self::purge_damaged(stream);
+                    self.answer_purge(stream, purged, answer);
+                }
+                Request::CountAgain => Self::count_again(stream),
+                Request::Seal { erases_all, answer } => self.seal(stream, erases_all, answer),
+                Request::Forget(erased) => self.forget(stream, &erased),
                 Request::Change(definition, answer) => drop(answer.send(self.change(stream, *definition))),
                 Request::Expire => {
                     self.remove_expired(stream);
@@ -165,6 +191,7 @@ impl Writer {
                 Request::Commit => match self.awaiting_copies.take() {
                     Some(AwaitingCopies::Messages(batch, places)) => self.finish(stream, *batch, Ok(places)),
                     Some(AwaitingCopies::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
+                    Some(AwaitingCopies::Seal(answer, sealed)) => drop(answer.send(Ok(*sealed))),
                     _ => self.apply_limits(stream),
                 },
                 Request::Overdue => self.on_overdue(stream),
@@ -178,6 +205,35 @@ impl Writer {
         if !stream.is_ending() {
             self.append_markers(stream);
         }
+    }
+
+    /// Answers a purge once enough copies have it.
+    fn answer_purge(
+        &mut self,
+        stream: &Stream,
+        purged: Result<u64, PurgeError>,
+        answer: oneshot::Sender<Result<u64, PurgeError>>,
+    ) {
+        match purged {
+            Ok(purged) if stream.await_copies() => self.awaiting_copies = Some(AwaitingCopies::Purge(answer, purged)),
+            purged => drop(answer.send(purged)),
+        }
+    }
+
+    /// Tells the keeper from which number on idempotency keys still count, and returns that.
+    pub(super) fn note_keys(&mut self, stream: &Stream) -> u64 {
+        let from = self.keys.needed_from(stream.node.uptime());
+        // Keys that come later are behind the last message.
+        let next = stream.with_state(|state| state.last) + 1;
+        stream.keys_from.store(from.min(next), Ordering::Relaxed);
+        from
+    }
+
+    /// Closes the files of a stream that is idle.
+    pub(super) fn rest(&mut self, stream: &Stream) {
+        self.note_keys(stream);
+        self.log.close();
+        self.oldest.close();
     }
 
     /// Answers the callers that wait for copies. What they have written counts once enough copies have it.
@@ -215,10 +271,10 @@ impl Writer {
             tracing::warn!(stream = %stream.name(), err, "cannot mark the end of a stream");
         }
         let write = || {
-            // Earlier rows may still be in memory.
-            stream.topics.write()?;
-            stream.freeze();
-            stream.topics.write()?;
+            match stream.topics.is_damaged() || stream.with_state(|state| state.is_blind()) {
+                true => stream.topics.clear(1)?,
+                false => stream.write_index()?,
+            }
             stream.note_removed()
         };
         if let Err(err) = write() {
@@ -250,6 +306,8 @@ impl Writer {
             last_key: None,
             keys: HashMap::new(),
             answers: Vec::with_capacity(appends.len()),
+            room: stream.node.space.room(),
+            holes: stream.holes(),
         };
         for Waiting {
             append,
@@ -319,6 +377,7 @@ impl Writer {
         for (key, appended) in &batch.keys {
             self.keys.add(key, *appended, now);
         }
+        self.note_keys(stream);
         // Limits apply before the answer, so that the caller never reads more than they allow.
         self.apply_limits(stream);
         Answers(batch.answers).send();
@@ -358,6 +417,7 @@ impl Writer {
         for (draft, _) in &append.messages {
             protections.check_message(draft).map_err(|rule| stream.refusal(rule))?;
         }
+        Self::check_holes(stream, batch, &append)?;
         self.check_last(stream, batch, &append)?;
         Self::check_newest(stream, batch, &append)?;
         for (draft, expect) in &append.messages {
@@ -385,13 +445,11 @@ impl Writer {
             messages: append.messages.len() as u64,
             bytes: bytes as u64,
         };
+        let mut drafts = append.messages.iter().map(|(draft, _)| draft);
+        let only_removes = drafts.all(|draft| !sets_value(draft.headers.view()));
         let mut has_space = batch.usage.check(more, settings).map_err(AppendError::Full);
         if has_space.is_err() {
             // A bucket that is full takes removals, and values that replace others.
-            let only_removes = append
-                .messages
-                .iter()
-                .all(|(draft, _)| !sets_value(draft.headers.view()));
             has_space = match only_removes {
                 true => Ok(()),
                 false => {
@@ -401,10 +459,7 @@ impl Writer {
                 }
             };
         }
-        let has_space = has_space.and(match stream.node.is_full() {
-            true => Err(AppendError::HomeFull { limit: HOME_BYTES }),
-            false => Ok(()),
-        });
+        let has_space = has_space.and_then(|()| batch.check_disk(stream, more.bytes, ages.is_bucket && only_removes));
         let first = batch.numbering.last() + 1;
         let messages = append.messages.iter().map(|(draft, expect)| (&draft.topic, *expect));
         let placed = match has_space {
@@ -428,6 +483,10 @@ impl Writer {
         };
         batch.usage.messages += more.messages;
         batch.usage.bytes += more.bytes;
+        batch.room = (
+            batch.room.0.saturating_sub(more.bytes),
+            batch.room.1.saturating_sub(more.bytes),
+        );
         let time = append.published_at.unwrap_or(batch.time);
         batch.last_key = Some(append.key.clone());
         for ((mut draft, _), placed) in append.messages.into_iter().zip(placed) {
@@ -533,6 +592,23 @@ impl Writer {
             }
         }
         Ok(false)
+    }
+
+    /// Refuses conditions on topics that may have damaged messages.
+    fn check_holes(stream: &Stream, batch: &WriteBatch, append: &Append) -> Result<(), StreamError> {
+        let Some(first) = batch.holes.iter().next() else {
+            return Ok(());
+        };
+        if append.expect_newest.is_some() && stream.with_state(|state| state.is_blind()) {
+            return Err(stream.damaged(first));
+        }
+        for (draft, _) in append.messages.iter().filter(|(_, expect)| *expect != Expect::Any) {
+            let hole = stream.moment().hole_on(&batch.holes, draft.topic.as_str());
+            if let Some(hole) = hole.map_err(|err| stream.storage_error(err))? {
+                return Err(stream.damaged(hole));
+            }
+        }
+        Ok(())
     }
 
     /// Checks what an append expects of the newest message on some topics.
@@ -652,8 +728,9 @@ impl Writer {
         for ((topic, placed), place) in batch.placed.iter().zip(places) {
             let row = place.row(placed.number, placed.version);
             if let Err(err) = stream.add(topic.as_str(), row) {
-                tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be read: the stream stops until the node is restarted");
+                tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be read: the stream stops until it is made again, or the node is restarted");
                 self.has_failed = true;
+                stream.node.wake_keeper();
                 return Err(StorageProblem::Failed);
             }
         }
@@ -685,6 +762,7 @@ impl Writer {
         self.has_failed |= problem == StorageProblem::Failed;
         let err = err as &dyn error::Error;
         tracing::error!(stream = %stream.name(), %problem, err, "messages cannot be stored; appending fails");
+        stream.node.wake_keeper();
         problem
     }
 

@@ -2,13 +2,15 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, StreamCopy, StreamLog, StreamScan};
+use bellwether_store::{Journal, Rewrites, StreamCopy, StreamLog, StreamRewriter, StreamScan};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{CopyUpdate, GroupStates, SENT_BYTES};
+use super::rewriting::Begun;
+use super::{CopyUpdate, GroupStates, Rewritten, SENT_BYTES};
 use crate::rules::{Definition, LogOutline, Removed, StreamId};
 use crate::tasks::bridge::Progress;
 use crate::tasks::context::{NodeContext, random};
@@ -79,7 +81,7 @@ pub(super) struct Held {
     node: Arc<NodeContext>,
     id: StreamId,
     log: StreamCopy,
-    pub(super) removed: Removed,
+    pub(super) removed: Arc<Removed>,
     purges: Journal,
     progress: Option<Progress>,
     bridge: Journal,
@@ -88,6 +90,9 @@ pub(super) struct Held {
     states: Journal,
     /// Continues where the last read has ended.
     scan: Option<StreamScan>,
+    is_rewritten: Arc<AtomicBool>,
+    /// Whether anything was appended since the last [rest](Self::rest).
+    is_used: bool,
 }
 
 impl Held {
@@ -109,13 +114,15 @@ impl Held {
             log: StreamCopy::open(node.disk.clone(), node.folder_of(id), id.writer(), random(id.0))?,
             node: node.clone(),
             id,
-            removed,
+            removed: Arc::new(removed),
             purges,
             progress,
             bridge,
             state,
             states,
             scan: None,
+            is_rewritten: Arc::default(),
+            is_used: false,
         })
     }
 
@@ -138,11 +145,45 @@ impl Held {
         self.state.as_ref().is_some_and(|state| state.is_whole)
     }
 
+    pub(super) fn rewritten(&self) -> Rewritten {
+        // First: once a pass has ended, its note is stored.
+        let was_running = self.is_rewritten.load(Ordering::Acquire);
+        let rewrites = self.log().rewrites();
+        Rewritten {
+            through: rewrites.through,
+            erased: rewrites.erased,
+            is_unfinished: rewrites.is_unfinished,
+            was_running,
+        }
+    }
+
+    /// Ends the present file, so that all can be replaced.
+    pub(super) fn seal(&mut self) -> io::Result<StreamRewriter> {
+        self.log.seal(random(self.id.0))
+    }
+
+    pub(super) fn begin_pass(&mut self) -> io::Result<Begun> {
+        // The pass takes the ids of captured messages.
+        self.bridge.sync()?;
+        let (rewriter, is_running) = (self.seal()?, self.is_rewritten.clone());
+        is_running.store(true, Ordering::Release);
+        Ok(Begun { rewriter, is_running })
+    }
+
+    /// Closes the file of the log, unless it was used since the last call. Returns whether it was.
+    pub(super) fn rest(&mut self) -> bool {
+        if !self.is_used {
+            self.log.close();
+        }
+        std::mem::take(&mut self.is_used)
+    }
+
     /// Everything beside the log.
     pub(super) fn state(&self) -> CopyUpdate {
         CopyUpdate {
             first: self.log().first_in_files().unwrap_or(u64::MAX),
             purges: self.removed.purges().collect(),
+            erasures: self.removed.erasures,
             progress: self.progress.clone(),
             groups: self.state.as_ref().map(|state| state.groups.clone()),
             ..CopyUpdate::default()
@@ -166,25 +207,43 @@ impl Held {
             if update.empties {
                 self.empty()?;
             }
-            self.removed = Removed::default();
-            self.purges.want_rewrite();
             self.bridge.want_rewrite();
+        }
+        self.follow_rewrites(&update)?;
+        let has_all_purges = update.cut.is_some() || update.erasures.forgotten > self.removed.erasures.forgotten;
+        if has_all_purges {
+            self.removed = Arc::default();
+            self.purges.want_rewrite();
         }
         if let Some(progress) = update.progress {
             progress.write(&mut self.bridge)?;
             self.progress = Some(progress);
         }
-        if !update.purges.is_empty() || update.cut.is_some() || update.home_in.is_some() {
+        if !update.purges.is_empty() || has_all_purges || update.home_in.is_some() || update.rewritten.is_some() {
             // The ids of captured messages go with their files. Without them, the position has to be on disk.
             self.bridge.sync()?;
-            update.purges.iter().for_each(|purge| self.removed.add(purge.clone()));
+            let removed = Arc::make_mut(&mut self.removed);
+            removed.extend(update.purges.iter().cloned());
+            removed.erasures.raise(update.erasures);
             // Without a snapshot, the next home counts the messages.
-            StoredPurge::write(&mut self.purges, Snapshot::default(), |is_all| match is_all {
-                true => self.removed.purges().collect(),
+            let then = (Snapshot::default(), removed.erasures);
+            let written = StoredPurge::write(&mut self.purges, then, |is_all| match is_all {
+                true => removed.purges().collect(),
                 false => update.purges,
-            })?;
+            });
+            written.inspect_err(|err| _ = self.node.space.make_room_after(err))?;
         }
         self.log.delete_before(update.first.min(self.removed.through() + 1))?;
+        if !batches.is_empty() {
+            if batches.len() as u64 > self.node.space.room().1 {
+                return Err(io::Error::new(
+                    ErrorKind::StorageFull,
+                    "the rest of the disk is kept for others",
+                ));
+            }
+            self.is_used = true;
+            self.node.wake_keeper();
+        }
         self.log.append(batches, max_bytes)?;
         if update.groups.is_none() && update.home_in.is_none() && update.is_whole == self.is_whole() {
             return Ok(());
@@ -196,6 +255,33 @@ impl Held {
                 state.groups = groups;
             }
         })
+    }
+
+    /// Notes what the batches of an update lack, and what they may have, before they are appended.
+    fn follow_rewrites(&mut self, update: &CopyUpdate) -> io::Result<()> {
+        let before = self.log().rewrites();
+        let mut next = before;
+        if update.cut.is_some() {
+            let erased = update.erased.unwrap_or_default();
+            next = match self.log().first_in_files() {
+                Some(_) => Rewrites {
+                    erased: erased.min(before.erased),
+                    ..before
+                },
+                None => Rewrites {
+                    erased,
+                    ..Rewrites::default()
+                },
+            };
+        }
+        next.through = next.through.max(update.rewritten.unwrap_or_default());
+        if next.erased < update.erasures.forgotten {
+            return Err(io::Error::other("the copy has messages whose purges are forgotten"));
+        }
+        match next == before {
+            true => Ok(()),
+            false => self.log.set_rewrites(next),
+        }
     }
 
     /// Makes the files a copy that ends at the number `last`, or earlier.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::on_disk;
@@ -13,16 +14,20 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::held::{CopyState, Held};
-use super::{Compare, CopyError, CopyUpdate, GroupStates, Surveyed};
-use crate::rules::{Definition, Removed, StreamId, StreamSettings};
+use super::{Compare, CopyError, CopyUpdate, GroupStates, Mending, Surveyed};
+use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
 use crate::tasks::context::{NodeContext, new_id, random};
 use crate::tasks::opening::TOPICS;
+use crate::tasks::stub::is_stub;
 use crate::tasks::{Directory, Homed, StreamError};
+
+/// Pause between two attempts to mend damaged copies.
+const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The streams of which a node has files that it has not opened as their home.
 #[derive(Debug)]
 pub struct Holdings {
-    node: Arc<NodeContext>,
+    pub(super) node: Arc<NodeContext>,
     directory: Arc<Directory>,
     homed: Weak<Homed>,
     /// An entry stays until its stream is deleted, so that there is one lock for its files.
@@ -30,6 +35,17 @@ pub struct Holdings {
     with_files: Mutex<BTreeSet<StreamId>>,
     /// Notified when there are files of one more stream.
     pub(crate) added: Notify,
+    /// When damaged copies may be mended again. `None` while that is done.
+    mend_at: Mutex<Option<Duration>>,
+}
+
+/// What the keeper has found of the copies that are open.
+#[derive(Debug, Default)]
+pub(crate) struct Tidied {
+    /// Size of their files in bytes.
+    pub(crate) bytes: u64,
+    pub(crate) has_open_files: bool,
+    pub(crate) damaged: Vec<StreamId>,
 }
 
 /// Locked by a thread that may wait for the disk.
@@ -55,6 +71,7 @@ impl Holdings {
             slots: Mutex::default(),
             with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
             added: Notify::new(),
+            mend_at: Mutex::new(Some(Duration::ZERO)),
         }
     }
 
@@ -87,8 +104,75 @@ impl Holdings {
         self.slots.lock().entry(id).or_default().clone()
     }
 
+    /// The log of a copy that is open. May block.
+    pub(crate) fn open_log(&self, id: StreamId) -> Option<(StreamLog, LogOutline)> {
+        let slot = self.slots.lock().get(&id)?.clone();
+        slot.lock().held.as_ref().map(|held| (held.log(), held.outline()))
+    }
+
+    /// Closes the files of idle copies. May block.
+    pub(crate) fn tidy(&self) -> Tidied {
+        let (slots, mut tidied) = (self.slots.lock().clone(), Tidied::default());
+        for (id, slot) in slots {
+            if let Some(held) = &mut slot.lock().held {
+                let log = held.log();
+                tidied.bytes += log.bytes();
+                tidied.has_open_files |= held.rest();
+                let is_damaged = !held.removed.others_among(log.damaged()).is_empty();
+                tidied.damaged.extend(is_damaged.then_some(id));
+            }
+        }
+        tidied
+    }
+
+    /// Begins to mend copies that are damaged. Returns when to look again, at the latest.
+    pub(crate) fn mend_if_due(self: &Arc<Self>, damaged: Vec<StreamId>) -> Option<Duration> {
+        let mut mend_at = self.mend_at.lock();
+        if damaged.is_empty() || mend_at.take_if(|at| *at <= self.node.uptime()).is_none() {
+            return mend_at.filter(|_| !damaged.is_empty());
+        }
+        let this = self.clone();
+        self.node.supervisor.spawn("damage in copies", async move {
+            for id in damaged {
+                this.mend(id).await;
+            }
+            *this.mend_at.lock() = Some(this.node.uptime() + MENDED_AGAIN_AFTER);
+            this.node.wake_keeper();
+        });
+        None
+    }
+
+    async fn mend(self: &Arc<Self>, id: StreamId) -> Option<bool> {
+        let (slot, stream) = (self.slot(id), self.directory.by_id(id)?);
+        let mut sources = [vec![stream.home], stream.holders].concat();
+        sources.retain(|node| node != self.node.own());
+        let open = slot.clone();
+        let found = on_disk(&*self.node.disk, move || {
+            let slot = open.lock();
+            let held = slot.held.as_ref()?;
+            let mending = Mending {
+                id,
+                name: stream.name,
+                log: held.log(),
+                outline: held.outline(),
+                removed: held.removed.clone(),
+            };
+            Some((mending, slot.session.as_ref()?.0))
+        });
+        let (mending, session) = found.await?;
+        let seal = move || {
+            let slot = &mut *slot.lock();
+            // A later session may have cut the copy.
+            let is_same = slot.session.as_ref().is_some_and(|(present, _)| *present == session);
+            let held = slot.held.as_mut().filter(|_| is_same);
+            held.ok_or(io::ErrorKind::Interrupted)?.seal()
+        };
+        Some(mending.fetch_from(&self.directory, &sources, seal).await)
+    }
+
     /// Answers the home of a stream that begins a session.
     pub(crate) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+        self.homed.upgrade().inspect(Homed::start_keeper);
         self.accept_definition(&stream).await?;
         self.begin_session(stream).await
     }
@@ -134,12 +218,16 @@ impl Holdings {
             this.add(stream.id);
             let held = match slot.held.take() {
                 Some(held) => held,
-                None => Held::open(&this.node, stream.id)?,
+                None => {
+                    this.node.space.make_room();
+                    Held::open(&this.node, stream.id)?
+                }
             };
             let surveyed = Surveyed {
                 session: random(stream.id.0),
                 log: held.outline(),
                 is_whole: held.is_whole(),
+                rewritten: held.rewritten(),
             };
             (slot.held, slot.session) = (Some(held), Some((surveyed.session, stream)));
             Ok(surveyed)
@@ -148,7 +236,7 @@ impl Holdings {
     }
 
     /// Uses the copy of a stream on a thread that may wait for the disk, unless the session is over. An error ends it.
-    async fn in_session<T: Send + 'static>(
+    pub(super) async fn in_session<T: Send + 'static>(
         self: &Arc<Self>,
         (id, session): (StreamId, u64),
         work: impl FnOnce(&mut Held, &mut bool, &Definition) -> io::Result<T> + Send + 'static,
@@ -284,7 +372,7 @@ impl Holdings {
     fn save_branch(
         self: Arc<Self>,
         stream: Definition,
-        (log, removed): (StreamLog, Removed),
+        (log, removed): (StreamLog, Arc<Removed>),
         last: u64,
     ) -> Pin<Box<dyn Future<Output = Result<(), StreamError>> + Send>> {
         Box::pin(async move {
@@ -301,7 +389,7 @@ impl Holdings {
                     break;
                 };
                 let mut messages: Vec<_> = part.messages.into_iter().map(|(message, _)| message).collect();
-                messages.retain(|message| !removed.has(message.topic(), message.seq()));
+                messages.retain(|message| !is_stub(message) && !removed.has(message.topic(), message.seq()));
                 if messages.is_empty() {
                     continue;
                 }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::held::CopyState;
-use super::{CopyError, CopyUpdate, Fetch, State, Survey, Surveyed};
+use super::{CopyError, CopyUpdate, Fetch, Rewritten, State, Survey, Surveyed};
 use crate::rules::{Cut, Definition, Offer, Removed, Restoration, StreamId};
 use crate::tasks::StreamError;
 use crate::tasks::homed::Homed;
@@ -26,6 +26,7 @@ struct Source {
     offer: Offer,
     session: u64,
     is_whole: bool,
+    rewritten: Rewritten,
     /// Without the purges, which are in the offer.
     state: CopyUpdate,
 }
@@ -63,6 +64,10 @@ impl Homed {
             return Err(StreamError::Lost { name, home });
         }
         let mut offers = self.offers(&stream).await;
+        // A copy from an old backup would bring back what forgotten purges have removed.
+        let forgotten = offers.iter().map(|holder| holder.offer.removed.erasures.forgotten);
+        let forgotten = forgotten.fold(removed.erasures.forgotten, u64::max);
+        offers.retain(|holder| holder.rewritten.erased >= forgotten);
         if is_planted(Planted::NumbersFromOneAgain) {
             offers
                 .iter_mut()
@@ -115,7 +120,7 @@ impl Homed {
             true => self.holdings.begin_session(stream.clone()).await?,
             false => {
                 self.directory
-                    .ask_about_copy(&node, Survey(stream.clone()), &[])
+                    .ask_about_copy(&node, Survey(Box::new(stream.clone())), &[])
                     .await?
                     .0
             }
@@ -130,13 +135,20 @@ impl Homed {
             }
         };
         let mut removed = Removed::default();
-        state.purges.drain(..).for_each(|purge| removed.add(purge));
-        let Surveyed { session, log, is_whole } = surveyed;
+        removed.extend(state.purges.drain(..));
+        removed.erasures = state.erasures;
+        let Surveyed {
+            session,
+            log,
+            is_whole,
+            rewritten,
+        } = surveyed;
         let offer = Offer { node, log, removed };
         Ok(Source {
             offer,
             session,
             is_whole,
+            rewritten,
             state,
         })
     }
@@ -163,9 +175,12 @@ impl Homed {
         let cut = Cut::of_home(&own.log, &source.offer.log, plan.removed.through());
         let beginning = CopyUpdate {
             cut: Some(cut.last),
-            empties: cut.empties,
+            empties: cut.empties || !own.fits(cut, plan.last, plan.removed.erasures),
             first: source.state.first,
             purges: plan.removed.purges().collect(),
+            erasures: plan.removed.erasures,
+            rewritten: Some(source.rewritten.through),
+            erased: Some(source.rewritten.erased),
             progress,
             groups: source.state.groups,
             ..CopyUpdate::default()

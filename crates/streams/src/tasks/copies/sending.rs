@@ -3,24 +3,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{Member, MemberState, Mesh, on_disk};
+use bellwether_mesh::{Feature, Member, MemberState, Mesh, on_disk};
 use bellwether_message::{Epoch, NodeId};
 use bellwether_store::StreamScan;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{CopyError, CopyUpdate, SENT_BYTES, Survey, Update};
+use super::rewriting::Orders;
+use super::{CopyError, CopyUpdate, Rewrite, SENT_BYTES, Survey, Update};
 use crate::rules::replication::{Event, Sender};
 use crate::rules::{Cut, LogOutline, StreamId, Written};
 use crate::tasks::bridge::Progress;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::RETRY_AFTER;
+use crate::tasks::rewriting::Issued;
 use crate::tasks::stream::Stream;
 
 /// The progress of the bridge and of work groups is sent this long after it has changed. What they do meanwhile is done
 /// again after the loss of the home.
 const PROGRESS_AFTER: Duration = Duration::from_secs(1);
+/// A sender closes its file when it has had nothing to send for this long.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Longest pause before a holder that has failed is tried again. Any change of the members ends it.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
@@ -71,18 +75,31 @@ impl Homed {
         let mut written = copying.written.subscribe();
         let mut progressed = copying.progressed.subscribe();
         let mut session = Session::begin(self, stream, to).await?;
-        let mut progress_at = Some(Instant::now());
+        let (mut progress_at, mut issued) = (Some(Instant::now()), stream.rewriting.order.subscribe());
         loop {
             let with_progress = progress_at.take_if(|at| *at <= Instant::now()).is_some();
             let has = session.send_next(with_progress, None).await?;
             copying.on(Event::Acked(sender.clone(), has));
-            while has.is_some_and(|has| has.covers(*written.borrow_and_update())) {
+            let mut idle_at = Some(Instant::now() + IDLE_AFTER);
+            while let Some(has) = has {
+                let order = issued.borrow_and_update().clone();
+                let order = order.filter(|issued| issued.order.horizon.last <= has.last);
+                let ask_at = session.pass_on(order).await?;
+                if !has.covers(*written.borrow_and_update()) {
+                    break;
+                }
                 tokio::select! {
                     _ = written.changed() => {}
+                    _ = issued.changed() => {}
                     _ = progressed.changed(), if progress_at.is_none() => {
                         progress_at = Some(Instant::now() + PROGRESS_AFTER);
                     }
-                    () = sleep_until(progress_at.unwrap_or_else(Instant::now)), if progress_at.is_some() => break,
+                    () = at(progress_at) => break,
+                    () = at(ask_at) => {}
+                    () = at(idle_at) => {
+                        session.scan.iter_mut().for_each(StreamScan::close);
+                        idle_at = None;
+                    }
                 }
             }
             if progress_at.is_none() && progressed.has_changed().unwrap_or_default() {
@@ -115,6 +132,10 @@ pub(super) struct Session<'a> {
     change: u64,
     purges: Option<u64>,
     progress: Option<Progress>,
+    /// The same for the round of forgotten purges.
+    forgotten: u64,
+    /// `None` for a holder of a released version, which rewrites nothing.
+    orders: Option<Orders>,
 }
 
 impl<'a> Session<'a> {
@@ -125,12 +146,21 @@ impl<'a> Session<'a> {
     ) -> Result<Self, CopyError> {
         let definition = stream.copying.definition.borrow().clone();
         let (change, is_listed) = (definition.change, definition.holders.contains(to));
-        let (surveyed, _) = homed.directory.ask_about_copy(to, Survey(definition), &[]).await?;
+        let (surveyed, _) = homed
+            .directory
+            .ask_about_copy(to, Survey(Box::new(definition)), &[])
+            .await?;
         // Otherwise the copy would know of removals that the home does not, after a crash. If it fails, that costs a restore.
         let noting = stream.clone();
         let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
-        let removed = stream.with_state(|state| state.removed.through());
-        let Some(cut) = Cut::of_copy(
+        let (removed, erasures) = stream.with_state(|state| (state.removed.through(), state.removed.erasures));
+        let rewrites = !homed.node.lacks(to, Feature::StreamRewrites);
+        if !rewrites && erasures.forgotten > 0 {
+            return Err(CopyError::failed(
+                "it runs an earlier release, which would keep purged messages: update it",
+            ));
+        }
+        let Some(mut cut) = Cut::of_copy(
             &surveyed.log,
             is_listed && surveyed.is_whole,
             &stream.outline(),
@@ -139,6 +169,15 @@ impl<'a> Session<'a> {
             homed.reopen(stream);
             return Err(CopyError::failed("it has more than the home"));
         };
+        cut.empties |= !surveyed.fits(cut, stream.outline().last, erasures);
+        stream.rewriting.erased.lock().remove(to);
+        let (own, has) = (stream.log.rewrites(), surveyed.rewritten);
+        let is_behind = has.is_unfinished || has.erased < own.erased || has.through < own.through;
+        if rewrites && is_behind && !surveyed.log.epochs.is_empty() && stream.rewriting.order.borrow().is_none() {
+            // It has missed the orders before the stream was opened.
+            stream.rewriting.schedule.lock().want();
+            homed.node.wake_keeper();
+        }
         Ok(Self {
             homed,
             stream,
@@ -152,7 +191,37 @@ impl<'a> Session<'a> {
             change,
             purges: None,
             progress: None,
+            forgotten: 0,
+            orders: rewrites.then(Orders::default),
         })
+    }
+
+    /// Passes the last order on, or asks whether the holder has completed one. Returns when to do that again.
+    async fn pass_on(&mut self, latest: Option<Arc<Issued>>) -> Result<Option<Instant>, CopyError> {
+        let behind = self.orders.as_mut().zip(latest);
+        let Some((orders, latest)) = behind.filter(|(orders, latest)| orders.is_behind(latest)) else {
+            return Ok(None);
+        };
+        if orders.next_at.is_some_and(|at| Instant::now() < at) {
+            return Ok(orders.next_at);
+        }
+        let (directory, id, order) = (&self.homed.directory, self.stream.id, orders.to_send(&latest));
+        if order.is_some() {
+            // The order counts on it.
+            let update = CopyUpdate {
+                progress: Some(self.progress.insert(self.stream.bridge.progress()).clone()),
+                ..CopyUpdate::default()
+            };
+            directory
+                .ask_about_copy(self.to, Update(id, self.number, Box::new(update)), &[])
+                .await?;
+        }
+        let (has, _) = directory
+            .ask_about_copy(self.to, Rewrite(id, self.number, order), &[])
+            .await?;
+        orders.on_answer(&latest, has);
+        self.stream.rewriting.erased.lock().insert(self.to.clone(), has.erased);
+        Ok(orders.next_at)
     }
 
     /// Sends the next update. Returns what the holder has then; `None` if more follows. Once it has everything, it is the
@@ -168,6 +237,11 @@ impl<'a> Session<'a> {
             .scan
             .take()
             .ok_or_else(|| CopyError::failed("the session is over"))?;
+        // Before the files are read: they are erased at least so far.
+        let (from, erased) = (scan.next_number(), stream.log.rewrites().erased);
+        if self.orders.is_none() {
+            scan.split_through(stream.with_state(|state| state.rewritten));
+        }
         let mut batches = Vec::new();
         let mut is_whole = Ok(true);
         if scan.next_number() <= last {
@@ -178,10 +252,24 @@ impl<'a> Session<'a> {
             .await;
         }
         let is_whole = is_whole?;
-        let (purges, count) = stream.with_state(|state| state.purges_since(self.purges));
+        let holes = stream.holes();
+        let mut holes = holes.within(from, scan.next_number() - 1);
+        if let Some(hole) = holes.find(|hole| !stream.damage.is_lost(*hole)) {
+            // The copy would lack them, too.
+            stream.node.hurry_keeper();
+            return Err(CopyError::failed(bellwether_text::with_causes(stream.damaged(hole))));
+        }
+        let ((purges, count), erasures, rewritten) = stream.with_state(|state| {
+            let known = self
+                .purges
+                .filter(|_| state.removed.erasures.forgotten == self.forgotten);
+            (state.purges_since(known), state.removed.erasures, state.rewritten)
+        });
+        let rewritten = (from <= rewritten).then_some(rewritten);
         let progress = stream.bridge.progress();
         // Purged messages no longer show how far the topics were read.
-        let is_needed = |sent: &Progress| !purges.is_empty() && !sent.has_position_of(&progress);
+        let is_needed =
+            |sent: &Progress| (!purges.is_empty() || rewritten.is_some()) && !sent.has_position_of(&progress);
         let is_due = self
             .progress
             .as_ref()
@@ -194,9 +282,12 @@ impl<'a> Session<'a> {
         let update = CopyUpdate {
             definition,
             cut: self.cut.map(|cut| cut.last),
+            erased: self.cut.map(|_| erased),
             empties: self.cut.take().is_some_and(|cut| cut.empties),
             first: stream.log.first_in_files().unwrap_or(u64::MAX),
             purges,
+            erasures,
+            rewritten,
             progress: is_due.then(|| self.progress.insert(progress).clone()),
             groups: with_progress
                 .then(|| self.homed.group_states(stream.id, term))
@@ -204,9 +295,9 @@ impl<'a> Session<'a> {
             is_whole,
             home_in: home_in.filter(|_| is_whole),
         };
-        let question = Update(stream.id, self.number, update);
+        let question = Update(stream.id, self.number, Box::new(update));
         self.homed.directory.ask_about_copy(self.to, question, &batches).await?;
-        (self.scan, self.purges) = (Some(scan), Some(count));
+        (self.scan, self.purges, self.forgotten) = (Some(scan), Some(count), erasures.forgotten);
         Ok(is_whole.then_some(Written {
             last,
             purges: count,
@@ -216,11 +307,19 @@ impl<'a> Session<'a> {
 }
 
 impl Stream {
-    fn outline(&self) -> LogOutline {
+    pub(crate) fn outline(&self) -> LogOutline {
         LogOutline {
             last: self.copying.written.borrow().last,
             epochs: self.log.epochs(),
         }
+    }
+}
+
+/// Waits until a time; forever without one.
+async fn at(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
     }
 }
 

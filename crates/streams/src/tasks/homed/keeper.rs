@@ -1,65 +1,78 @@
-//! The task that deletes the files of what streams no longer keep. It sleeps while nothing is appended, removed or read.
+//! The task that looks after the files of streams and copies: it has them deleted, rewritten and mended, and closes those
+//! that are idle. It sleeps while nothing is appended, removed or read.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bellwether_mesh::on_disk;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Homed;
 use crate::rules::StreamId;
 use crate::tasks::context::NodeContext;
-use crate::tasks::homed::HOME_BYTES;
 use crate::tasks::stream::{State, Stream};
 
 /// Pause between two rounds while messages are appended.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Goes through the open streams whenever something has changed.
+/// Goes through the open streams and copies whenever something has changed.
 pub(super) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
     let mut seen = BTreeMap::new();
     loop {
-        let Some(streams) = homed.upgrade().map(|homed| homed.all_open()) else {
-            return;
-        };
-        let is_busy = has_changed(&streams, &mut seen);
-        let context = node.clone();
-        let has_open_files = on_disk(&*node.disk, move || tidy(&context, &streams)).await;
-        sleep(PAUSE).await;
+        let Some(homed) = homed.upgrade() else { return };
+        let streams = homed.all_open();
+        let idle = idle_among(&streams, &mut seen);
+        let is_busy = idle.len() < streams.len();
+        let (this, open) = (homed.clone(), streams.clone());
+        let (has_open_files, damaged) = on_disk(&*node.disk, move || tidy(&this, &open, &idle)).await;
+        let mut next = homed.holdings.mend_if_due(damaged);
+        for stream in streams.into_iter().filter(|stream| !stream.is_ending()) {
+            let times = [next, homed.mend_if_due(&stream), stream.rewrite_if_due()];
+            next = times.into_iter().flatten().min();
+        }
+        drop(homed);
+        let _ = timeout(PAUSE, node.is_needed_at_once()).await;
         if !is_busy && !has_open_files {
-            node.has_work().await;
+            let due = next.map(|next| next.saturating_sub(node.uptime()));
+            tokio::select! {
+                () = node.has_work() => {}
+                () = sleep(due.unwrap_or_default()), if due.is_some() => {}
+            }
         }
     }
 }
 
-/// Whether a stream has got messages since the last round. Frees the memory of the others.
-fn has_changed(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> bool {
-    let mut has_changed = false;
-    for stream in streams {
-        let last = stream.with_state(|state| state.last);
-        if seen.insert(stream.id, last) == Some(last) {
-            stream.with_state(State::drop_tail);
-        } else {
-            has_changed = true;
-        }
-    }
-    seen.retain(|id, _| streams.iter().any(|stream| stream.id == *id));
-    has_changed
+/// The streams that have got no message since the last round.
+fn idle_among(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> Vec<Arc<Stream>> {
+    let last = |stream: &Arc<Stream>| (stream.id, stream.with_state(|state| state.last));
+    let before = std::mem::replace(seen, streams.iter().map(last).collect());
+    let is_idle = |stream: &&Arc<Stream>| before.get(&stream.id) == seen.get(&stream.id);
+    streams.iter().filter(is_idle).cloned().collect()
 }
 
-/// Returns whether readers have left files open.
-fn tidy(node: &NodeContext, streams: &[Arc<Stream>]) -> bool {
-    let mut has_open_files = false;
+/// Returns whether files are left open, and the copies that are damaged.
+fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, Vec<StreamId>) {
+    let (node, copies) = (&homed.node, homed.holdings.tidy());
+    let bytes = || streams.iter().map(|stream| stream.log.bytes()).sum::<u64>();
+    let has_any = !streams.is_empty() || copies.bytes > 0;
+    if has_any && let Err(err) = node.space.keep_spare(bytes() + copies.bytes) {
+        tracing::debug!(%err, "cannot keep spare space for streams");
+    }
+    for stream in idle {
+        stream.with_state(State::drop_tail);
+        // One that is in use does all of that itself.
+        if let Some(mut writer) = stream.writer.try_lock() {
+            writer.rest(stream);
+        }
+    }
+    let mut has_open_files = copies.has_open_files;
     for stream in streams {
         if let Err(err) = stream.delete_old_files() {
             tracing::warn!(stream = %stream.name(), %err, "the oldest files of a stream cannot be deleted");
         }
-        has_open_files |= stream.log.close_unused();
+        has_open_files |= stream.log.close_unused() | stream.topics.close_unused();
     }
-    let bytes: u64 = streams.iter().map(|stream| stream.log.bytes()).sum();
-    node.file_bytes.store(bytes, Ordering::Relaxed);
-    node.set_full(bytes >= HOME_BYTES);
-    has_open_files
+    node.set_stream_bytes(bytes());
+    (has_open_files, copies.damaged)
 }

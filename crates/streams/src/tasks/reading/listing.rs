@@ -57,7 +57,7 @@ impl Moment<'_> {
             let rows = listing.rows.iter().skip(rest).take(read.max.saturating_add(1));
             let rows = rows.take_while(|row| row.number <= end).copied().collect();
             let mut found = Found::of(rows, read.max, listing.through.min(end), end);
-            let mut page = self.read_found(&mut found, read.max)?;
+            let mut page = self.read_found(&read, &mut found)?;
             if listing.last != self.last || !Arc::ptr_eq(&listing.removed, &self.removed) {
                 for message in std::mem::take(&mut page.messages) {
                     if self.newest(message.envelope.topic())?.number == message.number {

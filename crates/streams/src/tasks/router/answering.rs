@@ -9,11 +9,13 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use crate::rules::{Keeps, StreamId, StreamName};
-use crate::tasks::copies::{COPY, Compare, CopyError, CopyQuestion, Fetch, IsWhole, State, Survey, Update};
+use crate::tasks::copies::{
+    COPY, Compare, CopyError, CopyQuestion, Fetch, IsWhole, Part, Rewrite, State, Survey, Update,
+};
 use crate::tasks::questions::{
     AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find, HandOver, Known,
-    News, OrRefused, Outcomes, PageHead, Purge, Question, Read, Reserve, STREAM, Set, SetAnswer, TakeOver, Topics,
-    WasHome, frame, split_head, unframe,
+    News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Reserve, STREAM, Set, SetAnswer,
+    TakeOver, Topics, WasHome, frame, split_head, unframe,
 };
 use crate::tasks::queue::Waiting;
 use crate::tasks::refused::Refused;
@@ -79,6 +81,10 @@ impl Router {
                 async { self.homed.purge(&self.homed.open_own(id).await?, purge).await }.await,
                 &[],
             ),
+            Question::PurgeDamaged(PurgeDamaged(id)) => outcome::<PurgeDamaged, _>(
+                async { self.homed.open_own(id).await?.purge_damaged().await }.await,
+                &[],
+            ),
             Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
             Question::Read(Read(id, read)) => {
                 let (page, mut messages) = (
@@ -129,10 +135,10 @@ impl Router {
                 let batches = question.slice_ref(batches);
                 Some(match head {
                     CopyQuestion::Survey(Survey(stream)) => {
-                        reply::<Survey>(this.homed.holdings.on_survey(stream).await)
+                        reply::<Survey>(this.homed.holdings.on_survey(*stream).await)
                     }
                     CopyQuestion::Update(Update(id, session, update)) => {
-                        reply::<Update>(this.homed.holdings.update_copy(id, session, update, batches).await)
+                        reply::<Update>(this.homed.holdings.update_copy(id, session, *update, batches).await)
                     }
                     CopyQuestion::State(State(id, session)) => {
                         reply::<State>(this.homed.holdings.state_of_copy(id, session).await)
@@ -143,6 +149,13 @@ impl Router {
                             Err(err) => reply::<Fetch>(Err(err)),
                         }
                     }
+                    CopyQuestion::Rewrite(Rewrite(id, session, order)) => {
+                        reply::<Rewrite>(this.homed.holdings.rewrite_copy(id, session, order).await)
+                    }
+                    CopyQuestion::Part(Part(id, wanted)) => match this.homed.part_for(id, wanted).await {
+                        Ok(batches) => Raw([reply::<Part>(Ok(())).0, batches].concat()),
+                        Err(err) => reply::<Part>(Err(err)),
+                    },
                     CopyQuestion::IsWhole(IsWhole(id)) => {
                         reply::<IsWhole>(this.homed.holdings.has_whole_copy(id).await)
                     }
