@@ -42,7 +42,7 @@ const STREAMS_PAUSE: Duration = Duration::from_secs(3);
 /// Most keys that are processed before the next redraw.
 const MAX_KEYS_PER_REDRAW: usize = 64;
 
-/// Show the mesh live: members, instances, subscribers, groups, streams
+/// Watch members, instances, subscribers, groups and streams live
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// View to open first

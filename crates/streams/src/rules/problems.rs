@@ -159,7 +159,11 @@ impl Examined<'_> {
                 let moving = command("streams move", "--lost", &format!("{} {holder}", self.name));
                 format!("make sure that it is off, and continue from the copies with {moving}")
             }
-            None => format!("there is no copy: {}", self.begin_again()),
+            // Until then, a deletion waits for the home.
+            None => format!(
+                "there is no copy: once `bellwether members` no longer lists {home}, {}",
+                self.begin_again()
+            ),
         };
         let words = format!("{noun} cannot be used: its home {home} is away");
         critical(

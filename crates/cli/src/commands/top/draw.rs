@@ -105,19 +105,16 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
 }
 
 fn views(state: &State, hidden: usize) -> Line<'static> {
-    let views = View::ALL.into_iter().enumerate().flat_map(|(place, view)| {
+    let views = View::ALL.into_iter().enumerate().map(|(place, view)| {
         let style = match view == state.view {
             true => Style::new().add_modifier(Modifier::REVERSED),
             false => Style::new(),
         };
-        [
-            Span::styled(format!(" {} {} ", place + 1, view.name()), style),
-            Span::raw(" "),
-        ]
+        Span::styled(format!(" {} {} ", place + 1, view.name()), style)
     });
     let more = match hidden {
         0 => String::new(),
-        _ => format!(" {hidden} more: widen, or `>`"),
+        _ => format!(" {hidden} more: press `>`"),
     };
     views.chain([Span::raw(more)]).collect()
 }
@@ -273,7 +270,7 @@ mod tests {
             screen("", (160, 7), None),
             [
                 "bellwether top  http://127.0.0.1:7480  2 nodes, 100 published/s",
-                " 1 members   2 instances   3 subscribers   4 groups   5 streams",
+                " 1 members  2 instances  3 subscribers  4 groups  5 streams",
                 "NODE▲  STATE  PROBLEMS  UPTIME  PUBLISHED/s  RECEIVED/s  DELIVERED/s  DROPPED/s  LINKS     RTT  LOST/s   CPU    MEMORY  FILES  ALERTS  VERSION",
                 "a      alive  -             2s           50           0          100        5.0  1/1    210 µs       0  25 %  32.0 MiB     31       1  0.1.0",
                 "b      alive  -             2s           50           0          100        5.0  1/1    210 µs       0  25 %  32.0 MiB     31       1  0.1.0",
@@ -324,7 +321,7 @@ mod tests {
             );
         }
         let narrow = screen("", (80, 6), None);
-        assert!(narrow[1].ends_with("8 more: widen, or `>`"), "{narrow:#?}");
+        assert!(narrow[1].ends_with("8 more: press `>`"), "{narrow:#?}");
         assert!(narrow[2].ends_with("DELIVERED/s  DROPPED/s"), "{narrow:#?}");
         let sorted = screen("<", (80, 6), None);
         assert!(sorted[2].ends_with("DELIVERED/s  VERSION▲"), "{sorted:#?}");
