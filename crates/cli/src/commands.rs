@@ -1,6 +1,7 @@
 //! The commands of the program, one module each, with its arguments and its work.
 
 mod alerts;
+mod backup;
 mod breaker;
 mod broadcast;
 mod catalogue;
@@ -88,6 +89,8 @@ commands! {
     "Keep events" {
         Streams(streams::Streams),
         Kv(kv::Kv),
+        Backup(backup::Backup),
+        Restore(backup::Restore),
     }
     "Use typed messages" {
         Catalogue(catalogue::Catalogue),

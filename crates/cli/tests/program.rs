@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod program {
     mod alerts;
+    mod backup;
     mod catalogue;
     mod config;
     mod contexts;

@@ -160,6 +160,20 @@ impl Client {
         self.json(Request::delete(path), Bytes::new(), Retry::Never).await
     }
 
+    /// Sends a GET request like [`get`](Self::get), and returns the answer as it is.
+    #[doc(hidden)]
+    pub async fn get_bytes(&self, path_and_query: &str) -> Result<Bytes, CallError> {
+        let answer = self.call(Request::get(path_and_query), Bytes::new(), Duration::ZERO, Retry::Safe);
+        Ok(answer.await?.body)
+    }
+
+    /// Sends a POST request like [`post`](Self::post), with a body that is not JSON.
+    #[doc(hidden)]
+    pub async fn post_bytes<T: DeserializeOwned>(&self, path_and_query: &str, body: Bytes) -> Result<T, CallError> {
+        let request = Request::post(path_and_query).header(CONTENT_TYPE, "application/octet-stream");
+        self.json(request, body, Retry::Never).await
+    }
+
     /// Waits until the node cannot be reached any more, for a program that is idle and must notice. Meanwhile it uses
     /// one of the connections for requests ([`Options::connections`]), which is free again when the future is dropped.
     /// Cancel safe.

@@ -23,7 +23,7 @@ use crate::routes::list_routes;
 /// Maximum size of a definition, in which the largest schema may be indented.
 const DEFINITION_BYTES: usize = 1024 * 1024;
 /// Type of the resource on `audit`.
-const EVENT_TYPE: &str = "event_type";
+pub(crate) const EVENT_TYPE: &str = "event_type";
 const CHECKS_NOTHING: &str = "the schema accepts every message: it needs keywords such as `type`, `required` or \
                               `properties` at its top, or a `$ref` to one of its `$defs`";
 

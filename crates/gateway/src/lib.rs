@@ -43,6 +43,7 @@ mod work;
 mod streams;
 
 mod alerts;
+mod backup;
 mod broadcast;
 mod buckets;
 mod control;

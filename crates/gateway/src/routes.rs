@@ -24,8 +24,8 @@ pub(crate) use self::route::{Route, erased, list_routes};
 use crate::api::Api;
 use crate::request::accepts;
 use crate::{
-    alerts, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types, groups,
-    integration, job_answer, later, mesh_view, metrics, probes, processes, publish, socket, streams, subscribe,
+    alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
+    groups, integration, job_answer, later, mesh_view, metrics, probes, processes, publish, socket, streams, subscribe,
     subscription_health, subsystems, thresholds, topics, typed_publish, views, work,
 };
 
@@ -78,6 +78,7 @@ fn all() -> Vec<Route> {
         streams::messages::routes(),
         buckets::routes(),
         processes::routes(),
+        backup::routes(),
         control::routes(),
         endpoints::routes(),
         routes(),

@@ -30,7 +30,7 @@ use crate::routes::list_routes;
 /// Maximum size of a stream's settings: 256 patterns of 240 bytes, escaped.
 const SETTINGS_BYTES: usize = 512 * 1024;
 /// Type of the resource on `audit`.
-const STREAM: &str = "stream";
+pub(crate) const STREAM: &str = "stream";
 
 /// The settings, as they are written.
 const SETTINGS: [&str; 9] = [

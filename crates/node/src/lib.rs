@@ -56,6 +56,8 @@
 //! have the state of the mesh, [`emitters`] deliver the events of event stores, and a [`log_bridge`] publishes a
 //! program's log records.
 
+#[doc(hidden)]
+pub mod backup;
 mod builder;
 mod directory_lock;
 mod epoch_file;

@@ -26,6 +26,8 @@
 //! A process keeps its runs in a [stream](crate::streams) of its name, its log, and runs at the home of that. Each step
 //! has a [work group](crate::work).
 
+#[doc(hidden)]
+pub use bellwether_processes::source_of;
 #[doc(inline)]
 pub use bellwether_processes::{
     Attempt, Continuation, MAX_LISTED_RUNS, MAX_OPEN_RUNS, MAX_PROCESS_NAME_BYTES, MAX_START_BYTES,

@@ -121,6 +121,13 @@ fn definition_in(name: &StreamName, log: &StreamSettings) -> Option<Definition> 
     Some(definition)
 }
 
+/// The stream with the events of the process whose log has these settings.
+#[doc(hidden)]
+pub fn source_of(log: &StreamSettings) -> Option<StreamName> {
+    let definition: Definition = serde_json::from_str(log.process.as_deref()?).ok()?;
+    Some(definition.settings.stream)
+}
+
 impl Processes {
     /// Creates a process at the home of its stream, or changes it. Runs that have begun keep their steps. Returns whether
     /// it is new.

@@ -29,6 +29,8 @@ named! {
         KeyAges = "key-ages",
         /// Rewrites the files of a copy of a stream, and sends parts of them to mend damage.
         StreamRewrites = "stream-rewrites",
+        /// As a home, sends the parts of a backup.
+        StreamBackups = "stream-backups",
     }
 }
 

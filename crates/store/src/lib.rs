@@ -16,6 +16,7 @@
 // Damaged files must never make a node panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+mod archive;
 mod committer;
 mod comparison;
 mod copy;
@@ -52,6 +53,7 @@ pub mod recorded_disk;
 #[cfg(test)]
 mod tests;
 
+pub use self::archive::{ArchiveItem, ArchiveReader, ArchiveWriter};
 pub use self::committer::{CommitThread, Committer, Next};
 pub use self::copy::FeedCopy;
 pub use self::disk::{Disk, DiskFile, DiskSpace};
@@ -64,10 +66,10 @@ pub use self::os_disk::{OsDisk, replace_file, replace_private_file};
 pub use self::page_cache::from_page_cache;
 pub use self::record_list::{read_records, write_records};
 pub use self::retention::{AgeClock, Retention};
-pub use self::stream_copy::StreamCopy;
+pub use self::stream_copy::{CopiedGroup, StreamCopy, read_copied};
 pub use self::stream_log::{
-    BodyPlace, Bookmark, Fate, FileSurvey, Rewrites, StreamFile, StreamLog, StreamOrigin, StreamPart, StreamRewriter,
-    StreamScan, StreamWriter, file_bytes,
+    BodyPlace, Bookmark, Checked, Fate, FileSurvey, Rewrites, StreamCheck, StreamFile, StreamLog, StreamOrigin,
+    StreamPart, StreamRewriter, StreamScan, StreamWriter, file_bytes,
 };
 pub use self::topics::{Row, RowFilter, StreamTopics};
 pub use self::verify::{Verified, Witness, hex};

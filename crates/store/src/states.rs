@@ -149,17 +149,17 @@ impl StateFolder {
         }
     }
 
+    /// The nodes that have a [folder of streams](Self::streams) in a data directory, by name.
+    ///
+    /// # Errors
+    /// Any error of the file system, except that there is no such folder.
+    pub fn nodes_with_streams(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<NodeId>> {
+        nodes_in(disk, &data_dir.join(STREAMS))
+    }
+
     /// All folders that a data directory may have.
     fn all(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<Self>> {
-        let nodes = |folder: &str| match disk.list_folders(&data_dir.join(folder)) {
-            Err(err) if err.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            names => Ok::<_, io::Error>(
-                names?
-                    .iter()
-                    .filter_map(|name| NodeId::new(name).ok())
-                    .collect::<Vec<_>>(),
-            ),
-        };
+        let nodes = |folder: &str| nodes_in(disk, &data_dir.join(folder));
         let mut all = vec![
             Self::later(data_dir),
             Self::endpoints(data_dir),
@@ -177,6 +177,16 @@ impl StateFolder {
         all.extend(nodes(NATS)?.iter().map(|node| Self::nats(data_dir, node)));
         Ok(all)
     }
+}
+
+fn nodes_in(disk: &dyn Disk, folder: &Path) -> io::Result<Vec<NodeId>> {
+    let names = match disk.list_folders(folder) {
+        Err(err) if err.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        names => names?,
+    };
+    let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| NodeId::new(name).ok()).collect();
+    nodes.sort_unstable();
+    Ok(nodes)
 }
 
 /// A file of which a part cannot be read.

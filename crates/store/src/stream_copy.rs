@@ -8,6 +8,8 @@
 //!
 //! All numbers are little endian. A group has no header if the previous group has the same one.
 
+mod selecting;
+
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,6 +18,8 @@ use bellwether_message::{Epoch, NodeId, StreamHeader, Timestamp};
 use bellwether_protocol::frame::put_message;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+pub(crate) use self::selecting::messages_of;
+pub use self::selecting::{CopiedGroup, read_copied};
 use crate::disk::Disk;
 use crate::format::{Link, Record};
 use crate::groups::READ_BYTES;
@@ -195,6 +199,18 @@ impl StreamCopy {
         self.cut(self.last)?;
         self.writer.leave_file();
         Ok(self.shared.rewriter(salt))
+    }
+
+    /// Marks a clean end behind the groups that were appended.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    pub fn finish(&mut self) -> io::Result<()> {
+        let Some(newest) = self.log.all_segments().pop() else {
+            return Ok(());
+        };
+        let reader = self.log.try_open(&newest)?.map_err(io::Error::other)?;
+        self.writer.finish(&reader.header.stream).map_err(io::Error::other)
     }
 
     /// Closes the file until the next append.

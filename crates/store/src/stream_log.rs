@@ -8,6 +8,7 @@
 //! number that is missing in an intact group was removed, and a number that no intact group covers is damaged. The chain
 //! of hashes holds within a file.
 
+mod checking;
 mod open_files;
 mod output;
 mod rewrites;
@@ -28,6 +29,7 @@ use bellwether_message::{
 };
 use bytes::Bytes;
 
+pub use self::checking::{Checked, StreamCheck};
 use self::open_files::OpenFiles;
 pub(crate) use self::open_files::UNUSED_ROUNDS;
 pub use self::rewrites::Rewrites;

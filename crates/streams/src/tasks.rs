@@ -1,6 +1,7 @@
 //! The tasks that keep streams on disk and copy them, and [`Streams`], by which programs use them.
 
 mod adopting;
+mod backup;
 mod bridge;
 mod buckets;
 mod changing;
@@ -27,6 +28,7 @@ mod removing;
 mod rewriting;
 mod router;
 mod space;
+mod stored;
 mod stream;
 mod stub;
 mod watches;
@@ -44,6 +46,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::adopting::Views;
+pub use self::backup::{BackupCursor, BackupPart, RestoreError};
 pub use self::bridge::origin_of;
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::context::{Host, NodeParts};
@@ -58,6 +61,7 @@ pub use self::homed::Homed;
 use self::questions::{Captured, Create, Figures, FiguresOf, Topics, Wanted};
 pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
+pub use self::stored::{StoredFindings, StoredStream};
 pub use self::stub::is_stub;
 pub use self::watches::StreamWatch;
 use crate::rules::{Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings};

@@ -1,6 +1,7 @@
 //! `bellwether store`: shows, checks, exports and deletes the messages that a node keeps on disk. Needs no running
 //! node.
 
+mod streams;
 mod witnesses;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bellwether::messages::{Epoch, MessageJson, Source};
+use bellwether::streams::StreamName;
 use bellwether_message::{Instance, NodeId, Pattern, Timestamp};
 use bellwether_store::states::{EPOCH, check_states};
 use bellwether_store::{FeedInfo, FeedLog, OsDisk, Retention, Witness, hex, layout};
@@ -19,7 +21,7 @@ use serde::Serialize;
 
 use self::witnesses::{Against, SeenHead, heads_in_files};
 use crate::failure::{Failure, print_stderr};
-use crate::output::{self, Output, OutputOptions};
+use crate::output::{self, Format, Output, OutputOptions};
 use crate::past::Period;
 use crate::settings::Settings;
 use crate::table::{self, Columns};
@@ -60,9 +62,13 @@ enum Action {
     /// Print stored messages, the oldest first, as JSON lines
     Export {
         /// Instance of the messages
-        instance: Instance,
+        #[arg(required_unless_present = "stream")]
+        instance: Option<Instance>,
         /// Pattern of their topics [default: all]
         pattern: Option<Pattern>,
+        /// Print the messages of this stream, with their numbers and versions. A bucket is the stream `KV_BUCKET`
+        #[arg(long)]
+        stream: Option<StreamName>,
         #[command(flatten)]
         period: Period,
         #[command(flatten)]
@@ -119,6 +125,8 @@ struct VerifiedJson<'a> {
     unfinished: u64,
     hash: String,
     problems: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream: Option<&'a StreamName>,
 }
 
 impl Store {
@@ -129,22 +137,31 @@ impl Store {
                 // Before the files are listed: the files of a running node grow.
                 let seen: Vec<Vec<SeenHead>> = against.iter().map(Against::read).collect::<Result<_, _>>()?;
                 let data_dir = place.data_dir()?;
-                let all = open(&data_dir, None)?;
-                if all.is_empty() && !is_data_dir(&data_dir) {
+                let (all, streams) = (open_feeds(&data_dir, None)?, streams::open(&data_dir)?);
+                if all.is_empty() && streams.is_empty() {
+                    note_empty(&data_dir, None);
+                }
+                if all.is_empty() && streams.is_empty() && !is_data_dir(&data_dir) {
                     let found = format!("{} is not the data directory of a node, nor a copy", data_dir.display());
                     return Err(Failure::new(found).hint(DATA_DIR_HINT));
                 }
-                let feeds = verify(&all, seen.into_iter().flatten().collect(), output);
-                verify_states(&data_dir).and(feeds)
+                let feeds = verify(&all, seen.into_iter().flatten().collect());
+                let printed = print_verified(feeds, streams.iter().map(streams::verify).collect(), output);
+                verify_states(&data_dir).and(printed)
             }
             Action::Export {
                 instance,
                 pattern,
+                stream,
                 period,
                 place,
             } => {
                 period.check()?;
-                export(&open(&place.data_dir()?, Some(instance))?, pattern.as_ref(), &period)
+                let (data_dir, pattern) = (place.data_dir()?, pattern.as_ref());
+                match stream {
+                    Some(name) => streams::export(&streams::find(&data_dir, &name, instance)?, pattern, &period),
+                    None => export(&open(&data_dir, instance)?, pattern, &period),
+                }
             }
             Action::Prune {
                 instance,
@@ -167,8 +184,21 @@ impl Place {
     }
 }
 
-/// Opens everything that is stored, or only the feeds of one instance.
+/// Opens all feeds, or those of one instance. Says so if there are none.
 fn open(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure> {
+    let all = open_feeds(data_dir, only)?;
+    if all.is_empty() {
+        note_empty(data_dir, only);
+    }
+    Ok(all)
+}
+
+fn note_empty(data_dir: &Path, only: Option<Instance>) {
+    let of = only.map_or_else(String::new, |instance| format!(" of `{instance}`"));
+    print_stderr(format_args!("no messages{of} are stored in {}", data_dir.display()));
+}
+
+fn open_feeds(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure> {
     let cannot_read = || format!("cannot read {}", data_dir.display());
     if !data_dir.is_dir() {
         return Err(Failure::new(format!("cannot find the folder {}", data_dir.display())).hint(DATA_DIR_HINT));
@@ -191,10 +221,6 @@ fn open(data_dir: &Path, only: Option<Instance>) -> Result<Vec<Stored>, Failure>
         });
         let log = FeedLog::open(Arc::new(OsDisk), folder, source).with_context(cannot_read)?;
         all.push(Stored { instance, node, log });
-    }
-    if all.is_empty() {
-        let of = only.map_or_else(String::new, |instance| format!(" of `{instance}`"));
-        print_stderr(format_args!("no messages{of} are stored in {}", data_dir.display()));
     }
     Ok(all)
 }
@@ -227,7 +253,7 @@ fn list(all: &[Stored], output: OutputOptions) -> Result<(), Failure> {
     table::print_rows(&rows.collect::<Vec<_>>(), FEEDS, output.format)
 }
 
-fn verify(all: &[Stored], mut seen: Vec<SeenHead>, output: OutputOptions) -> Result<(), Failure> {
+fn verify(all: &[Stored], mut seen: Vec<SeenHead>) -> Vec<VerifiedJson<'_>> {
     seen.extend(heads_in_files(all));
     let mut rows = Vec::new();
     for stored in all {
@@ -252,10 +278,29 @@ fn verify(all: &[Stored], mut seen: Vec<SeenHead>, output: OutputOptions) -> Res
                 unfinished: verified.unfinished,
                 hash: hex(&verified.hash),
                 problems: verified.problems,
+                stream: None,
             });
         }
     }
-    table::print_rows(&rows, VERIFIED, output.format)?;
+    rows
+}
+
+/// Prints one list for programs, and two tables for people.
+fn print_verified(
+    feeds: Vec<VerifiedJson<'_>>,
+    streams: Vec<VerifiedJson<'_>>,
+    output: OutputOptions,
+) -> Result<(), Failure> {
+    let rows: Vec<&VerifiedJson<'_>> = feeds.iter().chain(&streams).collect();
+    if output.format == Format::Json || streams.is_empty() {
+        table::print_rows(&rows, VERIFIED, output.format)?;
+    } else {
+        if !feeds.is_empty() {
+            table::print_rows(&feeds, VERIFIED, output.format)?;
+            output::print("")?;
+        }
+        table::print_rows(&streams, streams::VERIFIED, output.format)?;
+    }
     match rows.iter().all(|row| row.problems.is_empty()) {
         true => Ok(()),
         false => Err(Failure::Reported { code: 1 }),

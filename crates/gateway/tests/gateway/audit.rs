@@ -59,6 +59,7 @@ const CHANGES: &str = r#"
     POST /v1/endpoints/e/enable                                     | endpoint e enable      | "state":["disabled","active"]
     POST /v1/endpoints/e/send_again {"from":"2026-01-01T00:00:00Z"} | endpoint e send_again  | "from":"2026-01-01T00:00:00.000Z"
     DELETE /v1/endpoints/e                                          | endpoint e delete      | "kind":["webhook",null]
+    POST /v1/restore {"definitions":{"groups":{"old":{"instance":"events","patterns":["o"]}}}} | work_group old restore | "patterns":[null,["o"]]
     PUT /v1/integration {"enabled":false}                           | integration a disable  | "enabled":[true,false]
 "#;
 
@@ -190,6 +191,24 @@ async fn no_operation_that_changes_something_lacks_a_record() {
     auditor.call(&again).await;
     auditor
         .expect(&again, "work_group own send_again", &letter["id"].to_string())
+        .await;
+
+    assert_eq!(
+        auditor.client.begin("GET", "/v1/backup/view", &[], "").await.status(),
+        200
+    );
+    auditor.expect("GET /v1/backup/view", "stream view back_up", "").await;
+    let view = StreamName::new("view").unwrap();
+    let part = server.node.save_part(&view, None).await.unwrap().encode();
+    server.node.streams().delete(&view).await.unwrap();
+    auditor.client = server.client_with(&may).await;
+    auditor.client.send("POST", "/v1/restore/view", &[], part).await;
+    auditor
+        .expect(
+            "POST /v1/restore/view",
+            "stream view restore",
+            r#""patterns":[null,["view"]]"#,
+        )
         .await;
 
     for action in ["drain", "leave"] {

@@ -61,6 +61,11 @@ const RESTS: &str = r#"
     PUT /v1/endpoints/{name}                  | ? {"kind":"webhook","url":"http://10.0.0.1/","patterns":["events/e"],"secrets":["whsec_AAAAAAKQ9r8GKYqrTwjUPD8ILPZIo2La"]}
 "#;
 
+/// The head of the first part in the backup of an empty stream.
+const PART: &str = r#"{"stream":{"name":"orders","id":"0000000000000007","home":"a","term":1,"change":1,
+    "created_at":"2026-01-01T00:00:00.000Z","settings":{"instance":"events","patterns":["orders:*"]}},
+    "after":null,"next":"0000000000000007-1.9.1.0.0","last":0,"messages":0,"bytes":0,"purges":[],"end":null}"#;
+
 async fn prepared_server() -> TestServer {
     let server = server(Policy::closed()).await;
     let mut administrator = server.client_with(&all_rights()).await;
@@ -76,6 +81,10 @@ fn http_request(entry: &Entry) -> (&'static str, String, String) {
     let (method, path) = entry.request.split_once(' ').unwrap();
     let path = path.replace("{group}/take?pattern=…", "new/take?pattern=events/new");
     let path = rows(PARAMETERS).fold(path, |path, [name, value]| path.replace(name, value));
+    if entry.request == "POST /v1/restore/{stream}" {
+        // Its length, 512, comes first.
+        return (method, path, format!("\0\x02\0\0{PART:512}"));
+    }
     let rest = rows(RESTS).find_map(|[request, rest]| (request == entry.request).then_some(rest));
     let rest = rest.unwrap_or_default();
     let (query, body) = rest.split_once(' ').unwrap_or((rest, ""));

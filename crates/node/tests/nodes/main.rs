@@ -4,6 +4,7 @@
 
 mod alerts;
 mod apply_config;
+mod backup;
 mod buckets;
 mod consumers;
 mod copies;

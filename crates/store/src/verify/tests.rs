@@ -6,7 +6,23 @@ use bellwether_broker::FeedStore;
 use bellwether_message::{Envelope, Epoch};
 
 use super::{Witness, hex};
-use crate::tests::{log_on, new_feed, open};
+use crate::FeedCopy;
+use crate::tests::{SALT, log_on, new_feed, open};
+
+/// A restore that takes several attempts marks the end of a feed in each.
+#[test]
+fn a_feed_whose_end_is_marked_again_is_intact() {
+    let (disk, mut feed) = new_feed();
+    feed.append(5).unwrap();
+    feed.finish();
+    let once = log_on(&disk).verify(Epoch(1));
+    for _ in 0..2 {
+        let mut restored = FeedCopy::new(log_on(&disk), SALT).unwrap();
+        restored.end_epoch(Epoch(1), 5).unwrap();
+        assert_eq!(disk.files().len(), 2);
+        assert_eq!(log_on(&disk).verify(Epoch(1)), once);
+    }
+}
 
 #[test]
 fn verification_finds_what_is_damaged_missing_or_changed() {

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::{AdoptError, StreamError, StreamName, Streams};
@@ -16,6 +17,14 @@ const NEXT_WITHIN: Duration = Duration::from_secs(15);
 pub trait Views: Send + Sync {
     /// Carries out [`Streams::adopt`].
     fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>>;
+
+    /// The configurations of the consumers of a stream, for a backup.
+    fn consumers_of(&self, _stream: &StreamName) -> Vec<Value> {
+        Vec::new()
+    }
+
+    /// Takes the consumers from a backup, once their work groups are there.
+    fn restore_consumers(&self, _stream: &StreamName, _consumers: Vec<Value>) {}
 }
 
 impl Streams {
@@ -27,8 +36,13 @@ impl Streams {
     /// # Errors
     /// [`AdoptError`]
     pub async fn adopt(&self, name: &StreamName) -> Result<(), AdoptError> {
-        let views = self.0.views.lock().as_ref().and_then(Weak::upgrade);
-        views.ok_or(AdoptError::NoListener)?.adopt(name.clone()).await
+        self.views().ok_or(AdoptError::NoListener)?.adopt(name.clone()).await
+    }
+
+    /// The listener for NATS clients, if the node has one.
+    #[doc(hidden)]
+    pub fn views(&self) -> Option<Arc<dyn Views>> {
+        self.0.views.lock().as_ref().and_then(Weak::upgrade)
     }
 
     /// Tells the node who knows the views.

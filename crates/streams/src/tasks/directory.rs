@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use bellwether_lock::Mutex;
 use bellwether_mesh::on_disk;
 use bellwether_message::{Instance, NodeId, Topic};
+use bellwether_store::Disk;
 use bellwether_store::states::StateFolder;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -280,6 +281,11 @@ pub(super) fn info(definition: &Definition) -> Option<StreamInfo> {
         created_at: definition.created_at,
         settings: definition.settings.clone()?,
     })
+}
+
+/// Reads the definitions that a node has stored, and changes nothing.
+pub(super) fn read_definitions(disk: Arc<dyn Disk>, folder: StateFolder) -> io::Result<Definitions> {
+    Ok(DefinitionFile::open(disk, folder)?.all().clone())
 }
 
 /// The file with the definitions, unless it could not be read.

@@ -6,6 +6,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::Draft;
 use bellwether_store::states::StateFolder;
 
+use super::backup::Restores;
 use super::context::{Host, NodeContext, NodeParts};
 use super::copies::Holdings;
 use super::directory::Directory;
@@ -25,6 +26,7 @@ pub struct Home {
     holdings: Arc<Holdings>,
     pub(super) homed: Arc<Homed>,
     pub(super) router: Arc<Router>,
+    pub(super) restores: Restores,
     /// The listener for NATS clients, if there is one.
     pub(super) views: Mutex<Option<Weak<dyn Views>>>,
 }
@@ -37,6 +39,7 @@ impl Home {
         let directory = Arc::new(Directory::open(&node, folder));
         let homed = Arc::new_cyclic(|homed| Homed::new(&directory, Holdings::open(&directory, homed.clone())));
         Arc::new(Self {
+            restores: Restores::open(&node),
             node,
             directory,
             holdings: homed.holdings.clone(),

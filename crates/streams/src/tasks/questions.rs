@@ -18,6 +18,7 @@ use bellwether_message::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::backup::{BackupCursor, Head};
 use super::refused::Refused;
 use super::{ReadStream, StreamError, StreamFigures};
 use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
@@ -126,6 +127,8 @@ questions! {
             Deleted(StreamName) -> Vec<(StreamId, Option<u64>)>,
             /// Removes the messages that are damaged. Answered with their number.
             PurgeDamaged(StreamId) -> OrRefused<u64>,
+            /// The next part of a backup. Its groups follow the answer.
+            Save(StreamId, Option<BackupCursor>) -> OrRefused<Head>,
         ]
     }
 }
@@ -141,6 +144,7 @@ impl Question {
             | Self::Purge(Purge(id, _))
             | Self::PurgeDamaged(PurgeDamaged(id))
             | Self::Read(Read(id, _))
+            | Self::Save(Save(id, _))
             | Self::Topics(Topics(id, _))
             | Self::Captured(Captured(id, _))
             | Self::HandOver(HandOver(id, _))

@@ -132,7 +132,11 @@ impl Router {
     }
 
     /// Also returns the node that has answered.
-    async fn send_to_home(self: &Arc<Self>, home: &NodeId, question: Question) -> Result<(Raw, NodeId), StreamError> {
+    pub(super) async fn send_to_home(
+        self: &Arc<Self>,
+        home: &NodeId,
+        question: Question,
+    ) -> Result<(Raw, NodeId), StreamError> {
         let (framed, mut lost_at) = (frame(&question, &[]), None);
         loop {
             let present = question.stream().and_then(|id| self.directory.home_of(id));

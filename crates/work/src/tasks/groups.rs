@@ -1,6 +1,7 @@
 //! All groups of a node, and their definitions.
 
 mod changes;
+mod restoring;
 mod running;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::config::HomeConfig;
 use super::reading::PAGE;
 use crate::jetstream::api::{GroupConsumer, StreamConsumer};
+use crate::jetstream::definitions::Consumer;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::View;
 use crate::server_context::ServerContext;
@@ -40,6 +41,21 @@ struct OldGroup {
 }
 
 impl Views for ServerContext {
+    fn consumers_of(&self, stream: &StreamName) -> Vec<Value> {
+        let definitions = self.definitions();
+        let own = definitions.consumers().filter(|known| known.stream == stream.as_str());
+        own.map(|known| json!(known)).collect()
+    }
+
+    fn restore_consumers(&self, stream: &StreamName, consumers: Vec<Value>) {
+        let consumers = consumers.into_iter().map(serde_json::from_value::<Consumer>);
+        for consumer in consumers.flatten().filter(|saved| saved.stream == stream.as_str()) {
+            if let Err(err) = self.change_definitions(|known| known.set_consumer(&consumer, Timestamp::now())) {
+                tracing::warn!(%stream, consumer = consumer.name, ?err, "a consumer is restored only as a work group: create it again");
+            }
+        }
+    }
+
     fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>> {
         Box::pin(async move {
             let view = self.definitions().view(name.as_str()).ok();

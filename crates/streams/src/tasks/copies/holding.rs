@@ -441,6 +441,13 @@ impl Holdings {
         }
     }
 
+    /// Notes that the files of a stream are those of its home in a term. May block.
+    pub(in crate::tasks) fn mark_as_home(&self, id: StreamId, term: u64) -> io::Result<()> {
+        CopyState::change(&self.node, id, |state| {
+            (state.home_in, state.is_whole) = (Some(term), true)
+        })
+    }
+
     /// Deletes the files of a stream, if there are any. Its folder goes last: it shows that something is left.
     pub(crate) fn remove_files(&self, id: StreamId) -> io::Result<()> {
         for states in StateFolder::of_streams(&self.node.folder) {

@@ -14,7 +14,7 @@ use crate::tasks::copies::{
 };
 use crate::tasks::questions::{
     AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find, HandOver, Known,
-    News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Reserve, STREAM, Set, SetAnswer,
+    News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Reserve, STREAM, Save, Set, SetAnswer,
     TakeOver, Topics, WasHome, frame, split_head, unframe,
 };
 use crate::tasks::queue::Waiting;
@@ -112,6 +112,10 @@ impl Router {
                 Ok(stream) => reply::<Captured>(stream.bridge.captured(&message).await),
                 Err(StreamError::HomeAway { .. }) => None,
                 Err(_) => reply::<Captured>(false),
+            },
+            Question::Save(Save(id, after)) => match self.homed.save_part(id, after).await {
+                Ok((head, groups)) => Some(Raw([reply::<Save>(Ok(head))?.0, groups].concat())),
+                Err(err) => outcome::<Save, _>(Err(err), &[]),
             },
             Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
             Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.homed.hand_over(id, to).await, &[]),

@@ -199,7 +199,12 @@ impl Groups {
     }
 
     /// Returns the beginning of a group among the messages of this node, or of a stream that it keeps.
-    fn start_of(&self, (instance, stream): (Instance, Option<StreamId>), started: &Started, from: ChangeFrom) -> Start {
+    pub(super) fn start_of(
+        &self,
+        (instance, stream): (Instance, Option<StreamId>),
+        started: &Started,
+        from: ChangeFrom,
+    ) -> Start {
         let broker = self.broker();
         let newest = match stream {
             // It is not known before the stream is open.

@@ -1,0 +1,180 @@
+//! `bellwether restore`
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context;
+use bellwether::backup::Definitions;
+use bellwether::streams::{MAX_COPIES, StreamName};
+use bellwether_client::Client;
+use clap::Args;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::archive::{Archive, Whole};
+use super::progress::Progress;
+use super::{Outcome, failure, report};
+use crate::ask::NodeOptions;
+use crate::failure::{Failure, print_stderr};
+use crate::output::printable;
+use crate::runtime::block_on;
+
+/// Longest wait for an answer. After the last part of a stream, the node reads all of it to make the index.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3_600);
+
+/// Bring back what a backup has saved, and overwrite nothing
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// A file that `bellwether backup` has written
+    file: PathBuf,
+    /// The streams to restore, with their work groups and event types [default: everything in the file]
+    #[arg(value_name = "STREAM")]
+    streams: Vec<StreamName>,
+    /// Only check the file, and list its streams. Needs no node
+    #[arg(long, conflicts_with_all = ["copies", "skip_existing"])]
+    check: bool,
+    /// Number of copies of each stream [default: as it had]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=MAX_COPIES as i64))]
+    copies: Option<u8>,
+    /// Leave out what the mesh has already, in place of refusing
+    #[arg(long)]
+    skip_existing: bool,
+    #[command(flatten)]
+    options: NodeOptions,
+}
+
+/// The answer to the beginning of a restore.
+#[derive(Deserialize)]
+struct Begun {
+    streams: Vec<StreamName>,
+    skipped: Vec<String>,
+    event_types: usize,
+    groups: usize,
+}
+
+impl Restore {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let (shown, format) = (self.file.display(), self.options.format());
+        let mut archive = Archive::read(&self.file).with_context(|| format!("cannot read {shown}"))?;
+        let is_wanted = |name: &StreamName| self.streams.is_empty() || self.streams.contains(name);
+        let (mut whole, mut missing) = (archive.whole.clone(), archive.missing());
+        whole.retain(|whole| is_wanted(&whole.name));
+        missing.retain(|name, _| is_wanted(name));
+        for name in self
+            .streams
+            .iter()
+            .filter(|name| whole.iter().all(|whole| whole.name != **name))
+        {
+            let why = missing.get(name).map_or("`--check` lists its streams", String::as_str);
+            if !self.check || !missing.contains_key(name) {
+                return Err(Failure::new(format!(
+                    "{shown} lacks the stream `{name}`: {}",
+                    printable(why)
+                )));
+            }
+        }
+        let failed = missing.into_iter().map(|(name, why)| Outcome::new(name, "", Err(why)));
+        let mut outcomes: Vec<Outcome> = failed.collect();
+        let problem = archive.problem().map(|problem| format!("{shown} {problem}"));
+        if self.check {
+            if let Some(contents) = &archive.contents {
+                let Definitions { groups, event_types } = &contents.definitions;
+                let (types, groups, time) = (event_types.len(), groups.len(), contents.begun_at);
+                print_stderr(format_args!(
+                    "begun at {time}; event types: {types}; groups without a stream: {groups}"
+                ));
+            }
+            outcomes.extend(
+                whole
+                    .into_iter()
+                    .map(|whole| Outcome::new(whole.name, "whole", Ok(whole.size))),
+            );
+            let reported = report(outcomes, format, "the file lacks these streams");
+            return problem.map_or(reported, |problem| Err(Failure::new(problem)));
+        }
+        match problem {
+            Some(problem) if self.streams.is_empty() => {
+                let hint =
+                    "Nothing was restored. `--check` lists the streams that are whole: name these to restore them.";
+                return Err(Failure::new(problem).hint(hint));
+            }
+            Some(problem) if archive.contents.is_none() => {
+                print_stderr(format_args!("warning: {problem}; its event types cannot be restored"));
+            }
+            Some(problem) => print_stderr(format_args!("warning: {problem}, but not in these streams")),
+            None => {}
+        }
+        outcomes.extend(block_on(self.restore(&mut archive, whole))?);
+        report(outcomes, format, "these streams are not restored")
+    }
+
+    async fn restore(&self, archive: &mut Archive, streams: Vec<Whole>) -> Result<Vec<Outcome>, Failure> {
+        let client = self.options.connect_with_timeout(ANSWER_WITHIN).await?;
+        let mut definitions = archive
+            .contents
+            .take()
+            .map(|contents| contents.definitions)
+            .unwrap_or_default();
+        if !self.streams.is_empty() {
+            definitions.narrow_to(&streams.iter().map(|whole| &whole.settings).collect::<Vec<_>>());
+        }
+        let names: Vec<&StreamName> = streams.iter().map(|whole| &whole.name).collect();
+        let body = json!({"streams": names, "definitions": definitions, "skip_existing": self.skip_existing});
+        let begun = client.post::<Begun>("/v1/restore", body.to_string()).await;
+        let begun = begun.map_err(|err| match err.reason() {
+            Some("stream_conflict") => Failure::from(err)
+                .hint("Nothing was restored. Delete these first, name other streams, or add --skip-existing."),
+            _ => failure(err, &client),
+        })?;
+        for skipped in &begun.skipped {
+            print_stderr(format_args!("{} exists, and stays as it is", printable(skipped)));
+        }
+        let (types, groups) = (begun.event_types, begun.groups);
+        print_stderr(format_args!(
+            "restored event types: {types}; groups without a stream: {groups}"
+        ));
+
+        let (mut outcomes, count) = (Vec::new(), streams.len());
+        // A process was saved before the stream with its events, and needs that first.
+        for (nth, whole) in (1..).zip(streams.into_iter().rev()) {
+            let name = whole.name.clone();
+            if !begun.streams.contains(&name) {
+                outcomes.push(Outcome::new(name, "skipped", Ok(whole.size)));
+                continue;
+            }
+            let progress = Progress::begin(format!("restoring {name} ({nth} of {count})"));
+            let restored = self.send(&client, archive, &whole, progress).await;
+            if let Err(why) = &restored {
+                print_stderr(format_args!("{name} is not restored: {}", printable(why)));
+            }
+            outcomes.push(Outcome::new(name, "restored", restored.map(|()| whole.size)));
+        }
+        Ok(outcomes)
+    }
+
+    /// Sends the parts of a stream.
+    async fn send(
+        &self,
+        client: &Client,
+        archive: &mut Archive,
+        whole: &Whole,
+        mut progress: Progress,
+    ) -> Result<(), String> {
+        let query = self
+            .copies
+            .map(|copies| format!("?copies={copies}"))
+            .unwrap_or_default();
+        let (path, mut position) = (format!("/v1/restore/{}{query}", whole.name), whole.begin);
+        while position < whole.begin + whole.size.bytes {
+            let (part, next) = archive
+                .part_from(position)
+                .map_err(|err| format!("cannot read {}: {err}", self.file.display()))?;
+            let sent = client.post_bytes::<IgnoredAny>(&path, part).await;
+            sent.map_err(|err| err.to_string())?;
+            position = next;
+            progress.show((position - whole.begin, whole.size.bytes), position - whole.begin);
+        }
+        Ok(())
+    }
+}

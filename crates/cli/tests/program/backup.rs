@@ -1,0 +1,233 @@
+//! `bellwether backup` and `restore`, and `store` on the files of streams.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::program::node::RunningNode;
+use crate::program::run::{Run, run, words};
+
+fn on(node: &RunningNode, line: &str) -> Run {
+    node.run(&words(line))
+}
+
+/// A node with two streams, a bucket, work groups and event types.
+fn filled() -> RunningNode {
+    let node = RunningNode::start();
+    for line in [
+        r#"catalogue set paid {"type":"object"} --topic orders:*"#,
+        r#"catalogue set paid {"required":["total"]}"#,
+        r#"catalogue set paid {"type":"object"}"#,
+        r#"catalogue set sent {"type":"object"} --topic letters:*"#,
+        "streams create orders events orders:* --max-age 365d",
+        "streams create bills events bills:*",
+        "groups set totals --stream orders --max-deliveries 9",
+        "groups set mail events letters:*",
+        "streams append orders orders:1 --expect 0 order-one",
+        "streams append orders orders:2 --expect 0 a-password",
+        "streams append orders orders:1 --expect 1 order-three",
+        "streams purge orders orders:2",
+        "streams append bills bills:1 --expect 0 bill-one",
+        "streams append bills bills:1 --expect 1 bill-two",
+        "streams append bills bills:1 --expect 2 bill-three",
+        "kv create settings",
+        "kv set settings theme old-value",
+        "kv set settings theme dark",
+    ] {
+        on(&node, line).output();
+    }
+    node
+}
+
+fn position_of(text: &str, bytes: &[u8]) -> Option<usize> {
+    bytes.windows(text.len()).position(|bytes| bytes == text.as_bytes())
+}
+
+/// The file of a stream that has this text.
+fn file_with(data_dir: &Path, text: &str) -> PathBuf {
+    let folders = fs::read_dir(data_dir.join("streams/a")).unwrap().flatten();
+    let files = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
+    let mut files = files.map(|file| file.path());
+    let has_text = |file: &PathBuf| fs::read(file).is_ok_and(|bytes| position_of(text, &bytes).is_some());
+    files.find(has_text).unwrap()
+}
+
+fn damage(file: &Path, text: &str) {
+    let mut bytes = fs::read(file).unwrap();
+    let at = position_of(text, &bytes).unwrap();
+    bytes[at] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+/// Each stream with its state, whatever the exit code.
+fn states(run: &Run) -> String {
+    let rows: Vec<Value> = serde_json::from_str(&run.stdout).unwrap_or_else(|_| panic!("{run:?}"));
+    let state = |row: &Value| format!("{} {}", row["stream"].as_str().unwrap(), row["state"].as_str().unwrap());
+    rows.iter().map(state).collect::<Vec<_>>().join(", ")
+}
+
+fn store(data_dir: &Path, line: &str) -> Run {
+    run(&words(&format!("store {line} --data-dir {}", data_dir.display())))
+}
+
+/// Stops a node, and returns its data directory.
+fn stopped(mut node: RunningNode) -> TempDir {
+    let data = std::mem::replace(&mut node.data, TempDir::new().unwrap());
+    node.stop();
+    data
+}
+
+#[test]
+fn everything_is_restored_at_another_node_and_nothing_is_overwritten() {
+    let (node, folder) = (filled(), TempDir::new().unwrap());
+    let path = folder.path().join("all");
+    let file = path.display();
+    let saved = on(&node, &format!("backup {file} --format json"));
+    saved.expect(0, &["saving orders (", " of 3)"]);
+    assert_eq!(states(&saved), "KV_settings saved, bills saved, orders saved");
+    let bytes = fs::read(&path).unwrap();
+    assert_eq!(
+        ["a-password", "old-value"].map(|text| position_of(text, &bytes)),
+        [None; 2]
+    );
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
+    on(&node, &format!("backup {file}")).expect_failure(1, &["exists already"]);
+    on(&node, &format!("backup {file}2 nosuch")).expect_failure(1, &["there is no stream `nosuch`"]);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+
+    let (other, _) = RunningNode::with_data(TempDir::new().unwrap(), &["--name", "b"], &[]);
+    on(&other, &format!("restore {file} orders")).expect(0, &["restoring orders (1 of 1)"]);
+    assert_eq!(on(&other, "catalogue sent").code, on(&other, "catalogue nosuch").code);
+    on(&other, "streams append orders orders:1 --expect 2 later").output();
+    let again = on(&other, &format!("restore {file}"));
+    again.expect_failure(1, &["the mesh has the stream `orders`", "--skip-existing"]);
+    on(&other, "streams read bills").expect_failure(1, &["there is no stream"]);
+    let rest = on(&other, &format!("restore {file} --skip-existing --format json"));
+    rest.expect(0, &[]);
+    assert_eq!(states(&rest), "KV_settings restored, bills restored, orders skipped");
+
+    for line in [
+        "streams read orders --count 2",
+        "streams read bills",
+        "kv read settings",
+        "catalogue paid --format json",
+        "catalogue paid --schema-version 2 --format json",
+        "catalogue sent --format json",
+    ] {
+        assert_eq!(on(&other, line).output(), on(&node, line).output(), "{line}");
+    }
+    let groups = on(&other, "groups --format json").json();
+    let fields = [&groups[0]["group"], &groups[1]["stream"], &groups[1]["max_deliveries"]];
+    assert_eq!(json!(fields), json!(["mail", "orders", 9]));
+    assert_eq!(
+        on(&other, "kv set settings theme light --revision 2").output(),
+        "revision 3\n"
+    );
+    assert!(store(other.data.path(), "verify").output().contains("\nKV_settings "));
+}
+
+#[test]
+fn a_damaged_or_cut_archive_is_refused_and_gives_its_whole_streams_by_name() {
+    let (node, folder) = (filled(), TempDir::new().unwrap());
+    let path = folder.path().join("all");
+    let file = path.display();
+    on(&node, &format!("backup {file}")).output();
+    let whole = fs::read(&path).unwrap();
+    let check = || run(&words(&format!("restore {file} --check --format json")));
+    check().expect(0, &["event types: 2; groups without a stream: 1"]);
+
+    let other = RunningNode::start();
+    for (length, expected) in [
+        (0, "is not an archive"),
+        (10, "is cut off"),
+        (position_of("bill-two", &whole).unwrap(), "is cut off"),
+        (whole.len() - 1, "is cut off"),
+    ] {
+        fs::write(&path, &whole[..length]).unwrap();
+        check().expect(1, &[expected]);
+        on(&other, &format!("restore {file}")).expect_failure(1, &[expected]);
+    }
+    fs::write(&path, &whole).unwrap();
+    damage(&path, "bill-two");
+    assert_eq!(states(&check()), "KV_settings whole, bills failed, orders whole");
+    on(&other, &format!("restore {file}")).expect_failure(1, &["is damaged at byte", "Nothing was restored"]);
+    on(&other, &format!("restore {file} bills orders")).expect_failure(1, &["lacks the stream `bills`"]);
+    assert_eq!(on(&other, "streams --format json").json(), json!([]));
+    on(&other, &format!("restore {file} orders")).expect(0, &["but not in these streams"]);
+    assert!(on(&other, "streams read orders").output().contains("order-three"));
+}
+
+#[test]
+fn streams_that_are_damaged_or_lost_are_named_and_the_others_are_saved() {
+    let (data, folder) = (stopped(filled()), TempDir::new().unwrap());
+    damage(&file_with(data.path(), "bill-two"), "bill-two");
+    fs::remove_dir_all(file_with(data.path(), "dark").parent().unwrap()).unwrap();
+    let verified = store(data.path(), "verify");
+    verified.expect(1, &[]);
+    for problem in ["messages 2 to 2 are damaged", "its files are missing"] {
+        assert!(verified.stdout.contains(problem), "{verified:?}");
+    }
+
+    let (node, _) = RunningNode::with_data(data, &["--name", "a"], &[]);
+    let path = folder.path().join("all");
+    let file = path.display();
+    let saved = on(&node, &format!("backup {file} --format json"));
+    saved.expect(
+        1,
+        &[
+            "lacks these streams: KV_settings, bills",
+            "has lost the files",
+            "damaged",
+        ],
+    );
+    assert_eq!(states(&saved), "KV_settings failed, bills failed, orders saved");
+    let other = RunningNode::start();
+    let restored = on(&other, &format!("restore {file} --format json"));
+    restored.expect(1, &["not restored: KV_settings, bills"]);
+    assert_eq!(states(&restored), "KV_settings failed, bills failed, orders restored");
+    assert!(on(&other, "streams read orders").output().contains("order-three"));
+}
+
+#[test]
+fn the_files_of_streams_are_exported_and_removal_is_told_from_damage() {
+    let (node, folder) = (filled(), TempDir::new().unwrap());
+    // The files of a restored stream lack what is removed, as rewritten files do.
+    let (other, file) = (RunningNode::start(), folder.path().join("all"));
+    on(&node, &format!("backup {}", file.display())).output();
+    on(&other, &format!("restore {}", file.display())).output();
+    let exported = |data_dir: &Path, arguments: &str| {
+        let lines = store(data_dir, &format!("export {arguments}"));
+        let line = |line| {
+            let line: Value = serde_json::from_str(line).unwrap();
+            json!([line["number"], line["version"], line["message"]["payload"]])
+        };
+        json!(lines.stdout.lines().map(line).collect::<Vec<_>>())
+    };
+    for node in [node, other] {
+        let data_dir = node.data.path();
+        let verified = store(data_dir, "verify --format json").json();
+        let streams = verified
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|row| row["stream"].is_string());
+        let counts: Vec<_> = streams.map(|row| (&row["stream"], &row["messages"])).collect();
+        assert_eq!(json!(counts), json!([["KV_settings", 1], ["bills", 3], ["orders", 2]]));
+        let orders = json!([[1, 1, "order-one"], [3, 2, "order-three"]]);
+        assert_eq!(exported(data_dir, "--stream orders"), orders);
+        assert_eq!(exported(data_dir, "--stream KV_settings"), json!([[2, 2, "dark"]]));
+        assert_eq!(exported(data_dir, "events orders:9 --stream orders"), json!([]));
+        store(data_dir, "export audit --stream orders").expect_failure(2, &["is in `events`"]);
+        store(data_dir, "export --stream nosuch").expect_failure(1, &["no files of a stream `nosuch`"]);
+
+        // The last message, which a crash could also have cut off.
+        let data = stopped(node);
+        damage(&file_with(data.path(), "bill-three"), "bill-three");
+        store(data.path(), "verify").expect(1, &[]);
+        store(data.path(), "export --stream bills").expect(1, &["bills: messages 3 to 3 are damaged"]);
+        assert_eq!(exported(data.path(), "--stream bills")[1], json!([2, 2, "bill-two"]));
+    }
+}
