@@ -133,8 +133,12 @@ impl FeedLog {
         let mut reader = self.open_segment(segment)?;
         chain.expect(segment.first, name);
         let before = reader.header.link_before;
-        let follows_end = chain.end_link.take() == Some(before);
-        if chain.link.replace(before).is_some_and(|link| link != before) && !follows_end {
+        // A restore marks the end of a feed in each attempt, in a file of its own that follows the previous mark.
+        let is_only_mark = || {
+            self.end_of(segment)
+                .is_some_and(|end| end.last < segment.first && !end.is_cut)
+        };
+        if chain.link.replace(before).is_some_and(|link| link != before) && !is_only_mark() {
             chain.fail(format!("{name}: it does not follow the file before it"));
         }
         while let Some(group) = reader.next_group(0)? {
@@ -142,8 +146,6 @@ impl FeedLog {
             let (first, last) = (record.first, record.last);
             // After a failed write, these messages were written again to the next file.
             if first >= until {
-                let is_end = |link: &Link| record.is_end() && record.link_after(link, &[]) == record.link;
-                chain.end_link = chain.link.filter(is_end).map(|_| record.link);
                 break;
             }
             chain.expect(first, name);
@@ -184,9 +186,6 @@ struct Chain<'a> {
     reached: u64,
     /// Link of the last group; `None` if it is unknown.
     link: Option<Link>,
-    /// Link of the mark that ends the previous file. A feed that is restored in several attempts gets its end marked again,
-    /// in a file that follows this link.
-    end_link: Option<Link>,
     /// Seq that has to follow; 0 if it is unknown.
     next: u64,
     /// First and last seq of the group before, if it is damaged, and its file.
