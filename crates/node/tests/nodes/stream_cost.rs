@@ -10,7 +10,7 @@ use std::task::{Context, Wake, Waker};
 use bellwether::streams::{Append, Expect, ReadStream, StreamItem, StreamName, StreamSettings, Streams};
 use bellwether::{Instance, Node};
 use bellwether_store::recorded_disk::RecordedDisk;
-use bellwether_tests::deadline::soon;
+use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::embedded::*;
 
 async fn start(lab: &Lab, disk: &RecordedDisk) -> Node {
@@ -75,6 +75,47 @@ async fn a_reader_wakes_up_only_for_its_topics_and_misses_nothing_of_others() {
 }
 
 #[tokio::test]
+async fn many_readers_at_another_node_pass_other_topics_without_a_read() {
+    let lab = Lab::default();
+    let [a, b] = lab.pair().await;
+    let name = create(&a.streams(), "s", |_| {}).await;
+    let mut readers = Vec::new();
+    for key in 0..10 {
+        let read = ReadStream::new([pattern(&format!("s:{key}"))]);
+        readers.push(b.streams().follow(&name, read).await.unwrap());
+    }
+    // The first news tell the lineage, and wake all readers.
+    let mut all = b.streams().follow(&name, ReadStream::new([])).await.unwrap();
+    assert!(all.next_page().await.unwrap().is_some());
+    for _ in 0..2 {
+        let last = append(&a.streams(), &name, 0..10).await;
+        while soon("a message", all.next()).await.unwrap().unwrap().number < last {}
+        for reader in &mut readers {
+            assert!(soon("its message", reader.next()).await.unwrap().is_some());
+            let mut context = Context::from_waker(Waker::noop());
+            assert!(pin!(reader.next()).poll(&mut context).is_pending());
+        }
+    }
+    let last = append(&a.streams(), &name, [10, 3, 11]).await;
+    // No reader is polled, so none has asked the home.
+    until("a reader has passed them", || readers[0].through() == last).await;
+    assert_eq!(readers[3].through(), last - 2);
+    assert_eq!(
+        soon("its message", readers[3].next()).await.unwrap().unwrap().number,
+        last - 1
+    );
+
+    let (moved, streams) = (readers[4].next(), a.streams());
+    let (moved, last) = tokio::join!(soon("its message", moved), async {
+        streams.move_to(&name, b.id()).await.unwrap();
+        append(&streams, &name, [4]).await
+    });
+    assert_eq!(moved.unwrap().unwrap().number, last);
+    a.shutdown().await;
+    b.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_start_lists_the_journals_of_all_streams_once() {
     let (lab, disk) = (Lab::default(), RecordedDisk::default());
     let node = start(&lab, &disk).await;
@@ -96,7 +137,6 @@ async fn a_start_lists_the_journals_of_all_streams_once() {
 #[tokio::test]
 async fn streams_and_their_groups_keep_no_journal_open() {
     use bellwether::work::{GroupBegin, GroupName, GroupSettings};
-    use bellwether_tests::deadline::until;
 
     let lab = Lab::default();
     let node = lab.without_secret("a").start().await.unwrap();

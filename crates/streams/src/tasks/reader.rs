@@ -10,7 +10,7 @@ use super::questions::RETRY_AFTER;
 use super::reading::Found;
 use super::router::Router;
 use super::stream::{Stored, Stream};
-use super::watches::StreamWatch;
+use super::watches::{StreamWatch, Watches};
 use super::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, Lineage, Removal};
 
@@ -41,18 +41,10 @@ impl Place {
         }
     }
 
-    /// Watches the topics of a read, if it selects some and the stream is here.
-    fn watch_topics(&self, read: &ReadStream) -> Option<StreamWatch> {
+    /// Notified of new messages. Also returns the watches of the stream at this node.
+    fn watch(&self) -> (watch::Receiver<Stored>, Watches) {
         match self {
-            Self::Here(stream) if !read.patterns.is_empty() => Some(stream.watches.watch(&read.patterns)),
-            _ => None,
-        }
-    }
-
-    /// Notified of new messages.
-    fn watch(&self) -> watch::Receiver<Stored> {
-        match self {
-            Self::Here(stream) => stream.stored.subscribe(),
+            Self::Here(stream) => (stream.stored.subscribe(), stream.watches.clone()),
             Self::Elsewhere(router, stream) => router.follow_elsewhere(stream),
         }
     }
@@ -96,11 +88,10 @@ pub struct StreamReader {
 
 impl StreamReader {
     pub(super) fn new(router: Weak<Router>, place: Place, read: ReadStream) -> Self {
-        Self {
-            router,
-            watch: place.watch_topics(&read),
-            ..Self::for_pages(place, read)
-        }
+        let mut this = Self::for_pages(place, read);
+        this.router = router;
+        this.watch_place();
+        this
     }
 
     /// A reader that is only asked for [pages](Self::page). It does not follow its stream to another home.
@@ -108,7 +99,7 @@ impl StreamReader {
         Self {
             router: Weak::new(),
             watch: None,
-            stored: place.watch(),
+            stored: place.watch().0,
             through: read.after,
             place,
             read,
@@ -216,8 +207,8 @@ impl StreamReader {
             }
             self.read.after = self.passed();
             self.place = router.place_of(known).await?;
-            (self.stored, self.found) = (self.place.watch(), Found::default());
-            self.watch = self.place.watch_topics(&self.read);
+            self.found = Found::default();
+            self.watch_place();
             // The next page has the lineage of the new home, without which nothing is passed.
             self.seen.take_if(|_| self.watch.is_some());
         }
@@ -225,15 +216,17 @@ impl StreamReader {
 
     /// The number up to which the reader has read, or need not read because nothing is on its topics.
     fn passed(&self) -> u64 {
-        match (&self.watch, &self.place) {
-            // With another lineage, a read has to check the position first.
-            (Some(watch), Place::Here(stream))
-                if self.read.lineage == Some(stream.lineage) && !self.read.last_per_topic =>
-            {
-                watch.pass(self.read.after)
-            }
+        match self.watch.as_ref().zip(self.read.lineage) {
+            Some((watch, lineage)) if !self.read.last_per_topic => watch.pass_in(lineage, self.read.after),
             _ => self.read.after,
         }
+    }
+
+    /// Follows the stream at its place: only the selected topics, unless these are all.
+    fn watch_place(&mut self) {
+        let watches;
+        (self.stored, watches) = self.place.watch();
+        self.watch = (!self.read.patterns.is_empty()).then(|| watches.watch(&self.read.patterns));
     }
 
     /// Reads on without waiting. `None` if nothing was appended since.

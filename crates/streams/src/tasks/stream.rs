@@ -136,12 +136,13 @@ impl Stream {
             last: state.last,
             ..Stored::default()
         };
+        let lineage = Lineage {
+            stream: definition.id,
+            epoch,
+        };
         Self {
             id: definition.id,
-            lineage: Lineage {
-                stream: definition.id,
-                epoch,
-            },
+            lineage,
             epochs,
             log,
             topics,
@@ -152,7 +153,7 @@ impl Stream {
             queue: Mutex::default(),
             writer: Mutex::new(writer),
             stored: watch::Sender::new(stored),
-            watches: Watches::after(first - 1),
+            watches: Watches::after(first - 1, Some(lineage)),
             next_expiry: watch::Sender::new(None),
             bridge,
             copying: Arc::new(Copying::new(definition.clone())),

@@ -9,14 +9,14 @@ use bellwether_lock::Mutex;
 use bellwether_message::{Pattern, Topic};
 use tokio::sync::Notify;
 
-use crate::rules::Purge;
+use crate::rules::{Lineage, Purge};
 
 /// Once this many messages were appended, all readers wake up, and work groups store that they need not read them. After a
 /// crash, a group searches through the messages since.
 const WAKE_MESSAGES: u64 = 8_192;
 
-/// All watches of a stream.
-#[derive(Debug)]
+/// All watches of a stream at one node. Clones share them.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Watches(Arc<Mutex<Table>>);
 
 /// Knows where the new messages on some topics of a stream are, and wakes one reader for them. Dropping it ends the watch.
@@ -32,6 +32,8 @@ struct Table {
     by_id: BTreeMap<u64, Watched>,
     ids: Matcher<u64>,
     next_id: u64,
+    /// The lineage of the messages that were matched. `None` while it is not known of a stream elsewhere.
+    lineage: Option<Lineage>,
     /// Number of the last message that was matched against the watches.
     last: u64,
     /// `last` when all readers were last woken.
@@ -61,8 +63,9 @@ pub(super) struct Needs {
 
 impl Watches {
     /// Begins after the message with the number `last`.
-    pub(super) fn after(last: u64) -> Self {
+    pub(super) fn after(last: u64, lineage: Option<Lineage>) -> Self {
         Self(Arc::new(Mutex::new(Table {
+            lineage,
             last,
             all_woken_at: last,
             ..Table::default()
@@ -126,6 +129,23 @@ impl Watches {
         }
     }
 
+    /// Wakes all readers, because the topics of the messages up to the number `last` are not known. That may be lower than
+    /// before. Later messages have this lineage, if it is given.
+    pub(super) fn on_unknown(&self, last: u64, lineage: Option<Lineage>) {
+        let mut table = self.0.lock();
+        (table.last, table.all_woken_at, table.lineage) = (last, last, lineage.or(table.lineage));
+        for watched in table.by_id.values_mut() {
+            (watched.known_after, watched.matches) = (last, None);
+            watched.wake.notify_one();
+        }
+    }
+
+    /// The number of watches, and the number and lineage of the last message that they know of.
+    pub(super) fn extent(&self) -> (usize, u64, Option<Lineage>) {
+        let table = self.0.lock();
+        (table.by_id.len(), table.last, table.lineage)
+    }
+
     /// Wakes the work groups that purges concern, once these have their effect.
     pub(super) fn on_removed(&self, purges: &[Purge]) {
         let is_concerned = |watched: &&Watched| purges.iter().any(|purge| watched.is_concerned_by(purge));
@@ -144,18 +164,15 @@ impl StreamWatch {
     /// Returns the number up to which a reader that has read up to `after` can pass, because no message in between is on
     /// its topics. That is `after` itself if the next message may be.
     pub fn pass(&self, after: u64) -> u64 {
+        self.table.lock().pass(self.id, after)
+    }
+
+    /// Like [`pass`](Self::pass), but a reader with another lineage passes nothing: a read has to check its position.
+    pub(super) fn pass_in(&self, lineage: Lineage, after: u64) -> u64 {
         let mut table = self.table.lock();
-        let last = table.last;
-        let Some(watched) = table.by_id.get_mut(&self.id) else {
-            return after;
-        };
-        if let Some((_, read)) = watched.matches.take_if(|(_, last)| *last <= after) {
-            watched.known_after = read;
-        }
-        match watched.matches {
-            _ if after < watched.known_after => after,
-            Some((first, _)) => after.max(first - 1),
-            None => after.max(last),
+        match table.lineage == Some(lineage) {
+            true => table.pass(self.id, after),
+            false => after,
         }
     }
 
@@ -179,6 +196,22 @@ impl Drop for StreamWatch {
         let watched = table.by_id.remove(&self.id);
         for pattern in watched.iter().flat_map(|watched| &watched.patterns) {
             table.ids.retain(pattern, |id| *id != self.id);
+        }
+    }
+}
+
+impl Table {
+    fn pass(&mut self, id: u64, after: u64) -> u64 {
+        let Some(watched) = self.by_id.get_mut(&id) else {
+            return after;
+        };
+        if let Some((_, read)) = watched.matches.take_if(|(_, last)| *last <= after) {
+            watched.known_after = read;
+        }
+        match watched.matches {
+            _ if after < watched.known_after => after,
+            Some((first, _)) => after.max(first.saturating_sub(1)),
+            None => after.max(self.last),
         }
     }
 }
@@ -224,7 +257,7 @@ mod tests {
 
     #[test]
     fn all_readers_wake_up_once_in_many_messages() {
-        let watches = Watches::after(0);
+        let watches = Watches::default();
         let other = watch(&watches, "b");
         let woken = (1..=2 * WAKE_MESSAGES).filter(|number| {
             append(&watches, "a", *number);
@@ -237,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_removal_wakes_only_groups_that_it_concerns() {
-        let watches = Watches::after(0);
+        let watches = Watches::default();
         let all = ["a", "b", "a"].map(|text| watch(&watches, text));
         for (number, topic) in (1..).zip(["c", "a", "c", "c"]) {
             append(&watches, topic, number);
@@ -265,7 +298,7 @@ mod tests {
             pattern in "[ab*](:[ab*])?",
             steps in prop::collection::vec((prop::collection::vec("[ab](:[ab])?", 1..4), 0..6_u64), 1..20),
         ) {
-            let (pattern, watches) = (Pattern::new(&pattern).unwrap(), Watches::after(2));
+            let (pattern, watches) = (Pattern::new(&pattern).unwrap(), Watches::after(2, None));
             let watch = watches.watch(std::slice::from_ref(&pattern));
             // Nothing is known of the first two messages.
             let (mut wanted, mut after) = (vec![true, true], 0);

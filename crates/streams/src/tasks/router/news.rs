@@ -1,5 +1,8 @@
 //! How far the streams of other nodes are, for readers that wait for new messages: one question to each home, for all
 //! streams that are followed at this node.
+//!
+//! News say only how far a stream is, so each reader asks the home for its messages. If many readers wait for some topics
+//! each, the node first reads the new messages once, and wakes only the readers that they are for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,29 +12,56 @@ use bellwether_message::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::rules::{Definition, StreamId};
+use crate::rules::{Definition, StreamId, StreamName};
 use crate::tasks::questions::{AWAY_WITHIN, Changes, News, RETRY_AFTER};
 use crate::tasks::router::Router;
 use crate::tasks::stream::Stored;
+use crate::tasks::watches::Watches;
+use crate::tasks::{Page, ReadStream};
 
 /// Longest wait for news at the home, so that a reader that has gone is noticed.
 const WAIT: Duration = Duration::from_secs(60);
+/// Number of readers of some topics from which on new messages are read once for all. That delays them by a round trip.
+const MANY_READERS: usize = 8;
+/// New messages are read for all readers if they are up to this many for each reader. Otherwise it is cheaper to let the
+/// home select them.
+const MESSAGES_PER_READER: u64 = 4;
+/// Likewise for their size in bytes. That is known only afterwards, so the next news are passed on unread: this many.
+const BYTES_PER_READER: usize = 16 * 1024;
+const UNREAD_NEWS: u32 = 100;
+/// Longest wait for new messages that are read for all readers. The news of other streams wait meanwhile.
+const READ_WITHIN: Duration = Duration::from_secs(1);
 
 /// The streams of other nodes that are followed.
 #[derive(Debug, Default)]
 pub(super) struct Followed {
     /// By home, with what is known of each stream.
-    homes: BTreeMap<NodeId, BTreeMap<StreamId, watch::Sender<Stored>>>,
+    homes: BTreeMap<NodeId, BTreeMap<StreamId, FollowedStream>>,
+}
+
+#[derive(Debug)]
+struct FollowedStream {
+    name: StreamName,
+    stored: watch::Sender<Stored>,
+    watches: Watches,
+    /// Number of further news whose messages are not read for all readers.
+    unread_news: u32,
 }
 
 impl Router {
     /// How far a stream of another node is, from now on. At first nothing is known.
-    pub(crate) fn follow_elsewhere(self: &Arc<Self>, stream: &Definition) -> watch::Receiver<Stored> {
-        let (receiver, is_first) = {
+    pub(crate) fn follow_elsewhere(self: &Arc<Self>, stream: &Definition) -> (watch::Receiver<Stored>, Watches) {
+        let (news, is_first) = {
             let mut followed = self.followed.lock();
             let is_first = !followed.homes.contains_key(&stream.home);
             let of_home = followed.homes.entry(stream.home.clone()).or_default();
-            (of_home.entry(stream.id).or_default().subscribe(), is_first)
+            let known = of_home.entry(stream.id).or_insert_with(|| FollowedStream {
+                name: stream.name.clone(),
+                stored: watch::Sender::default(),
+                watches: Watches::default(),
+                unread_news: 0,
+            });
+            ((known.stored.subscribe(), known.watches.clone()), is_first)
         };
         match is_first {
             true => {
@@ -40,7 +70,7 @@ impl Router {
             }
             false => self.newly_followed.notify_waiters(),
         }
-        receiver
+        news
     }
 
     /// Asks a home for news as long as one of its streams is followed.
@@ -59,7 +89,13 @@ impl Router {
             match answer {
                 Ok(news) => {
                     lost_at = None;
-                    self.on_news(&home, &news);
+                    for (id, last, has_ended) in news {
+                        let page = match has_ended {
+                            true => None,
+                            false => self.read_for_all(&home, id, last).await,
+                        };
+                        self.on_news(&home, (id, last, has_ended), page);
+                    }
                 }
                 Err(_) => {
                     if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN {
@@ -76,42 +112,66 @@ impl Router {
     fn still_followed(&self, home: &NodeId) -> Option<Vec<(StreamId, u64)>> {
         let mut followed = self.followed.lock();
         let of_home = followed.homes.get_mut(home)?;
-        of_home.retain(|_, news| news.receiver_count() > 0);
+        of_home.retain(|_, news| news.stored.receiver_count() > 0);
         if of_home.is_empty() {
             followed.homes.remove(home);
             return None;
         }
         let known = of_home.iter().map(|(id, news)| {
-            let news = news.borrow();
+            let news = news.stored.borrow();
             // No stream has this number, so a home that was away answers at once.
             (*id, if news.is_away { u64::MAX } else { news.last })
         });
         Some(known.collect())
     }
 
-    fn on_news(&self, home: &NodeId, news: &Changes) {
+    /// Reads the new messages of a stream up to the number `last`, if that is cheaper than a question of each reader.
+    async fn read_for_all(self: &Arc<Self>, home: &NodeId, id: StreamId, last: u64) -> Option<Page> {
+        let (name, after) = {
+            let mut followed = self.followed.lock();
+            let known = followed.homes.get_mut(home)?.get_mut(&id)?;
+            let (readers, after, _) = known.watches.extent();
+            let is_few = last > after && last - after <= readers as u64 * MESSAGES_PER_READER;
+            known.unread_news = known.unread_news.saturating_sub(1);
+            (readers >= MANY_READERS && is_few && known.unread_news == 0).then(|| (known.name.clone(), after))?
+        };
+        let mut read = ReadStream::new([]).after(after);
+        read.until = last;
+        // After an error, each reader asks for itself.
+        let page = timeout(READ_WITHIN, self.page_of((id, &name), home, &read)).await;
+        page.ok()?.ok()
+    }
+
+    /// Tells the readers of a stream how far it is. `page` has the new messages, if they were read.
+    fn on_news(&self, home: &NodeId, (id, last, has_ended): (StreamId, u64, bool), page: Option<Page>) {
         let mut followed = self.followed.lock();
         let Some(of_home) = followed.homes.get_mut(home) else {
             return;
         };
-        for (id, last, has_ended) in news {
-            if let Some(known) = of_home.get(id) {
-                known.send_replace(Stored {
-                    last: *last,
-                    has_ended: *has_ended,
-                    is_away: false,
-                });
+        if let Some(known) = of_home.get_mut(&id) {
+            let is_away = false;
+            known.stored.send_replace(Stored {
+                last,
+                has_ended,
+                is_away,
+            });
+            match page {
+                Some(page) => known.wake_readers(&page, last),
+                None => known.watches.on_unknown(last, None),
             }
-            if *has_ended {
-                of_home.remove(id);
-            }
+        }
+        if has_ended {
+            of_home.remove(&id);
         }
     }
 
     fn on_away(&self, home: &NodeId) {
         let followed = self.followed.lock();
         for known in followed.homes.get(home).into_iter().flat_map(BTreeMap::values) {
-            known.send_if_modified(|known| !std::mem::replace(&mut known.is_away, true));
+            let set_away = |stored: &mut Stored| !std::mem::replace(&mut stored.is_away, true);
+            if known.stored.send_if_modified(set_away) {
+                known.watches.wake_all();
+            }
         }
     }
 
@@ -144,5 +204,23 @@ impl Router {
             .filter(|((_, present, is_gone), last)| present != *last || *is_gone)
             .map(|(news, _)| news)
             .collect()
+    }
+}
+
+impl FollowedStream {
+    /// Wakes the readers for which a page has messages; all, unless it has every new message up to the number `last`.
+    fn wake_readers(&mut self, page: &Page, last: u64) {
+        let (readers, after, lineage) = self.watches.extent();
+        let bytes = page.messages.iter().map(|message| message.envelope.payload().len());
+        if bytes.sum::<usize>() > readers * BYTES_PER_READER {
+            self.unread_news = UNREAD_NEWS;
+        }
+        let numbers = page.messages.iter().map(|message| message.number);
+        if lineage.is_none() || page.lineage != lineage || !numbers.eq(after + 1..=last) {
+            return self.watches.on_unknown(last, page.lineage);
+        }
+        let messages = page.messages.iter();
+        let messages = messages.map(|message| (message.envelope.topic(), message.number));
+        self.watches.on_appended(messages, last);
     }
 }
