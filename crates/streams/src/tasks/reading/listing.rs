@@ -39,6 +39,7 @@ struct Listing {
     /// As in the [`Moment`] of the search.
     last: u64,
     removed: Arc<Removed>,
+    passes: u64,
     after: u64,
     through: u64,
     /// In the order of their numbers.
@@ -83,18 +84,21 @@ impl Moment<'_> {
         let previous = known.iter().rfind(|listing| listing.through == read.after);
         let used_up = previous.map_or(0, |listing| listing.rows.len()).max(read.max);
         let wanted = used_up.saturating_mul(GROWTH).min(MAX_ROWS / 2).max(read.max);
+        // The index gets the rows of damaged messages once these are mended.
+        let is_complete = self.stream.with_state(|state| state.blind.is_empty());
         let found = self.newest_of_topics(read, wanted)?;
         let listing = Arc::new(Listing {
             lineage,
             patterns: read.patterns.clone(),
             last: self.last,
             removed: self.removed.clone(),
+            passes: self.passes,
             after: read.after,
             through: found.through,
             rows: found.rows.into(),
             is_used: AtomicBool::new(false),
         });
-        if listing.rows.len() > read.max {
+        if is_complete && listing.rows.len() > read.max {
             node.listings.add(listing.clone());
             let dropping = drop_unused(node.clone(), Arc::downgrade(&listing));
             node.supervisor.spawn("listing of a stream", dropping);
@@ -106,11 +110,12 @@ impl Moment<'_> {
 impl Listing {
     /// Whether it has the newest messages that follow a number at a moment, perhaps among others.
     fn serves(&self, moment: &Moment<'_>, after: u64) -> bool {
-        // The removal of a single message makes an earlier one the newest, if its topic can have several.
+        // The removal of a single message makes an earlier one the newest, if its topic can have several. A pass
+        // may forget that removal.
         let has_all = || {
             moment.settings.max_messages_per_topic == Some(1)
                 || Arc::ptr_eq(&self.removed, &moment.removed)
-                || self.removed.single() == moment.removed.single()
+                || (self.passes == moment.passes && self.removed.single() == moment.removed.single())
         };
         (self.after..self.through).contains(&after) && self.last <= moment.last && has_all()
     }
