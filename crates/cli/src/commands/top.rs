@@ -48,9 +48,9 @@ pub(crate) struct Top {
     /// View to open first
     #[arg(long, value_enum, default_value_t = View::Members)]
     view: View,
-    /// Column to sort that view by, in any letter case: numbers in descending order, text from a to z [default: `node`
-    /// for members, `published/s` for instances, `full` for subscribers, `pending` for groups, `state` for
-    /// streams]
+    /// Column to sort that view by, in any letter case: numbers in descending order, text from a to z. Streams begin
+    /// sorted by `state` [default: `node` for members, `published/s` for instances, `full` for subscribers, `pending` for
+    /// groups]
     #[arg(long, value_name = "COLUMN")]
     sort: Option<String>,
     /// Reverse the sort order

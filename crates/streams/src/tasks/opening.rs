@@ -88,7 +88,7 @@ impl Homed {
         let mut state = State::new(&definition.name, settings, removed, known);
         let (rewrites, round) = (log.rewrites(), state.removed.erasures.round);
         state.rewritten = rewrites.through;
-        state.has_old_purges = round == 0 && rewrites.through == 0 && state.removed.purges().next().is_some();
+        state.has_old_purges = round == 0 && state.removed.purges().next().is_some();
         state.dirty.extend((round > rewrites.erased).then_some((1, u64::MAX)));
         let keys = recent_keys(&log)?;
         let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));

@@ -105,7 +105,7 @@ pub(super) struct State {
     pub(super) noted: u64,
     /// Files with these numbers may have payloads that have to be erased.
     pub(super) dirty: Ranges,
-    /// Whether a released version has removed messages, and so has erased none.
+    /// Whether messages were removed and none was ever erased: a released version may have purged them.
     pub(super) has_old_purges: bool,
     /// Number of passes that have begun. A read during which it changes may lack messages.
     pub(super) passes: u64,

@@ -1,5 +1,6 @@
 //! The files of a bucket follow what it keeps, under load and while nodes are killed.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
@@ -8,7 +9,7 @@ use bellwether_tests::deadline::patiently;
 use bellwether_tests::environment::is_soak;
 use bellwether_tests::memory::resident;
 use bellwether_tests::{Lab, Process};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
 
@@ -48,6 +49,21 @@ async fn set(node: &Process, keys: Range<usize>, round: usize) -> Option<()> {
     Some(())
 }
 
+/// The round in which each key was last set.
+async fn rounds_of_keys(node: &Process) -> BTreeMap<usize, usize> {
+    let (mut client, mut after, mut rounds) = (node.client().await, 0, BTreeMap::new());
+    let number = |text: &Value| text.as_str().unwrap().trim().parse::<usize>().unwrap();
+    loop {
+        let page = client.get(&format!("/v1/kv/states/keys?after={after}")).await.json();
+        let values = page["values"].as_array().unwrap().iter();
+        rounds.extend(values.map(|found| (number(&found["key"]), number(&found["message"]["payload"]))));
+        after = page["through"].as_u64().unwrap();
+        if page["end"] == true {
+            return rounds;
+        }
+    }
+}
+
 /// Size in bytes of all files below a folder.
 fn size_of(path: &Path) -> u64 {
     match fs::read_dir(path) {
@@ -57,7 +73,8 @@ fn size_of(path: &Path) -> u64 {
 }
 
 /// Goal: files and memory follow what is kept, and rewriting loses nothing. Method: all keys of a bucket with two copies
-/// are set again and again, beside a queue and purges. Now and then a node is killed, each in its turn.
+/// are set again and again, beside a queue and purges. Now and then a node is killed, each in its turn, and
+/// one round has a backup beside it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_bucket_that_is_overwritten_stay_small_while_nodes_are_killed() {
     let ((keys, rounds), lab, ledger) = (SIZES[usize::from(is_soak())], Lab::default(), Ledger::default());
@@ -68,20 +85,32 @@ async fn the_files_of_a_bucket_that_is_overwritten_stay_small_while_nodes_are_ki
     put(&nodes[0], "/v1/groups/jobs", json!({"stream": "jobs"})).await;
     until_all_know(&nodes, "/v1/groups/jobs").await;
 
+    let (saved, archive) = (rounds / 2 + 1, lab.folder().join("backup").display().to_string());
     let (mut largest, mut memory) = (0, Vec::new());
     for round in 0..rounds {
         let mut load = Load::new(&ledger, round);
         let mut client = nodes[0].client().await;
         load.work(&nodes[0], "jobs").await;
-        for first in (0..keys).step_by(WINDOW) {
-            let window = async || set(&nodes[0], first..first + WINDOW, round).await;
-            patiently("the values are set", window).await;
-            client
-                .post("/v1/append/jobs/jobs:new?expect=any", "text/plain", value(round))
-                .await;
-            let size = |node: &Process| size_of(&lab.folder().join(node.name()).join("streams"));
-            largest = nodes.iter().map(size).fold(largest, u64::max);
-        }
+        let setting = async {
+            for first in (0..keys).step_by(WINDOW) {
+                let window = async || set(&nodes[0], first..first + WINDOW, round).await;
+                patiently("the values are set", window).await;
+                client
+                    .post("/v1/append/jobs/jobs:new?expect=any", "text/plain", value(round))
+                    .await;
+                let size = |node: &Process| size_of(&lab.folder().join(node.name()).join("streams"));
+                largest = nodes.iter().map(size).fold(largest, u64::max);
+            }
+        };
+        let saving = async {
+            if round == saved {
+                nodes[1]
+                    .run(&format!("backup {archive} KV_states"))
+                    .await
+                    .expect(0, &[]);
+            }
+        };
+        tokio::join!(setting, saving);
         load.finish().await;
         let purge = format!("DELETE /v1/kv/states/keys/{round}?purge");
         patiently("a purge", async || {
@@ -114,19 +143,21 @@ async fn the_files_of_a_bucket_that_is_overwritten_stay_small_while_nodes_are_ki
         largest / MIB
     );
     assert_eq!(state["messages"], keys, "a value or the mark of a purge for each key");
-    let (mut after, mut values) = (0, 0);
-    loop {
-        let page = client.get(&format!("/v1/kv/states/keys?after={after}")).await.json();
-        for found in page["values"].as_array().unwrap() {
-            assert!(found.to_string().contains(&value(rounds - 1)), "{found}");
-            values += 1;
-        }
-        after = page["through"].as_u64().unwrap();
-        if page["end"] == true {
-            break;
-        }
-    }
-    assert_eq!(values, keys - 1);
+    let last = rounds_of_keys(&nodes[2]).await;
+    assert_eq!(last.len(), keys - 1);
+    assert!(last.values().all(|round| *round == rounds - 1));
+
+    let elsewhere = lab.node("elsewhere").start().await;
+    elsewhere
+        .run(&format!("restore {archive} --copies 0"))
+        .await
+        .expect(0, &[]);
+    let restored = rounds_of_keys(&elsewhere).await;
+    // One key was purged before that round. Keys are set in their order, so the new values come first.
+    assert!((0..keys).all(|key| key == saved - 1 || restored.contains_key(&key)));
+    assert!(restored.values().all(|round| (saved - 1..=saved).contains(round)));
+    assert!(restored.values().rev().is_sorted());
+
     if is_soak() {
         // In the short form, a second of appends is as much as the bucket keeps.
         assert!(largest < kept * 5 / 2, "{largest} bytes for {kept}");
