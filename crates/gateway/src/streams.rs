@@ -123,7 +123,7 @@ list_routes! {
     /// ?through count (4711) - only up to this number
     /// ?damaged boolean - only the messages that the disk has damaged and no copy has: accepts their loss
     /// 200 {stream: text, purged: count, may_remain_in?: Remainder[]} - the number of messages that were removed
-    /// Remainder = {kind: 'instance'|'dead_letters'|'process', name: text}
+    /// Remainder = {kind: 'backlog'|'instance'|'dead_letters'|'process', name: text}
     DELETE "/v1/streams/{stream}/messages" purge_stream = purge, with STREAM_NAME,
         errors BadQuery BadPattern BadField UnknownStream HomeAway StreamLost StreamConflict TooFewCopies TooManyPurges StorageFailed Stopping;
 }
@@ -421,16 +421,19 @@ pub(crate) async fn purge(Call { api, client, query }: Call<PurgeQuery>, path: I
 pub(crate) fn add_remainders(api: &Api, stream: &StreamInfo, answer: &mut Value) {
     let (node, instance) = (&api.node, stream.settings.instance);
     let remainder = |kind: &str, name: &dyn fmt::Display| json!({"kind": kind, "name": name.to_string()});
-    let mut all = Vec::from_iter(node.is_on_disk(instance).then(|| remainder("instance", &instance)));
+    let kind = if node.is_on_disk(instance) {
+        "instance"
+    } else {
+        "backlog"
+    };
+    let mut all = vec![remainder(kind, &instance)];
     let groups = node.groups().into_iter();
     let groups = groups.filter(|(_, group)| group.stream.as_ref() == Some(&stream.name));
     all.extend(groups.map(|(name, _)| remainder("dead_letters", &name)));
     let processes = node.processes().list().into_iter();
     let processes = processes.filter(|process| process.settings.stream == stream.name);
     all.extend(processes.map(|process| remainder("process", &process.log.name)));
-    if !all.is_empty() {
-        answer["may_remain_in"] = all.into();
-    }
+    answer["may_remain_in"] = all.into();
 }
 
 /// Parses the settings of a stream. Age and size may be numbers, or have a unit. What `GET` and `PUT` return beside the

@@ -461,6 +461,7 @@ pub(super) fn warn_of_remainders(answer: &Value) {
     print_warnings(remainders.map(|remainder| {
         let name = remainder["name"].as_str().unwrap_or_default();
         let place = match remainder["kind"].as_str() {
+            Some("backlog") => format!("the backlog of the instance `{name}`, until its retention ends"),
             Some("instance") => format!("the files of the instance `{name}`, until its retention ends"),
             Some("dead_letters") => format!("dead letters of the group `{name}`"),
             Some("process") => format!("the log of the process `{name}`, as long as it keeps their runs"),

@@ -52,8 +52,10 @@ fn events_are_appended_under_a_condition_and_read_again() {
     let list = run("streams");
     assert!(list.output().contains("\norders  events    orders:*"), "{list:?}");
     let purge = run("streams purge orders orders:7");
-    assert_eq!(purge.output(), "removed 2 events\n");
-    assert_eq!(run("streams purge orders --all").output(), "removed 2 events\n");
+    purge.expect(0, &["may still be in the backlog of the instance `events`"]);
+    assert_eq!(purge.stdout, "removed 2 events\n");
+    assert_eq!(run("streams purge orders --damaged").output(), "removed 0 events\n");
+    assert_eq!(run("streams purge orders --all").stdout, "removed 2 events\n");
     assert_eq!(run("streams delete orders").output(), "deleted orders\n");
     run("streams read orders").expect_failure(1, &["there is no stream `orders`"]);
 }

@@ -237,7 +237,17 @@ async fn a_stream_is_read_in_pages_and_purged() {
     let purged = client
         .call("DELETE /v1/streams/orders/messages?pattern=orders:1&through=2")
         .await;
-    assert_eq!(purged.json(), json!({"stream": "orders", "purged": 1}));
+    let backlog = json!([{"kind": "backlog", "name": "events"}]);
+    assert_eq!(
+        purged.json(),
+        json!({"stream": "orders", "purged": 1, "may_remain_in": backlog})
+    );
+    let damaged = client.call("DELETE /v1/streams/orders/messages?damaged").await;
+    assert_eq!(damaged.json(), json!({"stream": "orders", "purged": 0}));
+    let mixed = client
+        .call("DELETE /v1/streams/orders/messages?damaged&through=2")
+        .await;
+    mixed.expect_error("400 bad_query", "leave out");
     assert_eq!(numbers(&mut client, "").await, ["2", "3", "4"]);
     let purged = client.call("DELETE /v1/streams/orders/messages").await;
     assert_eq!(purged.json()["purged"], 3);

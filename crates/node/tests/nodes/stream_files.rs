@@ -274,7 +274,7 @@ async fn a_stream_leaves_space_to_audit_and_a_full_disk_can_be_emptied() {
         matches!(appended, Err(AppendError::NotStored(StorageProblem::Full))),
         "{appended:?}"
     );
-    assert!(a.streams().figures(&orders()).await.unwrap().free_bytes < Some(101 * KIB as u64));
+    assert_eq!(a.streams().figures(&orders()).await.unwrap().free_bytes, Some(0));
     let id = a.publish(Instance::Audit, &draft("logins", &text)).unwrap();
     a.stored(&id).await.unwrap();
 

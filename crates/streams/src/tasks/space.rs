@@ -7,7 +7,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bellwether_lock::Mutex;
 use bellwether_store::{Disk, DiskSpace};
@@ -31,6 +31,8 @@ pub(super) struct Space {
     /// Size of the spare file in bytes. `None` before the first look.
     spare: Mutex<Option<u64>>,
     is_short: AtomicBool,
+    /// Size in bytes of the last append that was refused.
+    refused: AtomicU64,
 }
 
 /// Bytes that can be written without taking the reserve, or half of it.
@@ -47,6 +49,7 @@ impl Space {
             known: Mutex::default(),
             spare: Mutex::default(),
             is_short: AtomicBool::new(false),
+            refused: AtomicU64::new(0),
         }
     }
 
@@ -54,7 +57,6 @@ impl Space {
     fn look(&self) -> Option<DiskSpace> {
         let space = self.disk.space(&self.folder);
         *self.known.lock() = space;
-        // Appends are refused a little before the reserve, so that counts as short, too.
         let is_short = space.is_some_and(|space| room_in(space, false) < MAX_RESERVE.min(space.capacity / 8));
         self.is_short.store(is_short, Ordering::Relaxed);
         space
@@ -66,9 +68,18 @@ impl Space {
         self.look().map_or((u64::MAX, u64::MAX), room)
     }
 
-    /// Bytes that could be appended at the last look.
+    /// Bytes that could be appended at the last look. 0 while the last append that was refused would not fit.
     pub(super) fn known_room(&self) -> u64 {
-        self.known.lock().map_or(u64::MAX, |space| room_in(space, false))
+        let room = self.known.lock().map_or(u64::MAX, |space| room_in(space, false));
+        match room > self.refused.load(Ordering::Relaxed) {
+            true => room,
+            false => 0,
+        }
+    }
+
+    /// Notes that an append of this size was refused, because there was less room.
+    pub(super) fn on_refused(&self, bytes: u64) {
+        self.refused.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether less than twice the reserve was free at the last look.

@@ -135,6 +135,7 @@ impl WriteBatch {
             return Err(AppendError::HomeFull { limit: HOME_BYTES });
         }
         if bytes > if is_removal { self.room.1 } else { self.room.0 } {
+            stream.node.space.on_refused(bytes);
             // Now less is worth a pass.
             stream.node.wake_keeper();
             return Err(AppendError::NotStored(StorageProblem::Full));
