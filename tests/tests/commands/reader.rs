@@ -25,7 +25,7 @@ const PROGRAMS: [&str; 6] = ["bellwether", "cat", "curl", "export", "printf", "u
 const ENDLESS: [&str; 5] = ["sub", "tail", "reply", "--follow", "-N"];
 /// The output of these commands once they run.
 const RUNNING: [&str; 2] = ["subscribed", "following"];
-/// The files that the examples expect in the reader's folder. With this `.curlrc`, an error status is an exit code.
+/// The files and the bucket that the examples expect. With this `.curlrc`, an error status is an exit code.
 const FILES: &str = r#"
 mkdir -p etc/bellwether var/lib var/log
 (umask 077 && bellwether secret new > etc/bellwether/secret)
@@ -36,6 +36,7 @@ echo 'a line' > rows.txt
 echo '{"order":7}' > order.json
 printf '%s\n' fail-with-body silent show-error 'noproxy = "*"' > .curlrc
 bellwether context add test --node "$BELLWETHER_NODE"
+bellwether kv create settings
 "#;
 
 /// Tries the examples of one page after the other, as a reader does.
@@ -272,7 +273,7 @@ impl<'a> Reader<'a> {
     fn localise(&self, text: &str) -> String {
         let [a, b, c] = self.nodes.each_ref().map(Process::url);
         let (node, folder) = (self.node.url(), self.folder.display());
-        let replacements: [(&str, &str); 12] = [
+        let replacements: [(&str, &str); 17] = [
             ("http://127.0.0.1:7480", &node),
             ("https://node.example:7480", &node),
             // The nodes of `deploy/compose`.
@@ -288,6 +289,11 @@ impl<'a> Reader<'a> {
             ("NEW-ID", "5d41402abc4b2a76"),
             ("OLD-ID", "7d793037a0760186"),
             ("INSTANCE", "alerts"),
+            (" NODE", " b"),
+            (" SIZE", " 1GiB"),
+            (" NUMBER", " 7"),
+            (" AGE", " 30d"),
+            ("--copies N", "--copies 1"),
         ];
         let replace = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
         replacements.iter().fold(text.to_owned(), replace)

@@ -71,7 +71,7 @@ fn a_power_failure_at_any_step_of_a_rewrite_loses_nothing() {
     let (rewriter, begin) = (stream.writer.seal(SALT), disk.operation_count());
     thin_out(&rewriter).unwrap();
     let end = disk.operation_count();
-    assert!(end - begin > 20);
+    assert!(end - begin > 12, "two files are written and renamed, and four removed");
     for (operations, seed) in (begin..=end).flat_map(|operations| (0..8).map(move |seed| (operations, seed))) {
         let disk = after_failure(&disk, operations, seed);
         let mut stream = Open::new(&disk);
