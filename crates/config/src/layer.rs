@@ -190,6 +190,12 @@ layer! {
             service]"),
     };
 
+    /// Whether this node takes part in electing the homes of streams with two or more copies, true or false. Turn it off
+    /// if the data directory does not outlast the node, as in a container without a volume.
+    stream_votes: bool = true => stream_votes {
+        at_restart: true,
+    };
+
     // More than 20 rounds per second cost without a benefit; with less than one in 10 s, failures are found too late.
     /// Milliseconds between gossip rounds, 50 to 10000. A shorter interval detects failures sooner and costs more.
     gossip_interval_ms: u64 = 200 => gossip_interval {

@@ -152,6 +152,9 @@ pub struct Config {
     pub gossip_interval: Duration,
     /// How long a stopping node may take to send its remaining messages to its peers, at most 1 h. Default 10 s.
     pub drain_timeout: Duration,
+    /// Whether the node takes part in electing the homes of streams with two or more copies. Default true from
+    /// [`Config::resolve`], and otherwise false.
+    pub stream_votes: bool,
     /// Log filter in the syntax of `tracing`, such as `info,bellwether_mesh=debug`. Only the program that runs the node
     /// uses it; the node itself does not. Default `None`: the program decides.
     pub log: Option<String>,
@@ -201,6 +204,7 @@ impl Config {
             secrets: Secrets::default(),
             gossip_interval: DEFAULT_GOSSIP_INTERVAL,
             drain_timeout: DEFAULT_DRAIN_TIMEOUT,
+            stream_votes: false,
             log: None,
             instances: Instance::ALL.map(InstanceSettings::default_for),
             endpoints: Vec::new(),
@@ -233,6 +237,7 @@ impl Config {
         };
         let mut config = Self::new(name);
         config.integration.enabled = true;
+        config.stream_votes = true;
         config.on_localhost = listeners::on_localhost(&layer);
         config.take_listeners(&mut layer, &origins)?;
         let mut limits = config.limits.whole();

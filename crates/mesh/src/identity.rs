@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{KeyRing, NodeId, ZoneName};
+use bellwether_protocol::feature::Features;
 use quinn::Connection;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rcgen::KeyPair;
@@ -72,6 +73,7 @@ impl Identity {
         node: &NodeId,
         cluster: &str,
         zone: Option<&ZoneName>,
+        features: Features,
     ) -> Result<Self, IdentityError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
@@ -82,7 +84,7 @@ impl Identity {
             issuer.get_or_insert(authority);
         }
         let issuer = issuer.ok_or(IdentityError::NoKey)?;
-        let (leaf, key) = issuer.issue(node, cluster, zone)?;
+        let (leaf, key) = issuer.issue(node, cluster, zone, features)?;
         let reset = keyring
             .derive(&format!("bellwether reset key v1 {node}"))
             .next()

@@ -37,7 +37,13 @@ impl Mesh {
     pub fn replace_keyring(&self, keyring: Arc<KeyRing>) -> Result<Arc<KeyRing>, IdentityError> {
         let shared = &self.shared;
         let _one_at_a_time = shared.replacing_keyring.lock();
-        let identity = Identity::new(&keyring, &shared.own.node, &shared.cluster, self.zone())?;
+        let identity = Identity::new(
+            &keyring,
+            &shared.own.node,
+            &shared.cluster,
+            self.zone(),
+            shared.features,
+        )?;
         shared.endpoints.replace_identity(identity);
         let before = shared.keyring.send_replace(keyring.clone());
         shared.broker.replace_keyring(&keyring);

@@ -9,7 +9,7 @@ use bellwether_message::{Draft, Instance, KeyRing, Pattern, Topic};
 use bellwether_protocol::control::{
     self, FromAcceptor, FromDialer, Hello, InterestChange, InterestFrame, MAX_FRAME, WIRE_VERSION, Want, Welcome,
 };
-use bellwether_protocol::feature::Feature;
+use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::frame::{STREAM_DATA, put_mark};
 use bellwether_protocol::frame_buffer::FrameBuffer;
 use bellwether_protocol::lane::Lane;
@@ -143,7 +143,7 @@ async fn what_a_later_version_has_added_is_skipped() {
         let settings = MeshSettings::new("c", keyring.clone(), any);
         let mesh = Mesh::start(settings, today.clone(), supervisor.clone(), Arc::new(UdpSockets));
         let mesh = mesh.await.unwrap();
-        let identity = Identity::new(&keyring, &later.source().node, "c", None).unwrap();
+        let identity = Identity::new(&keyring, &later.source().node, "c", None, Features::all()).unwrap();
         let (unauthenticated, wakeups) = (Arc::default(), Wakeups::default());
         let endpoints =
             QuicEndpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();

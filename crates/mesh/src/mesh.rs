@@ -280,6 +280,11 @@ impl Mesh {
         }
     }
 
+    /// The features that this node announces.
+    pub fn own_features(&self) -> Features {
+        self.shared.features
+    }
+
     /// Whether a link is up to a node that does not have a feature.
     pub fn has_peer_without(&self, feature: Feature) -> bool {
         let sessions = self.shared.links.sessions();

@@ -12,6 +12,7 @@ use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, Instance, KeyRing, NodeId, Source};
 use bellwether_protocol::conflict::Duplicates;
+use bellwether_protocol::feature::Features;
 use bellwether_protocol::known_members::KnownMembers;
 use bellwether_protocol::link_problem::{DialFailure, LinkProblem};
 use bellwether_protocol::member::{Member, MemberState};
@@ -57,6 +58,8 @@ const PING_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) struct Shared {
     pub(crate) own: Source,
     pub(crate) cluster: String,
+    /// Those that this node announces.
+    pub(crate) features: Features,
     pub(crate) program_version: String,
     /// The keyring. It is replaced as a whole, and by one caller at a time.
     pub(crate) keyring: watch::Sender<Arc<KeyRing>>,

@@ -146,6 +146,24 @@ planted! {
     FarHomeForgotten,
     /// A node creates a stream although it has not joined its mesh.
     CreatedBeforeJoin,
+    /// The winner of an election takes the longest log, whatever its term.
+    LongestLogWins,
+    /// The home of a stream changes its voters without a majority.
+    VotersChangedAlone,
+    /// The home of a stream adds one voter and removes another one in one step.
+    TwoVotersAtOnce,
+    /// A candidate with an earlier definition gets a vote.
+    EarlierDefinitionGetsVote,
+    /// A copy that was begun again counts as the voter that it was.
+    EmptiedCopyKeepsId,
+    /// A holder stores that it has caught up in a term before it has the messages.
+    TermBeforeMessages,
+    /// A holder counts before it has stored that it has caught up in the term.
+    CountsBeforeTerm,
+    /// A vote is given before it is on disk.
+    VoteNotSynced,
+    /// The home answers a read without asking whether it still is the home.
+    ReadNotConfirmed,
 }
 
 impl Planted {
@@ -204,6 +222,19 @@ impl Planted {
         Self::ListedWhileBehind,
         Self::RestoredFromMinority,
         Self::RestoredFromAnyCopy,
+    ];
+
+    /// The bugs of elections.
+    pub const ELECTIONS: [Self; 9] = [
+        Self::LongestLogWins,
+        Self::VotersChangedAlone,
+        Self::TwoVotersAtOnce,
+        Self::EarlierDefinitionGetsVote,
+        Self::EmptiedCopyKeepsId,
+        Self::TermBeforeMessages,
+        Self::CountsBeforeTerm,
+        Self::VoteNotSynced,
+        Self::ReadNotConfirmed,
     ];
 
     /// The bugs that give a wrong answer or lose work in silence, which the simulation of whole nodes must find.

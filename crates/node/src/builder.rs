@@ -97,6 +97,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets whether the node takes part in electing the homes of streams with two or more copies. Its data directory has
+    /// to outlast it. Default: no.
+    pub fn stream_votes(mut self, votes: bool) -> Self {
+        self.config.stream_votes = votes;
+        self
+    }
+
     /// Sets how long [`Node::shutdown`] may wait for peers to confirm. Default 10 s.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
         self.config.drain_timeout = timeout;

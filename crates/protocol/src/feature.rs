@@ -31,6 +31,10 @@ named! {
         StreamRewrites = "stream-rewrites",
         /// As a home, sends the parts of a backup.
         StreamBackups = "stream-backups",
+        /// Knows the voters of streams, and answers questions about elections.
+        StreamElections = "stream-elections",
+        /// Has a disk that lasts, and may be a voter of streams. It depends on a setting.
+        StreamVotes = "stream-votes",
     }
 }
 
@@ -50,6 +54,12 @@ impl Features {
     /// The features of this program.
     pub fn all() -> Self {
         Self::from_names(Feature::ALL.map(Feature::name))
+    }
+
+    /// These features, but one.
+    #[must_use]
+    pub fn without(self, feature: Feature) -> Self {
+        Self(self.0 & !(1 << feature as u8))
     }
 
     /// Whether the node has a feature.

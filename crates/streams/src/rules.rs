@@ -9,6 +9,7 @@
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
 //! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
+//! - [`election`]: how the voters of a stream choose its next home, and how they are changed.
 //! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
 //! - [`StreamProblem`]: what operators are told about a stream.
 //!
@@ -18,6 +19,7 @@ mod additions;
 mod ages;
 mod bucket;
 mod definitions;
+pub mod election;
 mod expiring;
 mod holders;
 mod keys;

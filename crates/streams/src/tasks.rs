@@ -61,6 +61,7 @@ pub use self::homed::Homed;
 use self::questions::{Captured, Create, Figures, FiguresOf, Topics, Wanted};
 pub use self::reader::{StreamItem, StreamReader};
 use self::refused::Refused;
+use self::router::Former;
 pub use self::stored::{StoredFindings, StoredStream};
 pub use self::stub::is_stub;
 pub use self::watches::StreamWatch;
@@ -110,6 +111,10 @@ pub struct StreamInfo {
     pub home: NodeId,
     /// Other nodes that keep a [copy](StreamSettings::copies). One that is still being filled is not among them.
     pub holders: Vec<NodeId>,
+    /// The nodes that elect its next home, the home among them. Empty if only an operator can give it another one.
+    pub voters: Vec<NodeId>,
+    /// Rises with each election and move. It begins with 1, and again when the stream gets voters.
+    pub term: u64,
     /// When it was created.
     pub created_at: Timestamp,
     /// Its topics and limits.
@@ -263,6 +268,10 @@ pub struct ReadStream {
     /// has been given again since. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
+    /// Whether the home answers with what it has, although another node may have been elected. Otherwise a majority of the
+    /// [voters](StreamInfo::voters) confirms the page. Default: no.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stale: bool,
     /// Only messages up to this number.
     until: u64,
     /// Whether messages after `until` replace nothing, so that several pages show one state.
@@ -284,6 +293,7 @@ impl ReadStream {
             max: DEFAULT_PAGE,
             counts: false,
             lineage: None,
+            is_stale: false,
             until: u64::MAX,
             is_as_of_until: false,
             is_watching: false,
@@ -301,6 +311,13 @@ impl ReadStream {
     #[must_use]
     pub fn last_per_topic(mut self) -> Self {
         self.last_per_topic = true;
+        self
+    }
+
+    /// Accepts a page that may be [stale](Self::is_stale).
+    #[must_use]
+    pub fn stale(mut self) -> Self {
+        self.is_stale = true;
         self
     }
 
@@ -421,18 +438,42 @@ impl Streams {
     /// # Errors
     /// [`MoveError`]
     pub async fn move_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
-        self.0.router.move_to(name, home, false).await
+        self.0.router.move_to(name, home, Former::Runs).await
     }
 
     /// Makes another node the home of a stream whose home is lost for good. It continues from the
     /// [copies](StreamSettings::copies), with every append and purge that was answered; more than half of the
     /// [holders](StreamInfo::holders) must be running. Make sure that the old home is off: until it hears of the new one,
-    /// its clients read what it has.
+    /// its clients read what it has. For a stream with [voters](StreamInfo::voters), this is an ordinary move.
     ///
     /// # Errors
     /// [`MoveError`]
     pub async fn move_lost_to(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
-        self.0.router.move_to(name, home, true).await
+        self.0.router.move_to(name, home, Former::IsLost).await
+    }
+
+    /// Makes a node with a copy the home of a stream, although too few other copies are left. **Appends and purges that were
+    /// answered may be missing.** If a lost node returns with such messages, they are saved in a stream of their own. If
+    /// enough copies are left, this is [`move_lost_to`](Self::move_lost_to).
+    ///
+    /// # Errors
+    /// [`MoveError`], also if another running node has a better copy.
+    pub async fn move_accepting_loss(&self, name: &StreamName, home: &NodeId) -> Result<(), MoveError> {
+        self.0.router.move_to(name, home, Former::IsLostWithCopies).await
+    }
+
+    /// The number of copies with which a new stream of this node elects its homes: 2 if this node and two more of its zone
+    /// may vote, and otherwise 0.
+    pub fn default_copies(&self) -> usize {
+        match self.0.node.may_vote() && self.0.node.voting_candidates(StreamId(0)).len() >= 2 {
+            true => 2,
+            false => 0,
+        }
+    }
+
+    /// Number of elections that this node has won since its start.
+    pub fn elections_won(&self) -> u64 {
+        self.0.homed.elections.won()
     }
 
     /// Fails if an empty [list](Self::list) says nothing about the mesh, because this node has not joined it. Waits for a
@@ -513,7 +554,10 @@ impl Streams {
     pub async fn figures(&self, name: &StreamName) -> Result<StreamFigures, StreamError> {
         let stream = self.0.directory.find(name).await?;
         if let Some(open) = self.0.homed.here(&stream).await? {
-            return Ok(open.figures());
+            match open.confirmed_figures().await {
+                Err(StreamError::HomeAway { .. }) => {}
+                figures => return figures,
+            }
         }
         let figures = self.0.router.ask_home(&stream.home, FiguresOf(stream.id)).await?;
         figures.map_err(|refused| refused.of_stream(name, &stream.home))
@@ -575,13 +619,14 @@ impl Streams {
     /// [`StreamError`]
     pub async fn topics(&self, name: &StreamName, pattern: Option<Pattern>) -> Result<Vec<(Topic, u64)>, StreamError> {
         let stream = self.0.directory.find(name).await?;
-        match self.0.homed.here(&stream).await? {
-            Some(open) => open.topics_of(pattern).await,
-            None => {
-                let topics = self.0.router.ask_home(&stream.home, Topics(stream.id, pattern)).await?;
-                topics.map_err(|refused| refused.of_stream(name, &stream.home))
+        if let Some(open) = self.0.homed.here(&stream).await? {
+            match open.topics_of(pattern.clone()).await {
+                Err(StreamError::HomeAway { .. }) => {}
+                topics => return topics,
             }
         }
+        let topics = self.0.router.ask_home(&stream.home, Topics(stream.id, pattern)).await?;
+        topics.map_err(|refused| refused.of_stream(name, &stream.home))
     }
 
     /// Deletes a stream with all its messages. Its readers end. Returns whether there was one. If its home is no longer a
@@ -627,11 +672,21 @@ impl Streams {
 
     /// Reads the next messages of a stream, as it is at one moment. Does not wait for new ones.
     ///
+    /// While most [voters](StreamInfo::voters) are away, the home still gives pages with messages, but none
+    /// [is the end](Page::is_end). The newest of each topic are refused then, unless they may be [stale](ReadStream::is_stale).
+    ///
     /// # Errors
     /// [`StreamError`]
     pub async fn read(&self, name: &StreamName, read: &ReadStream) -> Result<Page, StreamError> {
         let (place, instance) = self.0.router.place(name).await?;
-        place.page(&read.with_names(instance)).await
+        let read = read.with_names(instance);
+        match (place.page(&read).await, &place) {
+            // It has moved away meanwhile.
+            (Err(StreamError::HomeAway { home }), reader::Place::Here(stream)) => {
+                Box::pin(self.0.router.page_of((stream.id, name), &home, &read)).await
+            }
+            (page, _) => page,
+        }
     }
 
     /// Reads a stream, and then waits for new messages. With [`last_per_topic`](ReadStream::last_per_topic), further

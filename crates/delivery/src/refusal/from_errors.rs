@@ -256,6 +256,7 @@ impl From<StreamError> for Refusal {
             StreamError::Stopping => Reason::Stopping,
             StreamError::HomeAway { .. } => Reason::HomeAway,
             StreamError::Lost { .. } | StreamError::CopiesAway { .. } => Reason::StreamLost,
+            StreamError::NoMajority(_) => Reason::TooFewCopies,
             StreamError::Refused { .. } => Reason::StreamConflict,
             _ => Reason::Internal,
         };

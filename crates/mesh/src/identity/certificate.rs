@@ -58,11 +58,13 @@ impl Authority {
         node: &NodeId,
         cluster: &str,
         zone: Option<&ZoneName>,
+        features: Features,
     ) -> Result<(CertificateDer<'static>, KeyPair), IdentityError> {
         // With Ed25519, certificates and signatures have a constant length.
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut names = vec![name_of(node), COMMON_NAME.to_owned(), cluster_name(cluster)];
-        names.extend(Feature::ALL.map(|feature| format!("{}{FEATURE_SUFFIX}", feature.name())));
+        let features = Feature::ALL.into_iter().filter(|feature| features.has(*feature));
+        names.extend(features.map(|feature| format!("{}{FEATURE_SUFFIX}", feature.name())));
         names.extend(zone.map(|zone| format!("{zone}{ZONE_SUFFIX}")));
         let mut params = CertificateParams::new(names)?;
         params.distinguished_name = distinguished_name("bellwether node");
@@ -158,7 +160,10 @@ mod tests {
 
     fn leaf(cluster: &str) -> CertificateDer<'static> {
         let authority = Authority::new(&[7; 32]).unwrap();
-        authority.issue(&NodeId::new("a").unwrap(), cluster, None).unwrap().0
+        authority
+            .issue(&NodeId::new("a").unwrap(), cluster, None, Features::all())
+            .unwrap()
+            .0
     }
 
     #[test]

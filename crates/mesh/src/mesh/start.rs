@@ -9,6 +9,7 @@ use std::time::Duration;
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
 use bellwether_message::{KeyRing, Source, ZoneName};
+use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::known_members::{KnownMember, KnownMembers};
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::own_address::{AddressSettings, Choice, NoAddress};
@@ -63,6 +64,8 @@ pub struct MeshSettings {
     pub copies: Option<CopySettings>,
     /// Receives the [work streams](WorkStream) that peers open. Default: they are refused.
     pub work_streams: Option<mpsc::Sender<WorkStream>>,
+    /// Whether the node offers to be a voter of streams. Default: no.
+    pub stream_votes: bool,
 }
 
 impl MeshSettings {
@@ -85,6 +88,7 @@ impl MeshSettings {
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             copies: None,
             work_streams: None,
+            stream_votes: false,
         }
     }
 }
@@ -108,8 +112,13 @@ impl Mesh {
                 .zone
                 .take_if(|zone| settings.zone.as_ref().is_none_or(|own| own == zone));
         }
+        let features = match settings.stream_votes {
+            true => Features::all(),
+            false => Features::all().without(Feature::StreamVotes),
+        };
         let bind = |address| {
-            let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, settings.zone.as_ref())?;
+            let zone = settings.zone.as_ref();
+            let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, zone, features)?;
             let second = settings.listen_also;
             let bound = QuicEndpoints::bind(sockets.clone(), identity, address, second, &unauthenticated, &wakeups);
             bound.map_err(|source| match source.kind() {
@@ -141,6 +150,7 @@ impl Mesh {
         };
         let shared = Arc::new(Shared {
             cluster: settings.cluster.clone(),
+            features,
             program_version: settings.program_version,
             keyring: watch::Sender::new(settings.keyring),
             replacing_keyring: Mutex::default(),

@@ -10,7 +10,6 @@ use std::time::Duration;
 use bellwether_broker::{Scope, Tap};
 use bellwether_message::{Instance, Source, ZoneName};
 use bellwether_protocol::control;
-use bellwether_protocol::feature::Features;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::MemberState;
 use bellwether_protocol::zone_stream::{PatternReceiver, Positions, ZoneSender};
@@ -229,7 +228,7 @@ fn own_listing(shared: &Shared, zones: &Zones, reader: &ZoneName) -> Listing {
         let source = Source { node, epoch };
         let (features, keys) = match shared.sources.of(&source.node) {
             _ if member.state == MemberState::Own => {
-                (Some(Features::all()), Some(shared.keyring.borrow().ids().collect()))
+                (Some(shared.features), Some(shared.keyring.borrow().ids().collect()))
             }
             Some(upstream) if *upstream.source == source && upstream.scope == Scope::Zone => {
                 (features.get(&source).copied(), upstream.carrier.keys.lock().clone())

@@ -296,6 +296,7 @@ fn mesh_settings(config: &Config, ring: Arc<KeyRing>) -> MeshSettings {
     settings.addresses = config.address_settings();
     settings.seeds = config.seeds.clone();
     settings.gossip_interval = config.gossip_interval;
+    settings.stream_votes = config.stream_votes;
     settings.program_version = config.version.to_owned();
     settings
 }

@@ -19,7 +19,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 impl Node {
     /// Stops the node in order: refuses new messages, sends its backlog until the peers have confirmed it or the
     /// [drain timeout](crate::NodeBuilder::drain_timeout) is over, then ends all subscriptions. Each subscription still
-    /// returns the deliveries in its buffer.
+    /// returns the deliveries in its buffer. Streams with [voters](crate::streams::StreamInfo::voters) go to other nodes first.
     ///
     /// Messages in memory that wait for a work group, a stream or their time are written to the data directory, for the
     /// next start. If that fails, [`lost_at_stop`](Self::lost_at_stop) has their number.
@@ -53,14 +53,20 @@ impl Node {
         }
         inner.broker.refuse_publishes_in(Instance::Security);
         let began = Instant::now();
-        // The rest of the time is for the feeds.
+        // The other half of the time is for the feeds.
+        if keeps_waiting {
+            for stream in inner.streams.hand_over_all(within / 2).await {
+                tracing::warn!(%stream, "the node stops, and the copies of its stream are incomplete: keep its data directory");
+            }
+        }
+        let left = (within / 2).saturating_sub(began.elapsed()).max(within / 8);
         let uncaptured = async {
             match keeps_others {
-                true => self.uncaptured(within / 2).await,
+                true => self.uncaptured(left).await,
                 false => Vec::new(),
             }
         };
-        let ((), uncaptured) = tokio::join!(inner.groups.drain(within / 2), uncaptured);
+        let ((), uncaptured) = tokio::join!(inner.groups.drain(left), uncaptured);
         inner.streams.stop().await;
         let within = within.saturating_sub(began.elapsed());
         let began = Instant::now();

@@ -30,6 +30,7 @@ mod stream_alerts;
 mod stream_copies;
 mod stream_cost;
 mod stream_damage;
+mod stream_elections;
 mod stream_files;
 mod stream_readers;
 mod streams;

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use bellwether_message::{Digest, Epoch, Instance, NodeId, Pattern, Timestamp, Topic, string_conversions};
 use serde::{Deserialize, Serialize};
 
+use crate::rules::election::{FIRST_TERM, Voter};
 use crate::rules::name::{MAX_STREAM_NAME_BYTES, StreamName};
 use crate::rules::overlap::overlap;
 use crate::rules::owners::Owners;
@@ -16,6 +17,9 @@ use crate::rules::settings::{SettingsError, StreamSettings, is_default};
 pub const MAX_STREAMS: usize = 1_000;
 /// Maximum number of earlier homes that a definition names. Of more, the first is forgotten.
 const MAX_EARLIER_HOMES: usize = 8;
+/// The deletion of a stream with voters leaves out this many terms, so that no election undoes it. A restore from a backup
+/// still finds a later one.
+const TERMS_OF_DELETION: u64 = FIRST_TERM;
 /// Hexadecimal digits of a [`StreamId`].
 const ID_DIGITS: usize = 16;
 /// Beginning of the name that stands for a stream in the ids of its messages, in the place of a node.
@@ -63,8 +67,8 @@ impl StreamId {
     }
 }
 
-/// A stream as nodes store and share it. Only its home changes it; once that is gone, an operator can delete it or
-/// give it another home.
+/// A stream as nodes store and share it. Only its home changes it. Once that is gone, its voters elect another one, or
+/// an operator deletes the stream or gives it another home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     /// Name of the stream.
@@ -85,6 +89,10 @@ pub struct Definition {
     /// The nodes whose copies count, sorted; see [`Holders`](crate::Holders).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<NodeId>,
+    /// The nodes that elect its home, the home among them, sorted. Empty before [`FIRST_TERM`], and when a released version
+    /// has passed the definition on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub voters: Vec<Voter>,
     /// Nodes that were its home, each with the last number that it may have published on a topic.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_homes: Vec<(NodeId, u64)>,
@@ -108,6 +116,7 @@ impl Definition {
             created_at,
             settings: None,
             holders: Vec::new(),
+            voters: Vec::new(),
             earlier_homes: Vec::new(),
             is_branch: false,
             ended_at: None,
@@ -126,13 +135,68 @@ impl Definition {
             .iter_mut()
             .for_each(|(_, known)| *known = last.min(*known));
         holders.sort_unstable();
-        Self {
+        let moved = Self {
             home,
-            term: self.term + 1,
             holders,
             earlier_homes,
             ..self.changed(self.settings.clone())
+        };
+        moved.in_term(self.term + 1)
+    }
+
+    /// The same in another term, in which the home has no other voters.
+    #[must_use]
+    pub fn in_term(self, term: u64) -> Self {
+        let node = self.home.clone();
+        let voters = Vec::from_iter((term >= FIRST_TERM).then_some(Voter { node, copy: 0 }));
+        Self { term, voters, ..self }
+    }
+
+    /// The definition of the term that `home` has won. The stream ends at the number `last`.
+    #[must_use]
+    pub fn elected(&self, home: NodeId, term: u64, last: u64) -> Self {
+        let mut holders = self.holders.clone();
+        holders.push(self.home.clone());
+        holders.retain(|holder| *holder != home);
+        Self {
+            term,
+            voters: self.voters.clone(),
+            ..self.moved(home, holders, last)
         }
+    }
+
+    /// Whether its home is elected. If not, only an operator gives it another one.
+    pub fn has_elections(&self) -> bool {
+        self.voters.len() > 1
+    }
+
+    /// A node as a voter, if it is one.
+    pub fn voter(&self, node: &NodeId) -> Option<&Voter> {
+        self.voters.iter().find(|voter| voter.node == *node)
+    }
+
+    /// The voters beside the home, sorted.
+    pub fn other_voters(&self) -> Vec<NodeId> {
+        let nodes = self.voters.iter().map(|voter| &voter.node);
+        nodes.filter(|node| **node != self.home).cloned().collect()
+    }
+
+    /// Number of voters that its copies call for. Two would stand still when either one fails.
+    pub fn wanted_voters(&self) -> usize {
+        match self.copies() {
+            0 | 1 => 1,
+            copies => copies + 1,
+        }
+    }
+
+    /// The term as operators see it: it begins with 1, and again when the stream gets voters.
+    pub fn shown_term(&self) -> u64 {
+        self.term % FIRST_TERM + u64::from(self.term >= FIRST_TERM)
+    }
+
+    /// Whether it has come through a released version, which drops the voters.
+    fn lacks_voters(&self) -> bool {
+        self.term >= FIRST_TERM && self.voters.is_empty() && self.settings.is_some()
     }
 
     /// Whether both name the same home in the same term.
@@ -157,7 +221,8 @@ impl Definition {
 
     /// The epoch in which its home writes, which has the epoch `node` itself, after the `newest` one in the files. Logs are
     /// compared by their epochs, so no two writers of a stream with copies may choose the same one. It is raised by up to a
-    /// minute, so that its last digits stand for the term, the home and its start.
+    /// minute, so that its last digits stand for the term. Without voters, two nodes may begin the same term: there they
+    /// also stand for the home and its start.
     pub fn next_epoch(&self, node: Epoch, newest: Epoch) -> Epoch {
         const TERMS: u64 = 16;
         const STARTS: u64 = 4_096;
@@ -166,7 +231,10 @@ impl Definition {
             return Epoch(lowest);
         }
         let start = Digest::of(self.home.as_str().bytes()).wrapping_add(node.0);
-        let mark = self.term % TERMS * STARTS + start % STARTS;
+        let mark = match self.has_elections() {
+            true => self.term % (TERMS * STARTS),
+            false => self.term % TERMS * STARTS + start % STARTS,
+        };
         Epoch(lowest.saturating_add(mark.wrapping_sub(lowest) % (TERMS * STARTS)))
     }
 
@@ -178,7 +246,9 @@ impl Definition {
     /// The definition with the next number.
     #[must_use]
     pub fn changed(&self, settings: Option<StreamSettings>) -> Self {
+        let is_final = settings.is_none() && self.term >= FIRST_TERM;
         Self {
+            term: self.term.saturating_add(if is_final { TERMS_OF_DELETION } else { 0 }),
             change: self.change + 1,
             settings,
             ..self.clone()
@@ -245,7 +315,7 @@ impl Definitions {
     pub fn learn(&mut self, definitions: impl IntoIterator<Item = Definition>) -> Vec<Definition> {
         let is_new = |all: &BTreeMap<StreamId, Definition>, definition: &Definition| {
             let known = all.get(&definition.id);
-            known.is_none_or(|known| definition.replaces(known))
+            !definition.lacks_voters() && known.is_none_or(|known| definition.replaces(known))
         };
         let mut learned = Vec::new();
         for definition in definitions {

@@ -2,7 +2,8 @@
 //!
 //! The [definition](crate::Definition) lists the *holders*. One rule makes a lost home harmless: **whatever was committed
 //! is on at least half of the listed holders.** So of any [majority](majority) of them, one has everything. The list
-//! changes only in ways that keep this true.
+//! changes only in ways that keep this true. A stream with several voters has the rules of [elections](super::election)
+//! instead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +11,8 @@ use std::time::Duration;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
+
+use crate::rules::election::{Progress, Seen, Voter};
 
 /// A holder that appends wait for is replaced when it has been away this long. A restart takes about a second.
 const REPLACE_NEEDED_AFTER: Duration = Duration::from_secs(2);
@@ -52,19 +55,67 @@ struct Holder {
     away_since: Option<Duration>,
     /// Whether it has answered since the home has opened the stream.
     was_seen: bool,
+    /// The id of the copy that `has` is about; 0 without one.
+    copy: u64,
+    /// The last round that it has answered, with all that was written by then.
+    round: u64,
 }
 
 impl Holders {
     /// A node has answered. `has` is what it has synced, or `None` while it catches up.
     pub fn on_answer(&mut self, node: &NodeId, has: Option<Written>) {
-        self.0.insert(
-            node.clone(),
-            Holder {
-                has,
-                away_since: None,
-                was_seen: true,
+        let holder = self.0.entry(node.clone()).or_default();
+        (holder.has, holder.away_since, holder.was_seen) = (has, None, true);
+    }
+
+    /// A session has begun with the copy that has this id. What another copy of the node had no longer counts.
+    pub fn on_copy(&mut self, node: &NodeId, copy: u64) {
+        let holder = self.0.entry(node.clone()).or_default();
+        if std::mem::replace(&mut holder.copy, copy) != copy {
+            (holder.has, holder.round) = (None, 0);
+        }
+    }
+
+    /// A node has answered an update that was sent in this round.
+    pub fn on_round(&mut self, node: &NodeId, round: u64) {
+        let holder = self.0.entry(node.clone()).or_default();
+        holder.round = holder.round.max(round);
+    }
+
+    /// Whether the node of a voter was last seen with the copy that votes.
+    pub fn has_copy_of(&self, voter: &Voter) -> bool {
+        self.0.get(&voter.node).is_some_and(|holder| voter.is(holder.copy))
+    }
+
+    /// The last round that a voter has answered.
+    pub fn round_of(&self, voter: &Voter) -> u64 {
+        let holder = self.0.get(&voter.node).filter(|holder| voter.is(holder.copy));
+        holder.map_or(0, |holder| holder.round)
+    }
+
+    /// Whether nobody should wait for a voter: it has been away for longer than a restart takes, or has lost its copy.
+    pub fn is_missing(&self, voter: &Voter, now: Duration) -> bool {
+        let has_other_copy = |holder: &Holder| holder.copy != 0 && !voter.is(holder.copy);
+        self.away_for(&voter.node, now) >= Some(REPLACE_NEEDED_AFTER)
+            || self.0.get(&voter.node).is_some_and(has_other_copy)
+    }
+
+    /// All nodes with how far they are, if the home has `written`.
+    pub fn seen(&self, written: Written, is_suitable: impl Fn(&NodeId) -> bool) -> Vec<Seen> {
+        let seen = self.0.iter().map(|(node, holder)| Seen {
+            voter: Voter {
+                node: node.clone(),
+                copy: holder.copy,
             },
-        );
+            progress: match holder.has {
+                _ if holder.away_since.is_some() => Progress::Away,
+                Some(has) if holder.copy != 0 && has.covers(written) => Progress::Complete,
+                Some(_) if holder.copy != 0 => Progress::Following,
+                _ => Progress::Filling,
+            },
+            is_suitable: is_suitable(node),
+        });
+        seen.collect()
     }
 
     /// A node does not answer, or cannot write.

@@ -8,7 +8,8 @@ use std::time::Duration;
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
 
-use crate::rules::{Definition, Holders, Written};
+use crate::rules::election::{FIRST_TERM, Seen, Voter, is_majority, next_change};
+use crate::rules::{Definition, Holders, Written, majority};
 
 /// Longest wait for copies: a holder that fails is noticed and replaced in this time, unless the stream is large.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
@@ -45,10 +46,20 @@ pub enum Event {
     StoreEnded,
     /// A node has synced an update, and has this much now. `None` while it catches up.
     Acked(Sender, Option<Written>),
+    /// A session has begun with the copy that has this id, at a node that knows voters.
+    Surveyed(Sender, u64),
+    /// An answer that writes nothing waits until a majority has answered the [next round](Replication::round).
+    Round,
+    /// A node that has caught up has answered an update that was sent in this round.
+    Confirmed(Sender, u64),
     /// A node does not answer, or cannot write.
     Away(Sender),
     /// These nodes can keep a copy, the preferred ones first.
     Candidates(Vec<NodeId>),
+    /// These of the candidates may vote. None, if the home may not.
+    MayVote(Vec<NodeId>),
+    /// The id of the home's own copy, from [`FIRST_TERM`] on.
+    OwnCopy(u64),
     /// The stream is to move to this node. Ignored while it has another successor.
     Successor(NodeId),
     /// The move is given up.
@@ -72,6 +83,8 @@ pub enum Step {
     Start(Sender),
     /// Stop sending to a node.
     Stop(NodeId),
+    /// End the stream, and open it again in [`FIRST_TERM`]: all its holders may vote.
+    BeginElections,
     /// Tell operators that this number of copies is missing.
     RaiseAlert(usize),
     /// No copy is missing. An earlier home may have raised the alert.
@@ -131,6 +144,12 @@ pub struct Replication {
     shortage: Shortage,
     holders: Holders,
     candidates: Vec<NodeId>,
+    may_vote: Vec<NodeId>,
+    own_copy: u64,
+    has_begun_elections: bool,
+    round: u64,
+    /// The round that the next commit needs.
+    awaited_round: u64,
     successor: Option<NodeId>,
     /// The number of the sender to each node.
     senders: BTreeMap<NodeId, u64>,
@@ -153,6 +172,11 @@ impl Replication {
             shortage: Shortage::Since(now),
             holders: Holders::default(),
             candidates: Vec::new(),
+            may_vote: Vec::new(),
+            own_copy: 0,
+            has_begun_elections: false,
+            round: 0,
+            awaited_round: 0,
             successor: None,
             senders: BTreeMap::new(),
             started_senders: 0,
@@ -171,6 +195,9 @@ impl Replication {
         self.commit(is_list_right, now, &mut steps);
         self.choose_senders(now, &mut steps);
         self.report_shortage(now, &mut steps);
+        if self.may_begin_elections() && !std::mem::replace(&mut self.has_begun_elections, true) {
+            steps.push(Step::BeginElections);
+        }
         steps
     }
 
@@ -182,7 +209,16 @@ impl Replication {
                 self.written.last = last;
             }
             Event::Purged(purges) => self.written.purges = self.written.purges.max(purges),
-            Event::Awaited => self.wait = Wait::Since(now),
+            Event::Awaited => {
+                self.wait = Wait::Since(now);
+                // What the voters have answered before says nothing about the present.
+                let (has, had) = (self.written, self.committed);
+                if (has.last, has.purges) == (had.last, had.purges) && self.definition.has_elections() {
+                    self.round += 1;
+                    self.awaited_round = self.round;
+                }
+            }
+            Event::Round => self.round += 1,
             Event::Defined(next) => {
                 assert!(next.is_next_in_term_of(&self.definition), "a definition is out of turn");
                 self.written.change = next.change;
@@ -206,11 +242,15 @@ impl Replication {
                 self.holders.on_answer(&sender.to, has);
             }
             Event::Away(sender) if self.is_running(&sender) => self.holders.on_away(&sender.to, now),
+            Event::Surveyed(sender, copy) if self.is_running(&sender) => self.holders.on_copy(&sender.to, copy),
+            Event::Confirmed(sender, round) if self.is_running(&sender) => self.holders.on_round(&sender.to, round),
             Event::Candidates(nodes) => self.candidates = nodes,
+            Event::MayVote(nodes) => self.may_vote = nodes,
+            Event::OwnCopy(copy) => self.own_copy = copy,
             Event::Successor(node) => _ = self.successor.get_or_insert(node),
             Event::NoSuccessor => self.successor = None,
             Event::Ending => self.is_ending = true,
-            Event::Acked(..) | Event::Away(_) | Event::Tick => {}
+            Event::Acked(..) | Event::Surveyed(..) | Event::Confirmed(..) | Event::Away(_) | Event::Tick => {}
         }
     }
 
@@ -223,27 +263,59 @@ impl Replication {
         if matches!(self.listing, Listing::Storing { .. }) {
             return is_planted(Planted::CommittedWhileListing);
         }
-        let known = &self.definition;
-        let Some(holders) = self.holders.next_list(&known.holders, known.copies(), self.written) else {
+        let Some(next) = self.next_definition() else {
             self.listing = Listing::Settled;
             return true;
         };
         if !matches!(self.listing, Listing::Failed { again_at } if now < again_at) {
             self.listing = Listing::Storing {
-                after_change: known.change,
+                after_change: self.definition.change,
             };
-            let next = known.changed(known.settings.clone());
-            steps.push(Step::Store(Box::new(Definition { holders, ..next })));
+            steps.push(Step::Store(Box::new(next)));
         }
         false
+    }
+
+    /// The definition with other voters or holders, if these are to change.
+    fn next_definition(&self) -> Option<Definition> {
+        let known = &self.definition;
+        let with_voters =
+            (self.own_copy != 0).then(|| next_change(known, self.own_copy, &self.seen(), self.successor()));
+        if let Some(next) = with_voters.flatten() {
+            return Some(next);
+        }
+        let holders = (!known.has_elections())
+            .then(|| self.holders.next_list(&known.holders, known.copies(), self.written))??;
+        let next = known.changed(known.settings.clone());
+        Some(Definition { holders, ..next })
+    }
+
+    fn may_begin_elections(&self) -> bool {
+        let known = &self.definition;
+        let is_wanted = known.term < FIRST_TERM && known.wanted_voters() > 1 && self.successor.is_none();
+        is_wanted && self.missing() == 0 && known.holders.iter().all(|node| self.may_vote.contains(node))
+    }
+
+    /// Whether enough nodes have all that is written.
+    fn may_commit(&self) -> bool {
+        let known = &self.definition;
+        if !known.has_elections() {
+            return self.holders.are_enough(&known.holders, known.copies(), self.written);
+        }
+        let has_all = |voter: &Voter| {
+            voter.node == known.home || (self.holders.has_copy_of(voter) && self.holders.has(&voter.node, self.written))
+        };
+        // While voters are added, a majority of them is fewer nodes than the copies promise.
+        let has_copies = known.voters.iter().filter(|voter| has_all(voter)).count() > known.copies().div_ceil(2);
+        let is_confirmed = self.confirmed_round() >= self.awaited_round;
+        (is_majority(known, has_all) && has_copies && is_confirmed) || is_planted(Planted::AnsweredBeforeCopied)
     }
 
     fn commit(&mut self, is_list_right: bool, now: Duration, steps: &mut Vec<Step>) {
         if self.wait == Wait::None {
             return;
         }
-        let known = &self.definition;
-        if is_list_right && self.holders.are_enough(&known.holders, known.copies(), self.written) {
+        if is_list_right && self.may_commit() {
             assert!(self.written.covers(self.committed), "a commit goes back");
             (self.wait, self.committed) = (Wait::None, self.written);
             steps.push(Step::Commit(self.written));
@@ -267,9 +339,20 @@ impl Replication {
             return;
         }
         let known = &self.definition;
-        let mut targets = self
-            .holders
-            .targets(&known.holders, known.copies(), &self.candidates, now);
+        let mut targets = match known.has_elections() {
+            true => {
+                // A voter in another zone, or one that no longer may vote, stays until another copy is ready.
+                let stays = |node: &&NodeId| self.may_vote.contains(node) || !self.holders.is_current(node);
+                let (staying, others): (Vec<_>, Vec<_>) = known.holders.iter().partition(stays);
+                let staying: Vec<NodeId> = staying.into_iter().cloned().collect();
+                let mut targets = self.holders.targets(&staying, known.copies(), &self.may_vote, now);
+                targets.extend(others.into_iter().cloned());
+                targets
+            }
+            false => self
+                .holders
+                .targets(&known.holders, known.copies(), &self.candidates, now),
+        };
         targets.extend(self.successor.clone());
         let stopped = self.senders.extract_if(.., |node, _| !targets.contains(node));
         steps.extend(stopped.map(|(node, _)| Step::Stop(node)));
@@ -335,10 +418,72 @@ impl Replication {
         self.definition.copies().saturating_sub(self.current_holders().count())
     }
 
-    /// The listed holders that have caught up, and answer.
+    /// The listed holders that have caught up, and answer. With elections, only those that vote.
     pub fn current_holders(&self) -> impl Iterator<Item = &NodeId> {
-        let listed = self.definition.holders.iter();
-        listed.filter(|node| self.holders.is_current(node))
+        self.definition.holders.iter().filter(|node| self.counts(node))
+    }
+
+    fn counts(&self, node: &NodeId) -> bool {
+        let votes = || {
+            self.definition
+                .voter(node)
+                .is_some_and(|voter| self.holders.has_copy_of(voter))
+        };
+        self.holders.is_current(node) && (!self.definition.has_elections() || votes())
+    }
+
+    /// The nodes that get the stream, with how far each one is.
+    pub fn seen(&self) -> Vec<Seen> {
+        self.holders.seen(self.written, |node| self.may_vote.contains(node))
+    }
+
+    /// Whether the stream has all its copies, and these know of each other.
+    pub fn is_settled(&self) -> bool {
+        let change = Written {
+            change: self.written.change,
+            ..Written::default()
+        };
+        let knows = |node| self.holders.has(node, change);
+        self.missing() == 0 && self.listing == Listing::Settled && self.current_holders().all(knows)
+    }
+
+    /// Whether a copy is missing that a node which answers is about to have.
+    pub fn is_filling(&self, now: Duration) -> bool {
+        let is_coming = |node| !self.counts(node) && !self.is_away(node, now);
+        self.missing() > 0 && self.missing_voters(now).is_none() && self.senders.keys().any(is_coming)
+    }
+
+    /// Whether anything was committed since the stream was opened.
+    pub fn has_committed(&self) -> bool {
+        self.committed != Written::default()
+    }
+
+    /// The last round that was asked for. Each update is sent in the round that is the last one then.
+    pub fn round(&self) -> u64 {
+        self.round
+    }
+
+    /// The last round that a majority has answered: no other node had won a later term when it began.
+    pub fn confirmed_round(&self) -> u64 {
+        let known = &self.definition;
+        if !known.has_elections() || is_planted(Planted::ReadNotConfirmed) {
+            return self.round;
+        }
+        let round_of = |voter: &Voter| match voter.node == known.home {
+            true => self.round,
+            false => self.holders.round_of(voter),
+        };
+        let rounds = known.voters.iter().map(round_of);
+        let confirmed = rounds.filter(|round| is_majority(known, |voter| round_of(voter) >= *round));
+        confirmed.max().unwrap_or(0)
+    }
+
+    /// The voters that are away or have lost their copies, if the others are no majority.
+    pub fn missing_voters(&self, now: Duration) -> Option<Vec<NodeId>> {
+        let voters = &self.definition.voters;
+        let missing = voters.iter().filter(|voter| self.holders.is_missing(voter, now));
+        let missing: Vec<NodeId> = missing.map(|voter| voter.node.clone()).collect();
+        (!missing.is_empty() && voters.len() - missing.len() < majority(voters.len())).then_some(missing)
     }
 
     /// Whether the last attempt to send to a node has failed.
@@ -362,9 +507,9 @@ impl Replication {
             .holders
             .away_for(to, now)
             .is_some_and(|away| away >= SUCCESSOR_WITHIN);
-        if self.holders.is_current(to) {
+        if self.counts(to) && (!self.definition.has_elections() || self.listing == Listing::Settled) {
             Succession::Ready
-        } else if is_away || self.successor() != Some(to) {
+        } else if is_away || self.missing_voters(now).is_some() || self.successor() != Some(to) {
             Succession::Failed
         } else {
             Succession::CatchingUp

@@ -177,6 +177,11 @@ impl Bridge {
         self.reached(State::Finished).await;
     }
 
+    /// Ends the bridge of a stream that was never served.
+    pub(super) fn skip(&self) {
+        self.raise(State::Ended);
+    }
+
     /// Waits until the bridge has ended, after its stream.
     pub(super) async fn ended(&self) {
         self.reached(State::Ended).await;

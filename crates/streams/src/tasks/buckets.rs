@@ -30,6 +30,7 @@ pub struct BucketValues {
     streams: Streams,
     bucket: Bucket,
     max_age: Option<Duration>,
+    is_stale: bool,
 }
 
 /// Why a key was not read or changed.
@@ -68,6 +69,7 @@ impl Streams {
             streams: self.clone(),
             bucket: bucket.clone(),
             max_age: None,
+            is_stale: false,
         }
     }
 }
@@ -77,6 +79,13 @@ impl BucketValues {
     #[must_use]
     pub fn max_age(mut self, age: Duration) -> Self {
         self.max_age = Some(age);
+        self
+    }
+
+    /// Lets the values that are read from here be [stale](ReadStream::is_stale).
+    #[must_use]
+    pub fn stale(mut self) -> Self {
+        self.is_stale = true;
         self
     }
 
@@ -145,7 +154,12 @@ impl BucketValues {
                 KeyCondition::Any if sets_value(draft.headers.view()) => Expect::Any,
                 KeyCondition::Revision(revision) => Expect::Number(revision),
                 _ => {
-                    let newest = self.newest(&draft.topic).await?;
+                    // It decides the answer.
+                    let present = Self {
+                        is_stale: false,
+                        ..self.clone()
+                    };
+                    let newest = present.newest(&draft.topic).await?;
                     let number = newest.as_ref().map_or(0, |newest| newest.number);
                     let is_met = newest.as_ref().is_some_and(has_value) != (condition == KeyCondition::HasNoValue);
                     // Without a condition, a request that is repeated must have its first answer, too.
@@ -171,7 +185,8 @@ impl BucketValues {
     /// The newest message on the topic of a key, which may have removed its value.
     #[doc(hidden)]
     pub async fn newest(&self, topic: &Topic) -> Result<Option<StreamMessage>, StreamError> {
-        let read = ReadStream::new([Pattern::from(topic.clone())]).last_per_topic().max(1);
+        let mut read = ReadStream::new([Pattern::from(topic.clone())]).last_per_topic().max(1);
+        read.is_stale = self.is_stale;
         let page = self.streams.read(self.bucket.stream(), &read).await?;
         Ok(page.messages.into_iter().next())
     }

@@ -7,19 +7,33 @@ use std::sync::Arc;
 use bellwether_message::{Pattern, Topic};
 use tokio::sync::oneshot;
 
-use super::SetStreamError;
 use super::queue::Request;
 use super::stream::Stream;
 use super::writer::Writer;
+use super::{SetStreamError, StreamError};
 use crate::rules::{Definition, Purge, Usage};
 
 impl Stream {
     /// Stores the next definition, and follows it. Returns false, and does nothing, if the stream was changed since or
-    /// is ending.
+    /// is ending. With elections, it needs a majority before, and is answered once a majority has it.
     pub(super) async fn change(self: &Arc<Self>, definition: Definition) -> Result<bool, SetStreamError> {
+        // A stream can be deleted without a majority.
+        let is_confirmed = definition.settings.is_some();
+        if is_confirmed {
+            self.confirm().await?;
+        }
         let (answer, answered) = oneshot::channel();
         self.ask(Request::Change(Box::new(definition), answer));
-        answered.await.unwrap_or(Ok(false))
+        let is_changed = answered.await.unwrap_or(Ok(false))?;
+        if is_changed && is_confirmed {
+            self.confirm().await.map_err(|mut err| {
+                if let StreamError::NoMajority(too_few) = &mut err {
+                    too_few.may_be_stored = true;
+                }
+                err
+            })?;
+        }
+        Ok(is_changed)
     }
 
     /// Purges the messages that the limit for each topic has replaced: a higher limit would show them again.

@@ -1,5 +1,6 @@
 //! What all parts of the streams use of their node: its disk, its tasks, and the other members.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::StreamError;
 use super::homed::HOME_BYTES;
 use super::questions::{Asks, Question, STREAM, frame, unframe};
 use super::reading::Listings;
 use super::space::Space;
-use crate::rules::{StreamId, StreamName};
+use super::{StreamError, TooFewCopies};
+use crate::rules::election::is_majority;
+use crate::rules::{Definition, StreamId, StreamName};
 
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -236,6 +238,43 @@ impl NodeContext {
         ranked
     }
 
+    /// Whether this node may become a voter of streams.
+    pub(crate) fn may_vote(&self) -> bool {
+        self.mesh
+            .as_ref()
+            .is_some_and(|mesh| mesh.own_features().has(Feature::StreamVotes))
+    }
+
+    /// The [candidates](Self::candidates) that may become voters.
+    pub(crate) fn voting_candidates(&self, stream: StreamId) -> Vec<NodeId> {
+        let mut candidates = self.candidates(stream);
+        candidates.retain(|node| self.has(node, Feature::StreamVotes));
+        candidates
+    }
+
+    /// Whether a node is known to have a feature.
+    pub(crate) fn has(&self, node: &NodeId, feature: Feature) -> bool {
+        let features = self.mesh.as_ref().and_then(|mesh| mesh.features(node));
+        features.is_some_and(|features| features.has(feature))
+    }
+
+    /// This node, and the members that are not down.
+    pub(super) fn running(&self) -> BTreeSet<NodeId> {
+        let living = living(self.members()).into_iter().map(|(node, _)| node);
+        living.chain([self.own().clone()]).collect()
+    }
+
+    /// Fails unless most voters of a stream are running.
+    pub(super) fn check_voters(&self, stream: &Definition) -> Result<(), StreamError> {
+        let running = self.running();
+        if is_majority(stream, |voter| running.contains(&voter.node)) {
+            return Ok(());
+        }
+        let voters = stream.voters.iter().map(|voter| voter.node.clone());
+        let missing = voters.filter(|node| !running.contains(node)).collect();
+        Err(TooFewCopies::of_voters(stream, missing).into())
+    }
+
     /// Whether a node is a running member, of any zone, whose version can be given a stream.
     pub(crate) fn can_be_home(&self, node: &NodeId) -> bool {
         self.mesh
@@ -299,6 +338,11 @@ fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
 /// The id of a new stream.
 pub(super) fn new_id(name: &StreamName) -> StreamId {
     StreamId(random(name.as_str()))
+}
+
+/// The id of a new copy of a stream. It is never 0.
+pub(super) fn new_copy(stream: StreamId) -> u64 {
+    random(stream.0) | 1
 }
 
 /// A random number from the standard library.

@@ -10,7 +10,12 @@
 //!
 //! A [survey](Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
 //! a home that was replaced can change a copy.
+//!
+//! With several voters, a node is the home only after an [election](electing). A [vote](voting) begins a session, too, in
+//! which the winner fetches what it lacks.
 
+mod confirming;
+mod electing;
 mod held;
 mod holding;
 mod mending;
@@ -18,7 +23,9 @@ mod moving;
 mod replicating;
 mod restoring;
 mod rewriting;
+mod rolling;
 mod sending;
+mod voting;
 
 use std::io;
 use std::sync::Arc;
@@ -29,7 +36,9 @@ use bellwether_message::NodeId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::electing::Elections;
 pub use self::holding::Holdings;
+pub(super) use self::holding::Served;
 pub(super) use self::mending::Mending;
 pub(super) use self::replicating::Copying;
 pub(super) use self::sending::changed;
@@ -37,6 +46,7 @@ use super::GroupStates;
 use super::bridge::Progress;
 use super::directory::Directory;
 use super::questions::{Asks, frame, questions, split_head};
+use crate::rules::election::Standing;
 use crate::rules::rewriting::Order;
 use crate::rules::{Cut, Definition, Erasures, LogOutline, Purge, StreamId};
 
@@ -68,6 +78,14 @@ questions! {
             Rewrite(StreamId, u64, Option<(Order, Vec<Purge>)>) -> Rewritten,
             /// A part of the log that the asking node cannot read. Its batches follow the answer; none if it is not there.
             Part(StreamId, PartWanted) -> (),
+            /// What a node has, and whether it would vote for this candidate. Changes nothing.
+            Poll(Box<Definition>, NodeId) -> Polled,
+            /// Asks for a vote for this candidate in this term. The vote begins a session.
+            Elect(Box<Definition>, NodeId, u64) -> Voted,
+            /// The home asks a voter to stand for election now. Answered with the definition of the term that it has won.
+            Stand(Box<Definition>) -> Box<Definition>,
+            /// Stores a definition.
+            Keep(Box<Definition>) -> (),
         ]
     }
 }
@@ -81,6 +99,33 @@ pub(crate) struct Surveyed {
     is_whole: bool,
     #[serde(default)]
     rewritten: Rewritten,
+    #[serde(default)]
+    standing: Standing,
+}
+
+/// What a node says before an election.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Polled {
+    standing: Standing,
+    /// Number of its last message.
+    last: u64,
+    is_whole: bool,
+    /// Whether it has the stream open as its home. Nothing else is known then.
+    serves: bool,
+    /// Whether it sees a need for an election.
+    agrees: bool,
+    /// Whether it is about to stop.
+    is_leaving: bool,
+}
+
+/// A vote, with all that the voter has beside its messages.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Voted {
+    surveyed: Surveyed,
+    state: CopyUpdate,
+    /// Whether the progress of the work groups is that of the home, as it is now.
+    has_own_groups: bool,
 }
 
 impl Surveyed {
@@ -150,6 +195,12 @@ pub(crate) struct CopyUpdate {
     /// The holder becomes the home in this term, and has everything for that with this update.
     #[serde(skip_serializing_if = "Option::is_none")]
     home_in: Option<u64>,
+    /// With `cut`: the id that the copy has from now on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copy: Option<u64>,
+    /// With this update, the copy has caught up with the home of this term.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copied_in: Option<u64>,
 }
 
 /// Why a question about a copy has failed.
@@ -161,6 +212,9 @@ pub(crate) enum CopyError {
     Outdated(Box<Definition>),
     #[error("{0}")]
     Failed(String),
+    /// The other node has voted in this term.
+    #[error("the node has voted in a later term")]
+    Promised(u64),
 }
 
 impl CopyError {

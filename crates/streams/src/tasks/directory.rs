@@ -6,6 +6,7 @@ mod sharing;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::on_disk;
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use self::file::DefinitionFile;
 use super::context::NodeContext;
 use super::copies::Copying;
+use super::questions::{AWAY_WITHIN, ELECTED_WITHIN};
 use super::{SetStreamError, StreamError, StreamInfo};
 use crate::rules::{Definition, Definitions, StreamId, StreamName, StreamSettings};
 
@@ -252,6 +254,33 @@ impl Directory {
         }
     }
 
+    /// Why the `home` of a stream has not answered, nor any other.
+    pub(crate) fn away(&self, id: StreamId, home: NodeId) -> StreamError {
+        let stream = self
+            .by_id(id)
+            .filter(|stream| stream.has_elections() && stream.settings.is_some());
+        let too_few = stream.and_then(|stream| self.node.check_voters(&stream).err());
+        too_few.unwrap_or(StreamError::HomeAway { home })
+    }
+
+    /// How long a request waits for the home of a stream while it is away.
+    pub(crate) fn patience(&self, id: StreamId) -> Duration {
+        match self.with_table(|table| table.definitions.by_id(id).is_some_and(Definition::has_elections)) {
+            true => ELECTED_WITHIN,
+            false => AWAY_WITHIN,
+        }
+    }
+
+    /// Waits until another node than `home` is elected. The link to a home that has failed stays up for some time.
+    pub(crate) async fn elected_instead(&self, id: StreamId, home: &NodeId) {
+        let mut changes = self.changed.subscribe();
+        let is_other = |known: &Definition| known.has_elections() && known.home != *home;
+        while !self.with_table(|table| table.definitions.by_id(id).is_some_and(is_other)) {
+            // It has the sender.
+            let _ = changes.changed().await;
+        }
+    }
+
     pub(crate) fn belongs_to_process(&self, name: &StreamName) -> StreamError {
         self.refusal(name, format!(
             "`{name}` is the log of a process, which alone adds and removes its messages: change or delete the process"
@@ -278,6 +307,11 @@ pub(super) fn info(definition: &Definition) -> Option<StreamInfo> {
         name: definition.name.clone(),
         home: definition.home.clone(),
         holders: definition.holders.clone(),
+        voters: match definition.has_elections() {
+            true => definition.voters.iter().map(|voter| voter.node.clone()).collect(),
+            false => Vec::new(),
+        },
+        term: definition.shown_term(),
         created_at: definition.created_at,
         settings: definition.settings.clone()?,
     })

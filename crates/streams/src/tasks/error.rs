@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::rules::{DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
+use crate::rules::{Definition, DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
 use bellwether_broker::StorageProblem;
 use bellwether_message::{DraftError, HeaderError, MAX_PAYLOAD_BYTES, NodeId, Topic};
 use serde::{Deserialize, Serialize};
@@ -67,6 +67,9 @@ pub enum StreamError {
         /// How many of them answer, and have their copy.
         present: usize,
     },
+    /// Most voters of the stream are away, so it has no home that knows its present state.
+    #[error(transparent)]
+    NoMajority(Box<TooFewCopies>),
     /// The node that keeps the stream refuses the request.
     #[error("the node `{home}`, which keeps the stream, refuses this: {words}")]
     Refused {
@@ -88,14 +91,18 @@ pub enum StreamError {
     Stopping,
 }
 
+fn named(nodes: &[NodeId]) -> String {
+    let names: Vec<String> = nodes.iter().map(|node| format!("`{node}`")).collect();
+    names.join(", ")
+}
+
 fn copies_away(holders: &[NodeId], present: usize) -> String {
-    let names: Vec<String> = holders.iter().map(|node| format!("`{node}`")).collect();
     match holders.len() {
         0 => "no other node keeps a copy; start its home again, or delete the stream".to_owned(),
         all => format!(
             "that takes {} of the copies on {}, and {present} can be reached; start these nodes, or delete the stream",
             majority(all),
-            names.join(", ")
+            named(holders)
         ),
     }
 }
@@ -103,9 +110,9 @@ fn copies_away(holders: &[NodeId], present: usize) -> String {
 /// Too few nodes that keep a copy of a stream have answered in time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error(
-    "{}: the stream `{name}` needs {needed} of its copies, and {current} are up to date; start the nodes that keep them, \
-     add a node, or lower `copies`",
-    if *may_be_stored { "the request may still take effect" } else { "nothing has changed" }
+    "{}: {}",
+    if *may_be_stored { "the request may still take effect" } else { "nothing has changed" },
+    self.why()
 )]
 #[non_exhaustive]
 pub struct TooFewCopies {
@@ -118,6 +125,56 @@ pub struct TooFewCopies {
     /// Whether the home has written the request. It takes effect then once enough copies have it: repeat an append with its
     /// key.
     pub may_be_stored: bool,
+    /// The voters that do not answer, or have lost their copies. Empty if the stream has no elections.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<NodeId>,
+    /// A voter that is left, from whose copy the stream could go on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left: Option<NodeId>,
+}
+
+impl TooFewCopies {
+    /// For a stream with elections whose voters are there, but the `missing` ones.
+    pub(super) fn of_voters(stream: &Definition, missing: Vec<NodeId>) -> Self {
+        let voters = stream.voters.iter().map(|voter| &voter.node);
+        let left = voters.filter(|node| !missing.contains(node));
+        Self {
+            name: stream.name.clone(),
+            current: left.clone().filter(|node| **node != stream.home).count(),
+            needed: majority(stream.voters.len()) - 1,
+            may_be_stored: false,
+            left: left.max_by_key(|node| **node == stream.home).cloned(),
+            missing,
+        }
+    }
+
+    fn why(&self) -> String {
+        let Self {
+            name, needed, current, ..
+        } = self;
+        if self.missing.is_empty() {
+            return format!(
+                "the stream `{name}` needs {needed} of its copies, and {current} are up to date; start the nodes that keep \
+                 them, add a node, or lower `copies`"
+            );
+        }
+        let remedy = match &self.left {
+            Some(node) => {
+                format!("`bellwether streams move {name} {node} --lost --accept-loss` goes on from the last copy")
+            }
+            None => "delete the stream".to_owned(),
+        };
+        format!(
+            "the stream `{name}` needs most of its voters, and lacks {}; start these nodes. If their disks are lost, {remedy}",
+            named(&self.missing)
+        )
+    }
+}
+
+impl From<TooFewCopies> for StreamError {
+    fn from(too_few: TooFewCopies) -> Self {
+        Self::NoMajority(Box::new(too_few))
+    }
 }
 
 /// Why a stream has not got another home.

@@ -17,6 +17,11 @@ use crate::rules::{Examined, Measured, Outage, Space, StreamId, StreamProblem, U
 pub(super) struct Outages(Mutex<BTreeMap<StreamId, Outage>>);
 
 impl Outages {
+    /// Whether the last attempt to open a stream has failed.
+    pub(super) fn has(&self, id: StreamId) -> bool {
+        self.0.lock().contains_key(&id)
+    }
+
     /// Records the outcome of an attempt.
     pub(super) fn on_opened(&self, id: StreamId, failure: Option<&StreamError>) {
         // A stream that moves is not away.
@@ -148,6 +153,7 @@ fn outage_of(err: &StreamError) -> Option<Outage> {
         StreamError::HomeAway { .. } => Some(Outage::Away),
         StreamError::Lost { .. } => Some(Outage::Lost(0)),
         StreamError::CopiesAway { present, .. } => Some(Outage::Lost(*present)),
+        StreamError::NoMajority(too_few) => Some(Outage::Lost(too_few.current)),
         StreamError::Storage { source, .. } => Some(Outage::Failed(with_causes(source))),
         StreamError::Refused { words, .. } => Some(Outage::Failed(words.clone())),
         _ => None,

@@ -140,7 +140,7 @@ impl StreamFeed {
         let mut reader = match self.reader.take().filter(continues) {
             Some(reader) => reader,
             None => {
-                let mut read = self.selection(patterns).after(next - 1);
+                let mut read = self.selection(patterns).after(next - 1).stale();
                 if next <= newest_through {
                     (read.last_per_topic, read.until) = (true, newest_through);
                 }

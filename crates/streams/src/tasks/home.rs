@@ -1,6 +1,7 @@
 //! The parts with which a node keeps streams, and how they are joined.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::Draft;
@@ -58,9 +59,26 @@ impl Home {
             self.router.answer_about_copies(mesh);
             let sharing = self.directory.clone().share(mesh.clone());
             self.node.supervisor.spawn_forever("definitions of streams", sharing);
+            let succeeding = self.homed.clone().succeed_lost_homes();
+            self.node.supervisor.spawn_forever("elections of streams", succeeding);
+            if !mesh.has_joined() && self.directory.list().is_empty() {
+                let asking = self.directory.clone().ask_what_is_kept_here(mesh.clone());
+                self.node.supervisor.spawn("streams of an empty node", asking);
+            }
         }
         let following = self.homed.clone().follow_definitions();
         self.node.supervisor.spawn_forever("homes of streams", following);
+    }
+
+    /// Before a stop: waits for copies that are being filled, and hands streams with elections to other voters. Returns the
+    /// streams of this node whose copies are incomplete.
+    pub async fn hand_over_all(&self, within: Duration) -> Vec<StreamName> {
+        self.homed.hand_over_all(within).await
+    }
+
+    /// A stream whose files this node is still getting since its start, as long as that makes progress.
+    pub fn filling(&self) -> Option<StreamName> {
+        self.homed.filling()
     }
 
     /// Refuses further requests, and ends all streams once the earlier requests are served.

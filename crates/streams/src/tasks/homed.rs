@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::context::NodeContext;
-use super::copies::Holdings;
+use super::copies::{Elections, Holdings};
 use super::directory::Directory;
 use super::examining::Outages;
 use super::questions::OrRefused;
@@ -28,6 +28,7 @@ use super::queue::Erase;
 use super::refused::Refused;
 use super::stream::Stream;
 use super::{GroupStates, PurgeError, StreamError, StreamFigures};
+use crate::rules::replication::Event;
 use crate::rules::{Definition, Purge, StreamId, StreamName};
 
 /// Longest wait of a stopping node until its last messages are in its streams.
@@ -45,6 +46,7 @@ pub struct Homed {
     /// Opened when they are first used: that takes some milliseconds each. Locked before the directory.
     open: Mutex<BTreeMap<StreamId, Arc<OnceCell<Arc<Stream>>>>>,
     pub(super) outages: Outages,
+    pub(super) elections: Elections,
     has_keeper: AtomicBool,
     groups: OnceLock<GroupsOfStreams>,
     /// The runtime that has started the node. A request may come from another runtime.
@@ -68,6 +70,7 @@ impl Homed {
             holdings: Arc::new(holdings),
             open: Mutex::default(),
             outages: Outages::default(),
+            elections: Elections::default(),
             has_keeper: AtomicBool::new(false),
             groups: OnceLock::new(),
             runtime: Handle::current(),
@@ -160,7 +163,8 @@ impl Homed {
     }
 
     async fn open_first(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
-        let definition = self.make_complete(id).await?;
+        let definition = self.become_complete(id).await?;
+        let (served, own_copy) = self.holdings.begin_serving(&definition).await?;
         let stream = loop {
             let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
             let opened = on_disk(&*self.node.disk, move || this.open_files(&known)).await;
@@ -169,8 +173,23 @@ impl Homed {
                 break stream;
             }
         };
+        served.by(&stream);
+        *stream.served.lock() = Some(served);
+        stream.copying.on(Event::OwnCopy(own_copy));
         self.directory.add_follower(id, &stream.copying);
+        if definition.has_elections() {
+            self.start_copying(&stream);
+            self.establish(&stream).await?;
+        }
         Ok(stream)
+    }
+
+    fn start_copying(self: &Arc<Self>, stream: &Arc<Stream>) {
+        if !stream.copying.is_started.swap(true, Ordering::Relaxed) {
+            let _runtime = self.runtime.enter();
+            let copying = self.clone().replicate(stream.clone());
+            self.node.supervisor.spawn("copies of a stream", copying);
+        }
     }
 
     /// Starts the tasks of a stream, once [it is found](Self::opened).
@@ -183,7 +202,7 @@ impl Homed {
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", stream.clone().run_bridge());
         supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
-        supervisor.spawn("copies of a stream", self.clone().replicate(stream.clone()));
+        self.start_copying(stream);
         self.node.on_stored();
     }
 
@@ -203,6 +222,7 @@ impl Homed {
     /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.
     pub(crate) fn forget_open(&self, stream: &Arc<Stream>) {
         let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
+        drop(stream.served.lock().take());
         self.open.lock().retain(|_, cell| !is_it(cell));
         self.holdings.add(stream.id);
         self.directory.changed.send_replace(());
@@ -278,6 +298,7 @@ impl Homed {
     /// Refuses further requests, and ends all streams once the earlier ones are served and nothing that this node has
     /// published is missing. It accepts no more messages then.
     pub(super) async fn stop(self: &Arc<Self>) {
+        self.elections.leave();
         let open = self.all_open();
         let finishing = async {
             for stream in &open {
@@ -304,6 +325,11 @@ impl Homed {
     pub fn set_groups(&self, states: impl Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync + 'static) {
         // There is one caller.
         let _ = self.groups.set(GroupsOfStreams(Box::new(states)));
+    }
+
+    /// Whether the work groups have been read from disk.
+    pub(crate) fn knows_groups(&self) -> bool {
+        self.groups.get().is_some()
     }
 
     pub(crate) fn group_states(&self, id: StreamId, term: u64) -> Option<GroupStates> {

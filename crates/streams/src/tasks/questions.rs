@@ -26,6 +26,8 @@ use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, 
 pub(super) const STREAM: Subject<Raw, Raw> = Subject::new("stream", Lane::Urgent);
 /// How long a request waits for a home that is away. A restart takes about a second.
 pub(super) const AWAY_WITHIN: Duration = Duration::from_secs(3);
+/// How long a request waits for the election of a home.
+pub(super) const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Pause before a request is sent again.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -129,6 +131,10 @@ questions! {
             PurgeDamaged(StreamId) -> OrRefused<u64>,
             /// The next part of a backup. Its groups follow the answer.
             Save(StreamId, Option<BackupCursor>) -> OrRefused<Head>,
+            /// Makes the node that is asked the home, also if its copy is the last one.
+            AcceptLoss(StreamId) -> OrRefused<Definition>,
+            /// The streams of which this node is to have files.
+            KeptBy(NodeId) -> Vec<Definition>,
         ]
     }
 }

@@ -200,7 +200,7 @@ impl StreamReader {
             };
             if known.home == before.home {
                 if stored.is_away {
-                    return Err(StreamError::HomeAway { home: known.home });
+                    return Err(router.directory.away(known.id, known.home));
                 }
                 // Its next definition is on its way, or it is opened again.
                 sleep(RETRY_AFTER).await;
@@ -243,7 +243,11 @@ impl StreamReader {
 
     /// Reads on for a reader that follows the stream, not for a work group.
     async fn watch_page(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
-        let page = self.page_of(stored).await?;
+        let page = match self.page_of(stored).await {
+            // It is read again at its next home.
+            Err(StreamError::HomeAway { .. }) if self.stored.borrow().has_ended => return Ok(None),
+            page => page?,
+        };
         self.read.is_watching |= page.as_ref().is_some_and(|page| page.is_end);
         Ok(page)
     }
@@ -266,6 +270,8 @@ impl StreamReader {
         };
         let were_news_late = seen.is_some() && page.last == Some(self.read.after);
         (self.read.after, self.seen) = (page.through, Some(stored.last));
+        // A message that was answered never changes.
+        self.read.is_stale = true;
         if page.beyond_end().is_none() {
             self.read.lineage = page.lineage;
         }
@@ -285,6 +291,9 @@ impl StreamReader {
 
     /// Waits until there may be something to read since the last page. Returns false if there will be nothing more.
     async fn changed(&mut self) -> bool {
+        if self.stored.borrow().has_ended {
+            return true;
+        }
         // A reader beyond the end is told so after each message.
         let is_within = self.read.after <= self.stored.borrow().last;
         match self.watch.as_ref().filter(|_| is_within) {

@@ -79,7 +79,7 @@ impl Stream {
             let attempted = self.damage.attempted.subscribe();
             let page = self.page_as_it_is(read).await?;
             if self.may_be_returned(read, &page, attempted, &mut until).await? {
-                return Ok(page);
+                return self.confirm_page(read, page).await;
             }
         }
     }
@@ -171,7 +171,7 @@ impl Stream {
             .map_err(|err| self.storage_error(err))?;
         match page.removed.is_some_and(|removed| removed.damaged.is_some()) {
             true => Ok((self.page(read).await?, Found::default())),
-            false => Ok((page, found)),
+            false => Ok((self.confirm_page(read, page).await?, found)),
         }
     }
 
@@ -230,6 +230,7 @@ impl Stream {
         );
         let topics = on_disk(&*self.node.disk, move || this.moment().topics_after(&read, 0)).await;
         let topics = topics.map_err(|err| self.storage_error(err))?.into_iter();
+        self.confirm().await?;
         Ok(topics
             .filter_map(|(topic, messages)| Some((Topic::new(&topic).ok()?, messages)))
             .collect())

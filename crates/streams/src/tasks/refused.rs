@@ -51,6 +51,7 @@ impl Refused {
             Self::Lost => StreamError::Lost { name, home },
             Self::OtherLineage(agreed) => StreamError::OtherLineage { name, agreed },
             Self::CopiesAway(holders, present) => StreamError::CopiesAway { name, holders, present },
+            Self::TooFewCopies(too_few) => too_few.into(),
             Self::Storage(words) => StreamError::Storage {
                 name,
                 source: io::Error::other(words),
@@ -110,6 +111,7 @@ impl From<StreamError> for Refused {
             StreamError::Unknown { .. } => Self::Unknown,
             StreamError::Stopping | StreamError::HomeAway { .. } => Self::Stopping,
             StreamError::CopiesAway { holders, present, .. } => Self::CopiesAway(holders, present),
+            StreamError::NoMajority(too_few) => Self::TooFewCopies(*too_few),
             StreamError::Lost { .. } => Self::Lost,
             StreamError::Storage { source, .. } => Self::Storage(source.to_string()),
             StreamError::Refused { words, .. } => Self::Words(words),

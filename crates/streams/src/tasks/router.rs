@@ -9,15 +9,17 @@ mod news;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Feature, NoAnswer, Raw};
 use bellwether_message::{Envelope, Instance, NodeId};
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::appending::WAITING_KIB;
 use self::forwarding::Forwarding;
+pub(super) use self::managing::Former;
 use self::news::Followed;
 use super::context::{NodeContext, random};
 use super::directory::Directory;
@@ -26,6 +28,9 @@ use super::questions::{AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read,
 use super::reader::Place;
 use super::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, StreamId, StreamName};
+
+/// Longest wait for a former home. One that has handed its stream over answers in this time, and nothing is sent twice.
+const LAST_ANSWER_WITHIN: Duration = Duration::from_millis(50);
 
 /// The requests of this node that are on their way to a home.
 #[derive(Debug)]
@@ -139,16 +144,52 @@ impl Router {
     ) -> Result<(Raw, NodeId), StreamError> {
         let (framed, mut lost_at) = (frame(&question, &[]), None);
         loop {
-            let present = question.stream().and_then(|id| self.directory.home_of(id));
+            let id = question.stream();
+            let present = id.and_then(|id| self.directory.home_of(id));
             let home = present.as_ref().unwrap_or(home);
-            match self.send(home, &framed).await {
+            let patience = || id.map_or(AWAY_WITHIN, |id| self.directory.patience(id));
+            let answer = match id {
+                Some(id) => self.send_unless_replaced(id, home, &framed).await,
+                None => self.send(home, &framed).await,
+            };
+            match answer {
                 Ok(answer) => return Ok((answer, home.clone())),
                 Err(_) if self.directory.is_stopping() => return Err(StreamError::Stopping),
                 // A node refuses questions until its streams are there, and while one moves.
-                Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < AWAY_WITHIN => sleep(RETRY_AFTER).await,
+                Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < patience() => self.pause(id, home).await,
                 Err(NoAnswer::Refused) if self.node.lacks(home, Feature::StreamCopies) => return Err(outdated(home)),
-                Err(_) => return Err(StreamError::HomeAway { home: home.clone() }),
+                Err(_) => {
+                    return Err(match id {
+                        Some(id) => self.directory.away(id, home.clone()),
+                        None => StreamError::HomeAway { home: home.clone() },
+                    });
+                }
             }
+        }
+    }
+
+    /// Sends a question to the home of a stream once, and waits as long as the link is up and no other home is elected.
+    async fn send_unless_replaced(
+        self: &Arc<Self>,
+        id: StreamId,
+        home: &NodeId,
+        question: &Raw,
+    ) -> Result<Raw, NoAnswer> {
+        tokio::select! {
+            biased;
+            answer = self.send(home, question) => answer,
+            () = async {
+                self.directory.elected_instead(id, home).await;
+                sleep(LAST_ANSWER_WITHIN).await;
+            } => Err(NoAnswer::Lost),
+        }
+    }
+
+    /// Waits before a question about a stream is sent again.
+    async fn pause(&self, id: Option<StreamId>, home: &NodeId) {
+        match id {
+            Some(id) => drop(timeout(RETRY_AFTER, self.directory.elected_instead(id, home)).await),
+            None => sleep(RETRY_AFTER).await,
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use super::bridge::Bridge;
 use super::context::NodeContext;
-use super::copies::Copying;
+use super::copies::{Copying, Served};
 use super::damage::Damage;
 use super::directory::Directory;
 use super::queue::Queue;
@@ -65,6 +65,8 @@ pub(crate) struct Stream {
     pub(super) damage: Damage,
     /// Set by the writer: the idempotency keys of the messages from this number on still count.
     pub(super) keys_from: AtomicU64,
+    /// Keeps the files from being opened as a copy, until the stream has ended.
+    pub(super) served: Mutex<Option<Served>>,
     /// Whether its tasks are started.
     pub(super) is_started: AtomicBool,
 }
@@ -161,6 +163,7 @@ impl Stream {
             rewriting: Rewriting::default(),
             damage: Damage::default(),
             keys_from: AtomicU64::new(0),
+            served: Mutex::default(),
             is_started: AtomicBool::new(false),
         }
     }
@@ -285,13 +288,23 @@ impl Stream {
     }
 
     pub(super) fn too_few_copies(&self, may_be_stored: bool) -> TooFewCopies {
-        let needed = self.copying.definition.borrow().copies().div_ceil(2).max(1);
-        TooFewCopies {
-            name: self.name(),
-            current: self.copying.with_rule(|rule, _| rule.complete()),
-            needed,
-            may_be_stored,
-        }
+        self.copying.with_rule(|rule, now| {
+            let definition = rule.definition();
+            match rule.missing_voters(now) {
+                Some(missing) => TooFewCopies {
+                    may_be_stored,
+                    ..TooFewCopies::of_voters(definition, missing)
+                },
+                None => TooFewCopies {
+                    name: definition.name.clone(),
+                    current: rule.complete(),
+                    needed: definition.copies().div_ceil(2).max(1),
+                    may_be_stored,
+                    missing: Vec::new(),
+                    left: None,
+                },
+            }
+        })
     }
 
     /// A request is refused for this reason. It is sent as text, which nodes of all releases read.

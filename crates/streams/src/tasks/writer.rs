@@ -339,7 +339,8 @@ impl Writer {
         }
         batch.sealed.extend(batch.open.finish());
         match self.write(stream, &settings, &batch) {
-            Ok(places) if !places.is_empty() && stream.await_copies() => {
+            // A refusal, too, may rest on a state that another home has changed.
+            Ok(places) if (!places.is_empty() || stream.copying.has_elections()) && stream.await_copies() => {
                 self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(batch), places));
             }
             written => self.finish(stream, batch, written),
@@ -761,6 +762,9 @@ impl Writer {
             _ => StorageProblem::Unwritable,
         };
         self.has_failed |= problem == StorageProblem::Failed;
+        if self.has_failed {
+            stream.copying.on_disk_failure();
+        }
         let err = err as &dyn error::Error;
         tracing::error!(stream = %stream.name(), %problem, err, "messages cannot be stored; appending fails");
         stream.node.wake_keeper();

@@ -130,7 +130,7 @@ impl World {
             Some(Step::Start(sender)) => serving.senders.push((sender, Phase::NoSession)),
             Some(Step::Stop(to)) => serving.senders.retain(|(sender, _)| sender.to != to),
             Some(Step::Overdue) => self.markers.reach(Marker::CommitOverdue),
-            Some(Step::RaiseAlert(_) | Step::EndAlert) => {}
+            Some(Step::RaiseAlert(_) | Step::EndAlert | Step::BeginElections) => {}
             None => self.rank_candidates(node, serving),
         }
         true

@@ -259,13 +259,14 @@ impl Home {
             let mut settings = part.settings.clone();
             // Otherwise it would capture all that the nodes retain once more.
             settings.additions.captures_from = None;
+            let term = saved.term.max(deleted.as_ref().map_or(0, |deleted| deleted.term)) + 1;
             let definition = Definition {
-                term: saved.term.max(deleted.as_ref().map_or(0, |deleted| deleted.term)) + 1,
                 change: deleted.map_or(0, |deleted| deleted.change) + 1,
                 settings: Some(settings),
                 is_branch: saved.is_branch,
                 ..Definition::new(saved.name.clone(), id, self.node.own().clone(), saved.created_at)
-            };
+            }
+            .in_term(term);
             let placed = self.place_files(restore, part, definition.term);
             let placed = placed.map_err(|err| storage(part, err));
             let stored = placed.and_then(|()| self.directory.store_now(definition)?.then_some(()).ok_or_else(exists));

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, Rewrites, StreamCopy, StreamLog, StreamRewriter, StreamScan};
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rewriting::Begun;
 use super::{CopyUpdate, GroupStates, Rewritten, SENT_BYTES};
+use crate::rules::election::{FIRST_TERM, Standing, TERMS_AFTER_LOSS};
 use crate::rules::{Definition, LogOutline, Removed, StreamId};
 use crate::tasks::bridge::Progress;
 use crate::tasks::context::{NodeContext, random};
@@ -30,6 +32,12 @@ pub(super) struct CopyState {
     /// all there is.
     pub(super) is_whole: bool,
     pub(super) groups: GroupStates,
+    #[serde(skip_serializing_if = "is_unused")]
+    pub(super) standing: Standing,
+}
+
+fn is_unused(standing: &Standing) -> bool {
+    *standing == Standing::default()
 }
 
 impl CopyState {
@@ -44,7 +52,8 @@ impl CopyState {
     /// Whether this node has the files of a stream as its home in the present term. May block.
     pub(super) fn is_home(node: &NodeContext, stream: &Definition) -> io::Result<bool> {
         let state = Self::read(node, stream.id)?.1;
-        Ok(has_folder(node, stream.id)? && state.map_or(Some(1), |state| state.home_in) == Some(stream.term))
+        let is_first = matches!(stream.term, 1 | FIRST_TERM);
+        Ok(has_folder(node, stream.id)? && state.map_or(is_first, |state| state.home_in == Some(stream.term)))
     }
 
     /// Whether this node has a copy of a stream that has caught up. May block.
@@ -52,12 +61,15 @@ impl CopyState {
         Ok(has_folder(node, id)? && Self::read(node, id)?.1.is_some_and(|state| state.is_whole))
     }
 
-    /// Stores the state with a change. May block.
-    pub(super) fn change(node: &NodeContext, id: StreamId, change: impl FnOnce(&mut Self)) -> io::Result<()> {
-        let (mut journal, state) = Self::read(node, id)?;
-        let mut state = state.unwrap_or_default();
-        change(&mut state);
-        state.write(&mut journal)
+    /// Changes the state, and stores it if it differs. May block.
+    pub(super) fn change<T>(node: &NodeContext, id: StreamId, change: impl FnOnce(&mut Self) -> T) -> io::Result<T> {
+        let (mut journal, before) = Self::read(node, id)?;
+        let mut state = before.clone().unwrap_or_default();
+        let changed = change(&mut state);
+        if before.as_ref() != Some(&state) {
+            state.write(&mut journal)?;
+        }
+        Ok(changed)
     }
 
     fn write(&mut self, journal: &mut Journal) -> io::Result<()> {
@@ -68,7 +80,7 @@ impl CopyState {
     }
 }
 
-fn has_folder(node: &NodeContext, id: StreamId) -> io::Result<bool> {
+pub(super) fn has_folder(node: &NodeContext, id: StreamId) -> io::Result<bool> {
     match node.disk.list(&node.folder_of(id)) {
         Err(err) if err.kind() == ErrorKind::NotFound => Ok(false),
         listed => listed.map(|_| true),
@@ -145,6 +157,53 @@ impl Held {
         self.state.as_ref().is_some_and(|state| state.is_whole)
     }
 
+    pub(super) fn standing(&self) -> Standing {
+        self.state.as_ref().map(|state| state.standing).unwrap_or_default()
+    }
+
+    /// Stores a vote. `groups` have the progress of the work groups, if this node has been the home until now.
+    pub(super) fn promise(&mut self, term: u64, groups: Option<GroupStates>) -> io::Result<()> {
+        let promise = |state: &mut CopyState| {
+            state.standing.promised = term;
+            state.groups.extend(groups.into_iter().flatten());
+        };
+        if is_planted(Planted::VoteNotSynced) {
+            promise(self.state.get_or_insert_default());
+            return Ok(());
+        }
+        self.change_state(promise)
+    }
+
+    /// Makes the files those of the home in a term. The log, the purges and the index stay as they are.
+    pub(super) fn become_home(
+        &mut self,
+        term: u64,
+        progress: Option<Progress>,
+        groups: Option<GroupStates>,
+    ) -> io::Result<()> {
+        if let Some(progress) = progress.filter(|progress| self.progress.as_ref() != Some(progress)) {
+            progress.write(&mut self.bridge)?;
+            self.bridge.sync()?;
+            self.progress = Some(progress);
+        }
+        self.change_state(|state| {
+            (state.home_in, state.is_whole, state.standing.copied_in) = (Some(term), true, term);
+            if let Some(groups) = groups {
+                state.groups = groups;
+            }
+        })
+    }
+
+    /// Whether the messages after the number `last` are what an election can have left over: one group, which was never
+    /// answered. The home writes the next one only after a majority has it.
+    pub(super) fn is_unanswered_after(&self, last: u64, stream: &Definition) -> io::Result<bool> {
+        if !stream.has_elections() || stream.term.saturating_sub(self.standing().copied_in) >= TERMS_AFTER_LOSS {
+            return Ok(false);
+        }
+        let mut scan = StreamScan::new(self.log(), last + 1);
+        scan.copy_next(&mut Vec::new(), 1, self.last())
+    }
+
     pub(super) fn rewritten(&self) -> Rewritten {
         // First: once a pass has ended, its note is stored.
         let was_running = self.is_rewritten.load(Ordering::Acquire);
@@ -209,6 +268,12 @@ impl Held {
             }
             self.bridge.want_rewrite();
         }
+        if let Some(copy) = update.copy {
+            self.change_state(|state| (state.standing.copy, state.standing.copied_in) = (copy, 0))?;
+        }
+        if let Some(term) = update.copied_in.filter(|_| is_planted(Planted::TermBeforeMessages)) {
+            self.change_state(|state| state.standing.copied_in = term)?;
+        }
         self.follow_rewrites(&update)?;
         let has_all_purges = update.cut.is_some() || update.erasures.forgotten > self.removed.erasures.forgotten;
         if has_all_purges {
@@ -245,12 +310,14 @@ impl Held {
             self.node.wake_keeper();
         }
         self.log.append(batches, max_bytes)?;
-        if update.groups.is_none() && update.home_in.is_none() && update.is_whole == self.is_whole() {
+        let copied_in = update.copied_in.filter(|term| *term != self.standing().copied_in);
+        if update.groups.is_none() && update.home_in.or(copied_in).is_none() && update.is_whole == self.is_whole() {
             return Ok(());
         }
         self.change_state(|state| {
             state.is_whole |= update.is_whole;
             state.home_in = update.home_in;
+            state.standing.copied_in = copied_in.unwrap_or(state.standing.copied_in);
             if let Some(groups) = update.groups {
                 state.groups = groups;
             }
@@ -294,7 +361,10 @@ impl Held {
 
     /// Deletes the log, the newest file first: a crash leaves a copy that can be continued.
     pub(super) fn empty(&mut self) -> io::Result<()> {
-        self.change_state(|state| (state.home_in, state.is_whole) = (None, false))?;
+        self.change_state(|state| {
+            (state.home_in, state.is_whole) = (None, false);
+            (state.standing.copy, state.standing.copied_in) = (0, 0);
+        })?;
         self.log.cut(0)
     }
 

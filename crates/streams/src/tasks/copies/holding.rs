@@ -13,11 +13,15 @@ use bellwether_store::{Journal, StreamLog, StreamScan};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::held::{CopyState, Held};
-use super::{Compare, CopyError, CopyUpdate, GroupStates, Mending, Surveyed};
+use super::held::{CopyState, Held, has_folder};
+use super::restoring::storage;
+use super::rolling::Fills;
+use super::{Compare, CopyError, CopyUpdate, GroupStates, Mending, Polled, Surveyed};
+use crate::rules::election::Standing;
 use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
-use crate::tasks::context::{NodeContext, new_id, random};
+use crate::tasks::context::{NodeContext, new_copy, new_id, random};
 use crate::tasks::opening::TOPICS;
+use crate::tasks::stream::Stream;
 use crate::tasks::stub::is_stub;
 use crate::tasks::{Directory, Homed, StreamError};
 
@@ -33,10 +37,32 @@ pub struct Holdings {
     /// An entry stays until its stream is deleted, so that there is one lock for its files.
     slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
     with_files: Mutex<BTreeSet<StreamId>>,
+    served: Arc<ServedStreams>,
+    pub(super) fills: Mutex<Fills>,
     /// Notified when there are files of one more stream.
     pub(crate) added: Notify,
     /// When damaged copies may be mended again. `None` while that is done.
     mend_at: Mutex<Option<Duration>>,
+}
+
+/// The streams whose files are open for the home. Each is there from before its first file is opened.
+type ServedStreams = Mutex<BTreeMap<StreamId, Weak<Stream>>>;
+
+/// Until it is dropped, no session begins with the files of a stream, so this node does not vote either.
+#[derive(Debug)]
+pub(crate) struct Served(Arc<ServedStreams>, StreamId);
+
+impl Served {
+    /// Names the stream that has the files, so that it can be ended.
+    pub(crate) fn by(&self, stream: &Arc<Stream>) {
+        self.0.lock().insert(self.1, Arc::downgrade(stream));
+    }
+}
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
 }
 
 /// What the keeper has found of the copies that are open.
@@ -70,6 +96,8 @@ impl Holdings {
             homed,
             slots: Mutex::default(),
             with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
+            served: Arc::default(),
+            fills: Mutex::default(),
             added: Notify::new(),
             mend_at: Mutex::new(Some(Duration::ZERO)),
         }
@@ -92,6 +120,40 @@ impl Holdings {
         let mut slot = slot.lock();
         (slot.held, slot.session) = (None, None);
         then()
+    }
+
+    /// Gives the files of a stream to its home, which is this node. Also returns the id of their copy, if the stream has
+    /// voters. Fails if this node has voted in a later term.
+    pub(crate) async fn begin_serving(self: &Arc<Self>, stream: &Definition) -> Result<(Served, u64), StreamError> {
+        let (this, known) = (self.clone(), stream.clone());
+        let begin = move || {
+            let (id, term) = (known.id, known.term);
+            this.close(id, || {
+                let standing = match (known.has_elections(), known.voters.is_empty()) {
+                    (true, _) => CopyState::read(&this.node, id)?.1.unwrap_or_default().standing,
+                    (false, true) => Standing::default(),
+                    (false, false) => CopyState::change(&this.node, id, |state| {
+                        let copy = Some(state.standing.copy).filter(|copy| *copy != 0);
+                        (state.standing.copy, state.standing.copied_in) = (copy.unwrap_or_else(|| new_copy(id)), term);
+                        (state.home_in, state.is_whole) = (Some(term), true);
+                        state.standing
+                    })?,
+                };
+                let may_serve = !known.has_elections() || (standing.promised, standing.copied_in) == (term, term);
+                Ok(may_serve.then(|| {
+                    this.served.lock().insert(id, Weak::new());
+                    (Served(this.served.clone(), id), standing.copy)
+                }))
+            })
+        };
+        let begun = on_disk(&*self.node.disk, begin).await;
+        let begun = begun.map_err(|source| storage(stream, source))?;
+        begun.ok_or_else(|| self.directory.gone(stream.id, &stream.name))
+    }
+
+    /// The stream that has its files open at this node, if one has. It is not there yet while they are opened.
+    pub(super) fn served(&self, id: StreamId) -> Option<Weak<Stream>> {
+        self.served.lock().get(&id).cloned()
     }
 
     /// Forgets a deleted stream.
@@ -174,7 +236,43 @@ impl Holdings {
     pub(crate) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
         self.homed.upgrade().inspect(Homed::start_keeper);
         self.accept_definition(&stream).await?;
-        self.begin_session(stream).await
+        let own = self.node.own().clone();
+        self.begin_session_if(stream, move |held, stream, _| match held.standing() {
+            standing if standing.may_follow(&own, stream) => Ok(()),
+            standing => Err(CopyError::Promised(standing.promised)),
+        })
+        .await
+    }
+
+    /// Stores a definition, also that of a deleted stream.
+    pub(crate) async fn keep_definition(self: &Arc<Self>, stream: Definition) -> Result<(), CopyError> {
+        self.directory.learn([stream.clone()]);
+        let this = self.clone();
+        Ok(on_disk(&*self.node.disk, move || this.directory.store_all(vec![stream])).await?)
+    }
+
+    /// What this node has of a stream. Changes nothing, and ends no session.
+    pub(super) async fn look_at(self: &Arc<Self>, id: StreamId) -> Result<Polled, CopyError> {
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(id);
+            let mut slot = slot.lock();
+            let serves = this.served(id).is_some();
+            if !serves && slot.held.is_none() && has_folder(&this.node, id)? {
+                slot.held = Some(Held::open(&this.node, id)?);
+            }
+            let polled = slot.held.as_ref().map(|held| Polled {
+                standing: held.standing(),
+                last: held.last().max(held.removed.through()),
+                is_whole: held.is_whole(),
+                ..Polled::default()
+            });
+            Ok(Polled {
+                serves,
+                ..polled.unwrap_or_default()
+            })
+        })
+        .await
     }
 
     /// Stores a definition of the home. From then on, also after a restart, no earlier home gets an answer.
@@ -200,30 +298,54 @@ impl Holdings {
 
     /// Begins a session with the copy on this node, for the home in `stream`.
     pub(crate) async fn begin_session(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+        self.begin_session_if(stream, |_, _, _| Ok(())).await
+    }
+
+    /// Begins a session unless `admit` fails, which gets the copy, `stream`, and the definition that this node knows.
+    pub(super) async fn begin_session_if(
+        self: &Arc<Self>,
+        stream: Definition,
+        admit: impl FnOnce(&mut Held, &Definition, &Definition) -> Result<(), CopyError> + Send + 'static,
+    ) -> Result<Surveyed, CopyError> {
         let this = self.clone();
         on_disk(&*self.node.disk, move || {
             let slot = this.slot(stream.id);
             let mut slot = slot.lock();
-            this.present_term(&stream)?;
+            let known = this.present_term(&stream)?;
             let is_open = || {
                 this.homed
                     .upgrade()
                     .is_some_and(|homed| homed.has_files_open(stream.id))
             };
-            if slot.is_branching || (stream.home != *this.node.own() && is_open()) {
+            // A node that stands for election uses its files only in a session.
+            let is_restored = stream.home != *this.node.own() && !stream.has_elections() && is_open();
+            if slot.is_branching || is_restored || this.served(stream.id).is_some() {
                 return Err(CopyError::failed(
                     "the node is still busy with its own files of the stream",
                 ));
             }
             this.add(stream.id);
-            let held = match slot.held.take() {
+            let mut held = match slot.held.take() {
                 Some(held) => held,
                 None => {
                     this.node.space.make_room();
                     Held::open(&this.node, stream.id)?
                 }
             };
+            match admit(&mut held, &stream, &known) {
+                Ok(()) => {}
+                // The disk may have failed, so the copy is opened again.
+                Err(err @ CopyError::Failed(_)) => {
+                    slot.session = None;
+                    return Err(err);
+                }
+                Err(err) => {
+                    slot.held = Some(held);
+                    return Err(err);
+                }
+            }
             let surveyed = Surveyed {
+                standing: held.standing(),
                 session: random(stream.id.0),
                 log: held.outline(),
                 is_whole: held.is_whole(),
@@ -269,11 +391,20 @@ impl Holdings {
         if let Some(last) = update.cut {
             self.branch_after(id, session, last).await?;
         }
-        self.in_session((id, session), move |held, _, stream| {
-            let max_bytes = stream.settings.as_ref().and_then(|settings| settings.max_bytes);
-            held.apply(update, batches, max_bytes).map(|()| held.last())
-        })
-        .await
+        let is_whole = update.is_whole;
+        let applied = self.in_session((id, session), move |held, _, stream| {
+            let (max_bytes, before) = (
+                stream.settings.as_ref().and_then(|settings| settings.max_bytes),
+                held.last(),
+            );
+            held.apply(update, batches, max_bytes)?;
+            Ok((held.last(), held.last() > before, held.standing().copy))
+        });
+        let (last, has_grown, copy) = applied.await?;
+        self.fills
+            .lock()
+            .on_update(id, is_whole.then_some(copy), has_grown, self.node.uptime());
+        Ok(last)
     }
 
     pub(crate) async fn has_whole_copy(&self, id: StreamId) -> Result<bool, CopyError> {
@@ -345,6 +476,11 @@ impl Holdings {
         let this = self.clone();
         let branching = async move {
             let found = this.in_session((id, session), move |held, is_branching, stream| {
+                if held.last() > last && !*is_branching && held.is_unanswered_after(last, stream)? {
+                    let messages = held.last() - last;
+                    tracing::info!(stream = %stream.name, messages, "messages that were never answered are dropped after an election");
+                    held.cut(last)?;
+                }
                 let has_more = held.last() > last;
                 let begins = has_more && !std::mem::replace(is_branching, true);
                 Ok(begins.then(|| (stream.clone(), held.log(), held.removed.clone())))
@@ -444,7 +580,7 @@ impl Holdings {
     /// Notes that the files of a stream are those of its home in a term. May block.
     pub(in crate::tasks) fn mark_as_home(&self, id: StreamId, term: u64) -> io::Result<()> {
         CopyState::change(&self.node, id, |state| {
-            (state.home_in, state.is_whole) = (Some(term), true)
+            (state.home_in, state.is_whole) = (Some(term), true);
         })
     }
 

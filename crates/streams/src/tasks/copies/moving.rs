@@ -3,23 +3,26 @@
 //! The definition decides who the home is. A home that hands a stream over stores the next definition once its successor
 //! has everything. A node that takes over stores it first, and then [restores](super::restoring) the stream from the
 //! copies, like a home that has lost its disk: the holders that it asks answer the old home no more.
+//!
+//! With several voters, a move is an [election](super::electing) in which the home asks its successor to stand.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{living, on_disk};
+use bellwether_mesh::{Feature, living, on_disk};
 use bellwether_message::NodeId;
 use tokio::time::sleep;
 
 use super::held::CopyState;
 use super::restoring::{storage, too_few};
 use super::sending::Session;
-use super::{CopyError, IsWhole};
+use super::{CopyError, IsWhole, Stand};
+use crate::rules::election::FIRST_TERM;
 use crate::rules::replication::{Event, Succession};
 use crate::rules::{Definition, StreamId, majority};
-use crate::tasks::MoveError;
 use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;
+use crate::tasks::{MoveError, StreamError};
 
 /// Pause before the definitions are written again after an error.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
@@ -30,6 +33,12 @@ impl Homed {
         let (this, stream) = (self.clone(), self.open_own(id).await?);
         if to == *self.node.own() {
             return Ok(stream.copying.definition.borrow().clone());
+        }
+        let known = stream.copying.definition.borrow().clone();
+        if known.has_elections() && known.voter(&to).is_none() && !self.node.has(&to, Feature::StreamVotes) {
+            let why =
+                format!("`{to}` may not vote: update it and turn its `stream_votes` on, or lower `copies` to 1 first");
+            return Err(MoveError::Failed(why));
         }
         self.node
             .complete(async move {
@@ -43,6 +52,10 @@ impl Homed {
                 let moved = match this.wait_for_successor(&stream, &to).await {
                     // Of several callers, one goes on. The others ask again.
                     Ok(()) if !stream.stop() => return Err(stream.gone().into()),
+                    Ok(()) if copying.has_elections() => {
+                        let elected = this.have_elected(&stream, &to).await;
+                        return elected.map_err(|err| MoveError::Failed(format!("`{to}` was not elected: {err}")));
+                    }
                     Ok(()) => this.finish_hand_over(&stream, &to).await,
                     Err(err) => {
                         copying.on(Event::NoSuccessor);
@@ -63,6 +76,9 @@ impl Homed {
             match stream.copying.with_rule(|rule, now| rule.succession(to, now)) {
                 Succession::CatchingUp => {}
                 Succession::Ready => return Ok(()),
+                Succession::Failed if stream.copying.confirmed.borrow().lacks_majority => {
+                    return Err(StreamError::from(stream.too_few_copies(false)).into());
+                }
                 Succession::Failed => {
                     let own = self.node.own();
                     let why = format!("`{to}` takes no copy of it: see the log of `{own}` for the reason");
@@ -80,6 +96,9 @@ impl Homed {
     async fn finish_hand_over(self: &Arc<Self>, stream: &Arc<Stream>, to: &NodeId) -> Result<Definition, CopyError> {
         stream.ended().await;
         let (id, term) = (stream.id, stream.copying.definition.borrow().term);
+        if stream.copying.has_elections() {
+            return Err(CopyError::failed("the stream has got its voters at the same time"));
+        }
         let mut session = Session::begin(self, stream, to).await?;
         let written = loop {
             if let Some(written) = session.send_next(true, Some(term + 1)).await? {
@@ -113,6 +132,48 @@ impl Homed {
         Ok(moved)
     }
 
+    /// Lets `to` stand for election, for a stream that is ending here. If it loses, this node stands again.
+    async fn have_elected(self: &Arc<Self>, stream: &Arc<Stream>, to: &NodeId) -> Result<Definition, CopyError> {
+        stream.ended().await;
+        self.elections.give_way(stream.id, to, self.node.uptime());
+        self.forget_open(stream);
+        let known = self
+            .directory
+            .present_definition(stream.id)
+            .map_err(CopyError::failed)?;
+        let elected = self.directory.ask_about_copy(to, Stand(Box::new(known)), &[]).await;
+        let (elected, _) = elected.inspect_err(|_| self.elections.stop_giving_way(stream.id, to))?;
+        self.directory.learn([Definition::clone(&elected)]);
+        tracing::info!(stream = %elected.name, home = %to, "a stream has moved to another node");
+        Ok(*elected)
+    }
+
+    /// Ends a stream whose holders may all vote. It is opened again in the first term with voters, and adds them then.
+    pub(super) async fn begin_elections(self: Arc<Self>, stream: Arc<Stream>) {
+        if !stream.stop() {
+            return;
+        }
+        stream.ended().await;
+        let (this, known) = (self.clone(), stream.copying.definition.borrow().clone());
+        let (name, groups) = (known.name.clone(), self.group_states(known.id, known.term));
+        let begun = on_disk(&*self.node.disk, move || {
+            // After a crash between the two, the stream is restored from its copies.
+            let marked = CopyState::change(&this.node, known.id, |state| {
+                (state.home_in, state.is_whole) = (Some(FIRST_TERM), true);
+                state.groups.extend(groups.into_iter().flatten());
+            });
+            marked.map_err(|source| storage(&known, source))?;
+            this.directory
+                .store_now(known.changed(known.settings.clone()).in_term(FIRST_TERM))
+        });
+        match begun.await {
+            Ok(true) => tracing::info!(stream = %name, "the home of a stream is elected from now on"),
+            Ok(false) => {}
+            Err(err) => tracing::warn!(stream = %name, %err, "a stream cannot get its voters: this is tried again"),
+        }
+        self.forget_open(&stream);
+    }
+
     /// Gives the holders of a stream that has ended how far its topics and work groups have come. The node may not return.
     pub(crate) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
         let holders: Vec<_> = stream
@@ -126,12 +187,13 @@ impl Homed {
         }
     }
 
-    /// Makes this node the home of a stream whose home is lost. The stream is restored when it is opened.
+    /// Makes this node the home of a stream whose home is lost. The stream is restored when it is opened. Does nothing if
+    /// it has elections.
     pub(crate) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         loop {
             // The next term replaces all changes of the present term, so none may be missed: they name the holders.
             let stream = self.directory.latest(id).await?;
-            if stream.home == *self.node.own() {
+            if stream.home == *self.node.own() || stream.has_elections() {
                 return Ok(stream);
             }
             if living(self.node.members()).iter().any(|(node, _)| *node == stream.home) {
@@ -142,6 +204,7 @@ impl Homed {
             for node in &stream.holders {
                 let is_whole = match node == self.node.own() {
                     true => self.holdings.has_whole_copy(id).await,
+                    false if !stream.voters.is_empty() => self.poll(node, &stream).await.map(|polled| polled.is_whole),
                     false => self
                         .directory
                         .ask_about_copy(node, IsWhole(id), &[])

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::Mesh;
+use bellwether_mesh::{Feature, Mesh};
 use bellwether_message::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
@@ -28,6 +29,13 @@ pub(crate) struct Copying {
     pub(crate) definition: watch::Sender<Definition>,
     /// What the disk of the home has, committed or not.
     pub(crate) written: watch::Sender<Written>,
+    /// The last round that was asked for.
+    pub(super) round: watch::Sender<u64>,
+    pub(super) confirmed: watch::Sender<Confirmed>,
+    /// Whether the task that takes the steps is started.
+    pub(crate) is_started: AtomicBool,
+    /// Set when the disk has failed for good, until another voter is asked to take the stream.
+    has_disk_failed: AtomicBool,
     /// Notified when the bridge or a work group has made progress.
     pub(crate) progressed: watch::Sender<()>,
     /// Wakes the task that takes the steps.
@@ -37,6 +45,15 @@ pub(crate) struct Copying {
     /// The rule counts time from here.
     opened_at: Instant,
     state: Mutex<State>,
+}
+
+/// What the voters of a stream have confirmed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Confirmed {
+    /// The last round that a majority has answered.
+    pub(super) round: u64,
+    /// Whether most voters are missing, so that nobody should wait for them.
+    pub(super) lacks_majority: bool,
 }
 
 #[derive(Debug)]
@@ -54,6 +71,10 @@ impl Copying {
         Self {
             definition: watch::Sender::new(definition),
             written: watch::Sender::new(rule.written()),
+            round: watch::Sender::new(0),
+            confirmed: watch::Sender::default(),
+            is_started: AtomicBool::new(false),
+            has_disk_failed: AtomicBool::new(false),
             progressed: watch::Sender::new(()),
             wake: Notify::new(),
             events: watch::Sender::new(()),
@@ -75,6 +96,15 @@ impl Copying {
         // After the rule, so that no sender acknowledges what the rule does not know.
         self.written
             .send_if_modified(|known| std::mem::replace(known, written) != written);
+        let confirmed = Confirmed {
+            round: state.rule.confirmed_round(),
+            lacks_majority: state.rule.missing_voters(now).is_some(),
+        };
+        let round = state.rule.round();
+        self.round
+            .send_if_modified(|known| std::mem::replace(known, round) != round);
+        self.confirmed
+            .send_if_modified(|known| std::mem::replace(known, confirmed) != confirmed);
         let has_work = !steps.is_empty() || due != state.due;
         state.steps.extend(steps);
         state.due = due;
@@ -98,6 +128,23 @@ impl Copying {
     /// Asks the rule, with the present time.
     pub(crate) fn with_rule<T>(&self, ask: impl FnOnce(&Replication, Duration) -> T) -> T {
         ask(&self.state.lock().rule, self.opened_at.elapsed())
+    }
+
+    /// Waits until the rule says yes.
+    pub(crate) async fn wait_until(&self, is_met: impl Fn(&Replication, Duration) -> bool) {
+        let mut events = self.events.subscribe();
+        // It has the sender.
+        while !self.with_rule(&is_met) && events.changed().await.is_ok() {}
+    }
+
+    pub(crate) fn has_elections(&self) -> bool {
+        self.definition.borrow().has_elections()
+    }
+
+    /// Nothing more can be written here, so the stream is to go to another voter.
+    pub(crate) fn on_disk_failure(&self) {
+        self.has_disk_failed.store(true, Ordering::Relaxed);
+        self.wake.notify_one();
     }
 
     /// Whether answers wait for copies.
@@ -128,6 +175,10 @@ impl Homed {
                     }
                     Step::Start(sender) => drop(senders.insert(sender.to.clone(), self.spawn_sender(&stream, sender))),
                     Step::Stop(node) => drop(senders.remove(&node)),
+                    Step::BeginElections => {
+                        let beginning = self.clone().begin_elections(stream.clone());
+                        self.node.supervisor.spawn("first voters of a stream", beginning);
+                    }
                     Step::RaiseAlert(missing) => {
                         let Some(info) = info(&copying.definition.borrow()) else {
                             continue;
@@ -142,6 +193,11 @@ impl Homed {
                         has_alert = false;
                     }
                 }
+            }
+            if copying.has_elections() && copying.has_disk_failed.swap(false, Ordering::Relaxed) {
+                let (this, stream) = (self.clone(), stream.clone());
+                let giving = async move { _ = this.hand_to_any_voter(&stream).await };
+                self.node.supervisor.spawn("hand-over of a stream", giving);
             }
             let due = copying.state.lock().due;
             let has_copies = definition.borrow().copies() > 0;
@@ -159,9 +215,22 @@ impl Homed {
 
     /// A stream without copies has no candidates, since it does not follow the members.
     fn rank_candidates(&self, stream: &Stream) {
-        let has_copies = stream.copying.definition.borrow().copies() > 0;
-        let candidates = has_copies.then(|| self.node.candidates(stream.id));
-        stream.copying.on(Event::Candidates(candidates.unwrap_or_default()));
+        let known = stream.copying.definition.borrow().clone();
+        let mut candidates = Vec::from_iter(
+            (known.copies() > 0)
+                .then(|| self.node.candidates(stream.id))
+                .into_iter()
+                .flatten(),
+        );
+        if !known.voters.is_empty() {
+            candidates.retain(|node| !self.node.lacks(node, Feature::StreamElections));
+        }
+        let has_votes = known.has_elections() || (known.wanted_voters() > 1 && self.node.may_vote());
+        let may_vote = |node: &NodeId| has_votes && self.node.has(node, Feature::StreamVotes);
+        candidates.sort_by_key(|node| !may_vote(node));
+        let voting = candidates.iter().filter(|node| may_vote(node)).cloned().collect();
+        stream.copying.on(Event::MayVote(voting));
+        stream.copying.on(Event::Candidates(candidates));
     }
 
     async fn list_holders(&self, next: Definition) {

@@ -12,9 +12,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::held::CopyState;
-use super::{CopyError, CopyUpdate, Fetch, Rewritten, State, Survey, Surveyed};
+use super::{CopyError, CopyUpdate, Fetch, GroupStates, State, Survey, Surveyed};
 use crate::rules::{Cut, Definition, Offer, Removed, Restoration, StreamId};
 use crate::tasks::StreamError;
+use crate::tasks::bridge::Progress;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
 
@@ -22,20 +23,40 @@ use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};
 const SURVEY_WITHIN: Duration = Duration::from_secs(5);
 
 /// What a node has, and the session in which it can be fetched.
-struct Source {
-    offer: Offer,
-    session: u64,
-    is_whole: bool,
-    rewritten: Rewritten,
+pub(super) struct Source {
+    pub(super) offer: Offer,
+    pub(super) surveyed: Surveyed,
     /// Without the purges, which are in the offer.
-    state: CopyUpdate,
+    pub(super) state: CopyUpdate,
+}
+
+impl Source {
+    pub(super) fn new(node: NodeId, surveyed: Surveyed, mut state: CopyUpdate) -> Self {
+        let (log, mut removed) = (surveyed.log.clone(), Removed::default());
+        removed.extend(state.purges.drain(..));
+        removed.erasures = state.erasures;
+        let offer = Offer { node, log, removed };
+        Self { offer, surveyed, state }
+    }
 }
 
 impl Homed {
     /// Makes sure that the files of a stream of this node have everything, before they are opened. Returns its definition
     /// then.
-    pub(crate) async fn make_complete(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
-        let stream = self.directory.own_definition(id)?;
+    pub(crate) async fn become_complete(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
+        let mut stream = self.directory.own_definition(id)?;
+        if !stream.has_elections() {
+            stream = self.compare_with_copies(stream).await?;
+        }
+        match stream.has_elections() {
+            true => self.be_elected(id).await,
+            false => Ok(stream),
+        }
+    }
+
+    /// Does that for a home that is the only voter. Does nothing if other nodes know of more voters.
+    async fn compare_with_copies(self: &Arc<Self>, stream: Definition) -> Result<Definition, StreamError> {
+        let id = stream.id;
         let (this, known) = (self.clone(), stream.clone());
         let look = move || this.holdings.close(id, || CopyState::is_home(&this.node, &known));
         let is_home = on_disk(&*self.node.disk, look).await;
@@ -59,6 +80,9 @@ impl Homed {
         }
         self.directory.latest(id).await?;
         let stream = self.directory.own_definition(id)?;
+        if stream.has_elections() {
+            return Ok(stream);
+        }
         if stream.holders.is_empty() {
             let (name, home) = (stream.name, stream.home);
             return Err(StreamError::Lost { name, home });
@@ -67,7 +91,7 @@ impl Homed {
         // A copy from an old backup would bring back what forgotten purges have removed.
         let forgotten = offers.iter().map(|holder| holder.offer.removed.erasures.forgotten);
         let forgotten = forgotten.fold(removed.erasures.forgotten, u64::max);
-        offers.retain(|holder| holder.rewritten.erased >= forgotten);
+        offers.retain(|holder| holder.surveyed.rewritten.erased >= forgotten);
         if is_planted(Planted::NumbersFromOneAgain) {
             offers
                 .iter_mut()
@@ -102,7 +126,7 @@ impl Homed {
             asked.spawn(async move {
                 loop {
                     match timeout(SURVEY_WITHIN, this.offer(node.clone(), &stream)).await {
-                        Ok(Ok(offer)) => return offer.is_whole.then_some(offer),
+                        Ok(Ok(offer)) => return offer.surveyed.is_whole.then_some(offer),
                         Ok(Err(CopyError::Failed(_))) if this.node.uptime() < AWAY_WITHIN => {
                             sleep(RETRY_AFTER).await;
                         }
@@ -125,7 +149,7 @@ impl Homed {
                     .0
             }
         };
-        let mut state: CopyUpdate = match node == *self.node.own() {
+        let state: CopyUpdate = match node == *self.node.own() {
             true => self.holdings.state_of_copy(stream.id, surveyed.session).await?,
             false => {
                 self.directory
@@ -134,23 +158,7 @@ impl Homed {
                     .0
             }
         };
-        let mut removed = Removed::default();
-        removed.extend(state.purges.drain(..));
-        removed.erasures = state.erasures;
-        let Surveyed {
-            session,
-            log,
-            is_whole,
-            rewritten,
-        } = surveyed;
-        let offer = Offer { node, log, removed };
-        Ok(Source {
-            offer,
-            session,
-            is_whole,
-            rewritten,
-            state,
-        })
+        Ok(Source::new(node, surveyed, state))
     }
 
     async fn close_copy(self: &Arc<Self>, id: StreamId) {
@@ -173,35 +181,12 @@ impl Homed {
 
         let own = self.holdings.begin_session(stream.clone()).await?;
         let cut = Cut::of_home(&own.log, &source.offer.log, plan.removed.through());
-        let beginning = CopyUpdate {
-            cut: Some(cut.last),
+        let cut = Cut {
             empties: cut.empties || !own.fits(cut, plan.last, plan.removed.erasures),
-            first: source.state.first,
-            purges: plan.removed.purges().collect(),
-            erasures: plan.removed.erasures,
-            rewritten: Some(source.rewritten.through),
-            erased: Some(source.rewritten.erased),
-            progress,
-            groups: source.state.groups,
-            ..CopyUpdate::default()
+            ..cut
         };
-        let mut next = self
-            .holdings
-            .update_copy(id, own.session, beginning, Bytes::new())
-            .await?
-            + 1;
-        while next <= source.offer.log.last {
-            let question = Fetch(id, source.session, next);
-            let (is_end, batches) = self.directory.ask_about_copy(&plan.source, question, &[]).await?;
-            next = self
-                .holdings
-                .update_copy(id, own.session, CopyUpdate::default(), batches)
-                .await?
-                + 1;
-            if is_end {
-                break;
-            }
-        }
+        let beside = (&plan.removed, progress, source.state.groups.clone());
+        self.fetch((id, own.session), cut, &source, beside).await?;
         let end = CopyUpdate {
             is_whole: true,
             home_in: Some(stream.term + 1),
@@ -221,6 +206,41 @@ impl Homed {
             false => return Err(CopyError::failed("the stream was changed at the same time")),
         }
         Ok(plan.next)
+    }
+
+    /// Cuts the copy of this node in a session, gives it these purges and this progress, and adds the rest of `source`.
+    pub(super) async fn fetch(
+        self: &Arc<Self>,
+        (id, session): (StreamId, u64),
+        cut: Cut,
+        source: &Source,
+        (removed, progress, groups): (&Removed, Option<Progress>, Option<GroupStates>),
+    ) -> Result<(), CopyError> {
+        let beginning = CopyUpdate {
+            cut: Some(cut.last),
+            empties: cut.empties,
+            first: source.state.first,
+            purges: removed.purges().collect(),
+            erasures: removed.erasures,
+            rewritten: Some(source.surveyed.rewritten.through),
+            erased: Some(source.surveyed.rewritten.erased),
+            progress,
+            groups,
+            ..CopyUpdate::default()
+        };
+        let mut last = self.holdings.update_copy(id, session, beginning, Bytes::new()).await?;
+        while last < source.offer.log.last {
+            let question = Fetch(id, source.surveyed.session, last + 1);
+            let (is_end, batches) = self.directory.ask_about_copy(&source.offer.node, question, &[]).await?;
+            last = self
+                .holdings
+                .update_copy(id, session, CopyUpdate::default(), batches)
+                .await?;
+            if is_end {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_mesh::{Feature, Member, MemberState, Mesh, on_disk};
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, NodeId};
 use bellwether_store::StreamScan;
 use tokio::sync::watch;
@@ -15,6 +16,7 @@ use super::{CopyError, CopyUpdate, Rewrite, SENT_BYTES, Survey, Update};
 use crate::rules::replication::{Event, Sender};
 use crate::rules::{Cut, LogOutline, StreamId, Written};
 use crate::tasks::bridge::Progress;
+use crate::tasks::context::new_copy;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::RETRY_AFTER;
 use crate::tasks::rewriting::Issued;
@@ -41,7 +43,7 @@ impl Homed {
 
     async fn send_to(self: Arc<Self>, stream: Arc<Stream>, sender: Sender) {
         // Without a position, the next home would not know from where to read the topics.
-        if !stream.bridge.progress().has_position() {
+        if !stream.bridge.progress().has_position() && !stream.copying.has_elections() {
             stream.bridge.live().await;
         }
         let (mut pause, mut members) = (RETRY_AFTER, self.node.mesh.as_ref().map(Mesh::watch_members));
@@ -53,6 +55,9 @@ impl Homed {
                 () = ends_or_starts(&mut members, to) => CopyError::failed("the node has stopped"),
                 Err(err) = self.send_session(&stream, &sender) => err,
             };
+            if matches!(err, CopyError::Promised(_)) {
+                self.reopen(&stream);
+            }
             if !stream.copying.with_rule(|rule, now| rule.is_away(to, now)) {
                 tracing::info!(stream = %stream.name(), node = %to, %err, "a stream cannot be copied to a node at present");
                 pause = RETRY_AFTER;
@@ -74,22 +79,32 @@ impl Homed {
         let (copying, to) = (&stream.copying, &sender.to);
         let mut written = copying.written.subscribe();
         let mut progressed = copying.progressed.subscribe();
+        let (mut rounds, mut confirmed) = (copying.round.subscribe(), 0);
         let mut session = Session::begin(self, stream, to).await?;
+        if session.copy != 0 {
+            copying.on(Event::Surveyed(sender.clone(), session.copy));
+        }
         let (mut progress_at, mut issued) = (Some(Instant::now()), stream.rewriting.order.subscribe());
         loop {
             let with_progress = progress_at.take_if(|at| *at <= Instant::now()).is_some();
+            // First: the update has to have all that was written before the round.
+            let round = *rounds.borrow_and_update();
             let has = session.send_next(with_progress, None).await?;
             copying.on(Event::Acked(sender.clone(), has));
+            if has.is_some() && std::mem::replace(&mut confirmed, round) != round {
+                copying.on(Event::Confirmed(sender.clone(), round));
+            }
             let mut idle_at = Some(Instant::now() + IDLE_AFTER);
             while let Some(has) = has {
                 let order = issued.borrow_and_update().clone();
                 let order = order.filter(|issued| issued.order.horizon.last <= has.last);
                 let ask_at = session.pass_on(order).await?;
-                if !has.covers(*written.borrow_and_update()) {
+                if !has.covers(*written.borrow_and_update()) || *rounds.borrow_and_update() > round {
                     break;
                 }
                 tokio::select! {
                     _ = written.changed() => {}
+                    _ = rounds.changed() => {}
                     _ = issued.changed() => {}
                     _ = progressed.changed(), if progress_at.is_none() => {
                         progress_at = Some(Instant::now() + PROGRESS_AFTER);
@@ -128,6 +143,10 @@ pub(super) struct Session<'a> {
     scan: Option<StreamScan>,
     /// What the holder keeps of its log, until that is sent.
     cut: Option<Cut>,
+    /// The id of the copy; 0 for a stream without voters.
+    copy: u64,
+    /// Whether the copy is yet to get that id.
+    is_new_copy: bool,
     /// What was sent last: the number of the definition's change, the number of purges, the progress of the bridge.
     change: u64,
     purges: Option<u64>,
@@ -146,6 +165,16 @@ impl<'a> Session<'a> {
     ) -> Result<Self, CopyError> {
         let definition = stream.copying.definition.borrow().clone();
         let (change, is_listed) = (definition.change, definition.holders.contains(to));
+        let (term, has_voters, has_elections) = (
+            definition.term,
+            !definition.voters.is_empty(),
+            definition.has_elections(),
+        );
+        if has_voters && homed.node.lacks(to, Feature::StreamElections) {
+            return Err(CopyError::failed(
+                "it runs an earlier release, which knows no voters: update it",
+            ));
+        }
         let (surveyed, _) = homed
             .directory
             .ask_about_copy(to, Survey(Box::new(definition)), &[])
@@ -160,9 +189,11 @@ impl<'a> Session<'a> {
                 "it runs an earlier release, which would keep purged messages: update it",
             ));
         }
+        // An election has decided about what it has got in an earlier term.
+        let is_of_term = !has_elections || surveyed.standing.copied_in >= term;
         let Some(mut cut) = Cut::of_copy(
             &surveyed.log,
-            is_listed && surveyed.is_whole,
+            is_listed && surveyed.is_whole && is_of_term,
             &stream.outline(),
             removed,
         ) else {
@@ -178,7 +209,14 @@ impl<'a> Session<'a> {
             stream.rewriting.schedule.lock().want();
             homed.node.wake_keeper();
         }
+        let is_new_copy = has_voters && (cut.empties || surveyed.standing.copy == 0);
         Ok(Self {
+            copy: if is_new_copy {
+                new_copy(stream.id)
+            } else {
+                surveyed.standing.copy
+            },
+            is_new_copy,
             homed,
             stream,
             to,
@@ -279,6 +317,7 @@ impl<'a> Session<'a> {
             (std::mem::replace(&mut self.change, present.change) != present.change).then(|| present.clone())
         };
         let term = stream.copying.definition.borrow().term;
+        let has_term = (is_whole || is_planted(Planted::TermBeforeMessages)) && !is_planted(Planted::CountsBeforeTerm);
         let update = CopyUpdate {
             definition,
             cut: self.cut.map(|cut| cut.last),
@@ -294,6 +333,8 @@ impl<'a> Session<'a> {
                 .flatten(),
             is_whole,
             home_in: home_in.filter(|_| is_whole),
+            copy: std::mem::take(&mut self.is_new_copy).then_some(self.copy),
+            copied_in: (self.copy != 0 && has_term).then_some(term),
         };
         let question = Update(stream.id, self.number, Box::new(update));
         self.homed.directory.ask_about_copy(self.to, question, &batches).await?;

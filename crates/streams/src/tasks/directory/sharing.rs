@@ -12,12 +12,15 @@ use crate::rules::{Definition, StreamId, StreamName};
 use crate::tasks::StreamError;
 use crate::tasks::context::JOINED_WITHIN;
 use crate::tasks::directory::Directory;
-use crate::tasks::questions::{Find, Known, Reserve, WasHome};
+use crate::tasks::questions::{Find, KeptBy, Known, Reserve, WasHome};
 
 /// Name of the list of definitions.
 const STREAMS: &str = "streams";
 /// How long a name is kept for a node that is about to create a stream.
 const RESERVED_FOR: Duration = Duration::from_secs(10);
+
+/// Number of members that an empty node asks for its streams. One of them may be empty, too.
+const ASKED_AT_START: usize = 2;
 
 /// The definitions, as the nodes exchange them: each change at once, and everything with nodes whose digest differs.
 /// While there are no streams, nothing is published.
@@ -203,6 +206,31 @@ impl Directory {
                 }
             }
         })
+    }
+
+    /// Asks the first members that this node meets which streams it is to have, because its disk may be new. The exchange of
+    /// definitions begins only after the first join, when the node would be called ready.
+    pub(crate) async fn ask_what_is_kept_here(self: Arc<Self>, mesh: Mesh) {
+        let (mut members, mut asked) = (mesh.watch_members(), Vec::new());
+        while asked.len() < ASKED_AT_START {
+            let is_new = |node: &NodeId| !asked.contains(node) && self.node.has(node, Feature::StreamElections);
+            let linked = members.borrow_and_update().clone().into_iter();
+            let next = linked
+                .filter(|member| member.outbound)
+                .map(|member| member.node)
+                .find(is_new);
+            match next {
+                Some(node) => {
+                    let kept = self.node.ask_once(&node, KeptBy(self.node.own().clone())).await;
+                    self.learn(kept.unwrap_or_default());
+                    asked.push(node);
+                }
+                None => tokio::select! {
+                    _ = members.changed() => {}
+                    () = mesh.joined() => return,
+                },
+            }
+        }
     }
 
     /// Exchanges definitions with other nodes, forever.

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use bellwether_mesh::on_disk;
+use tokio::time::timeout;
 
+use crate::rules::election::FIRST_TERM;
 use crate::rules::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
 use crate::tasks::context::new_id;
 use crate::tasks::homed::Homed;
-use crate::tasks::questions::Wanted;
+use crate::tasks::questions::{AWAY_WITHIN, Wanted};
 use crate::tasks::{SetOutcome, SetStreamError, StreamError};
 
 impl Homed {
@@ -43,7 +45,11 @@ impl Homed {
                 Some(before) => self.next_settings(name, wanted, before)?,
                 None => wanted.settings.clone(),
             };
-            let (copies, nodes) = (settings.copies, self.node.candidates(StreamId(0)).len());
+            let candidates = match known.as_ref().is_some_and(Definition::has_elections) {
+                true => self.node.voting_candidates(StreamId(0)),
+                false => self.node.candidates(StreamId(0)),
+            };
+            let (copies, nodes) = (settings.copies, candidates.len());
             if copies > nodes && copies > before.as_ref().map_or(0, |before| before.copies) {
                 return Err(SetStreamError::TooFewNodes { copies, nodes });
             }
@@ -120,12 +126,22 @@ impl Homed {
         settings: &StreamSettings,
     ) -> Result<bool, SetStreamError> {
         let new = Definition::new(name.clone(), id, self.node.own().clone(), self.node.broker.timestamp());
-        let new = new.changed(Some(settings.clone()));
+        let mut new = new.changed(Some(settings.clone()));
+        let has_voters =
+            new.wanted_voters() > 1 && self.node.may_vote() && self.node.voting_candidates(id).len() >= settings.copies;
+        if has_voters {
+            new = new.in_term(FIRST_TERM);
+        }
         if !self.directory.store(new.clone()).await? {
             return Ok(false);
         }
         // From then on, nothing that is published on its topics is missing.
-        self.open(&new).await?.bridge.live().await;
+        let stream = self.open(&new).await?;
+        stream.bridge.live().await;
+        if has_voters {
+            // From then on, it outlives its home. If a node is slow, the figures show a missing copy.
+            let _ = timeout(AWAY_WITHIN, stream.copying.wait_until(|rule, _| rule.is_settled())).await;
+        }
         Ok(true)
     }
 
@@ -170,7 +186,7 @@ impl Homed {
                     // It was changed or deleted at the same time.
                     Ok(false) => {}
                     _ => {
-                        this.end(&deleted).await;
+                        tokio::join!(this.end(&deleted), this.tell_voters(id));
                         return Ok(true);
                     }
                 }
@@ -191,6 +207,7 @@ impl Homed {
         if let Some(stream) = stream {
             stream.stop();
             stream.ended().await;
+            drop(stream.served.lock().take());
         }
         self.open.lock().remove(&deleted.id);
         let (this, id) = (self.clone(), deleted.id);

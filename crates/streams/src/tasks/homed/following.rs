@@ -16,6 +16,8 @@ use crate::tasks::stream::Stream;
 
 /// Shortest and longest pause before a stream is opened again, or a copy offered again to its home.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// Longest pause before a home stands for election again.
+const STANDS_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// Number of streams that are restored or given up at once.
 const AT_ONCE: usize = 8;
 
@@ -31,7 +33,7 @@ impl Homed {
             for stream in self.all_open().iter().filter(|stream| self.is_outdated_here(stream)) {
                 self.reopen(stream);
             }
-            let (mut steps, mut is_done) = (JoinSet::new(), true);
+            let (mut steps, mut is_done, mut longest) = (JoinSet::new(), true, PAUSES.1);
             let mut left = self.unsettled().into_iter();
             loop {
                 for stream in left.by_ref().take(AT_ONCE - steps.len()) {
@@ -40,6 +42,9 @@ impl Homed {
                 let Some(step) = steps.join_next().await else { break };
                 let Ok((stream, settled)) = step else { continue };
                 is_done &= matches!(settled, Ok(true));
+                if !matches!(settled, Ok(true)) && stream.has_elections() && stream.home == *self.node.own() {
+                    longest = STANDS_AGAIN_AFTER;
+                }
                 match settled {
                     Err(err) if logged.insert(stream.id) => {
                         tracing::error!(stream = %stream.name, err = &err as &dyn std::error::Error, "cannot open a stream");
@@ -52,7 +57,7 @@ impl Homed {
                 _ = changes.changed() => PAUSES.0,
                 () = self.holdings.added.notified() => PAUSES.0,
                 () = changed(&mut members), if !is_done => PAUSES.0,
-                () = sleep(pause), if !is_done => PAUSES.1.min(pause * 2),
+                () = sleep(pause), if !is_done => longest.min(pause * 2),
             };
         }
     }

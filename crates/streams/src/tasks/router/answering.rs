@@ -8,14 +8,15 @@ use bellwether_message::Envelope;
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::rules::{Keeps, StreamId, StreamName};
+use crate::rules::{Definition, Keeps, StreamId, StreamName};
 use crate::tasks::copies::{
-    COPY, Compare, CopyError, CopyQuestion, Fetch, IsWhole, Part, Rewrite, State, Survey, Update,
+    COPY, Compare, CopyError, CopyQuestion, Elect, Fetch, IsWhole, Keep, Part, Poll, Rewrite, Stand, State, Survey,
+    Update,
 };
 use crate::tasks::questions::{
-    AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find, HandOver, Known,
-    News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Reserve, STREAM, Save, Set, SetAnswer,
-    TakeOver, Topics, WasHome, frame, split_head, unframe,
+    AcceptLoss, AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find,
+    HandOver, KeptBy, Known, News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Reserve, STREAM,
+    Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head, unframe,
 };
 use crate::tasks::queue::Waiting;
 use crate::tasks::refused::Refused;
@@ -119,10 +120,16 @@ impl Router {
             },
             Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
             Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.homed.hand_over(id, to).await, &[]),
-            Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.homed.take_over(id).await, &[]),
-            Question::FiguresOf(FiguresOf(id)) => {
-                outcome::<FiguresOf, _>(self.homed.open_own(id).await.map(|stream| stream.figures()), &[])
-            }
+            Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.take_over(id).await, &[]),
+            Question::AcceptLoss(AcceptLoss(id)) => outcome::<AcceptLoss, _>(self.accept_loss(id).await, &[]),
+            Question::KeptBy(KeptBy(node)) => reply::<KeptBy>(self.directory.with_table(|table| {
+                let is_kept = |known: &&Definition| known.home == node || known.holders.contains(&node);
+                table.definitions.present().filter(is_kept).cloned().collect()
+            })),
+            Question::FiguresOf(FiguresOf(id)) => outcome::<FiguresOf, _>(
+                async { self.homed.open_own(id).await?.confirmed_figures().await }.await,
+                &[],
+            ),
         }
     }
 
@@ -161,7 +168,20 @@ impl Router {
                         Err(err) => reply::<Part>(Err(err)),
                     },
                     CopyQuestion::IsWhole(IsWhole(id)) => {
-                        reply::<IsWhole>(this.homed.holdings.has_whole_copy(id).await)
+                        // A released version asks, which would take the stream over without its voters.
+                        let has_voters = this.directory.by_id(id).is_some_and(|known| !known.voters.is_empty());
+                        let is_whole = this.homed.holdings.has_whole_copy(id).await;
+                        reply::<IsWhole>(is_whole.map(|is_whole| is_whole && !has_voters))
+                    }
+                    CopyQuestion::Poll(Poll(stream, candidate)) => {
+                        reply::<Poll>(this.homed.on_poll(*stream, &candidate).await)
+                    }
+                    CopyQuestion::Elect(Elect(stream, candidate, term)) => {
+                        reply::<Elect>(this.homed.vote(*stream, &candidate, term).await)
+                    }
+                    CopyQuestion::Stand(Stand(stream)) => reply::<Stand>(this.homed.on_stand(*stream).await),
+                    CopyQuestion::Keep(Keep(stream)) => {
+                        reply::<Keep>(this.homed.holdings.keep_definition(*stream).await)
                     }
                     CopyQuestion::Compare(Compare(id, node, log)) => {
                         reply::<Compare>(this.homed.on_compare(id, &node, &log))

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bellwether_mesh::NoAnswer;
 use bellwether_message::{Envelope, Sealer};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::rules::{Definition, StreamId};
-use crate::tasks::questions::{self, AWAY_WITHIN, AppendHead, Outcomes, RETRY_AFTER};
+use crate::tasks::AppendError;
+use crate::tasks::questions::{self, AppendHead, Outcomes, Question, frame, unframe};
 use crate::tasks::queue::Waiting;
 use crate::tasks::refused::Refused;
 use crate::tasks::router::Router;
-use crate::tasks::{AppendError, StreamError};
 
 /// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
 const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
@@ -106,7 +106,7 @@ impl Router {
                 for waiting in appends {
                     let _ = waiting.answer.send(Err(match unanswered {
                         Unanswered::MayHaveArrived => AppendError::HomeLost { home: home.clone() },
-                        Unanswered::NotSent => StreamError::HomeAway { home: home.clone() }.into(),
+                        Unanswered::NotSent => self.directory.away(stream.id, home.clone()).into(),
                     }));
                 }
             }
@@ -140,14 +140,17 @@ impl Router {
             });
             let question = questions::Append(stream.id, heads.collect());
             let home = self.directory.home_of(stream.id).unwrap_or_else(|| stream.home.clone());
-            match self.ask_with(&home, question, messages).await {
+            let framed = frame(&Question::from(question), messages);
+            let answer = self.send_unless_replaced(stream.id, &home, &framed).await;
+            match answer.and_then(|answer| Ok(unframe::<Outcomes>(&answer.0).ok_or(NoAnswer::Refused)?.0)) {
                 Ok(outcomes) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
                     // With these errors the home could not check for duplicates, so the outcome is unknown.
-                    let is_closed = |outcome: &_| {
-                        matches!(
-                            outcome,
+                    let is_closed = |outcome: &_| match outcome {
+                        Err(Refused::TooFewCopies(too_few)) => !too_few.may_be_stored,
+                        other => matches!(
+                            other,
                             Err(Refused::CopiesAway(..) | Refused::Lost | Refused::Storage(_))
-                        )
+                        ),
                     };
                     return match may_have_arrived && outcomes.iter().all(is_closed) {
                         true => Err(Unanswered::MayHaveArrived),
@@ -162,13 +165,14 @@ impl Router {
                 }
                 Err(err) => may_have_arrived |= err == NoAnswer::Lost,
             }
-            if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN || self.directory.is_stopping() {
+            let patience = self.directory.patience(stream.id);
+            if lost_at.get_or_insert_with(Instant::now).elapsed() >= patience || self.directory.is_stopping() {
                 return Err(match may_have_arrived {
                     true => Unanswered::MayHaveArrived,
                     false => Unanswered::NotSent,
                 });
             }
-            sleep(RETRY_AFTER).await;
+            self.pause(Some(stream.id), &home).await;
         }
     }
 }

@@ -2,17 +2,28 @@
 
 use std::sync::Arc;
 
+use bellwether_mesh::Feature;
 use bellwether_message::NodeId;
 use tokio::time::{Instant, sleep};
 
-use crate::rules::{Bucket, StreamName};
+use crate::rules::{Bucket, Definition, StreamId, StreamName};
 use crate::tasks::context::new_id;
 use crate::tasks::questions::{
-    AWAY_WITHIN, Asks, Delete, Deleted, FiguresOf, HandOver, OrRefused, Question, RETRY_AFTER, Set, SetAnswer,
-    TakeOver, Wanted,
+    AWAY_WITHIN, AcceptLoss, Asks, Delete, Deleted, FiguresOf, HandOver, OrRefused, Question, RETRY_AFTER, Set,
+    SetAnswer, TakeOver, Wanted, outdated,
 };
+use crate::tasks::refused::Refused;
 use crate::tasks::router::Router;
 use crate::tasks::{MoveError, SetOutcome, SetStreamError, StreamError};
+
+/// What an operator says of the home from which a stream is moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Former {
+    Runs,
+    IsLost,
+    /// So are the copies that would be needed. Messages may be lost.
+    IsLostWithCopies,
+}
 
 impl Router {
     /// Creates a stream, or changes its settings. Only if a user has named this node as the home, it creates a stream
@@ -24,6 +35,10 @@ impl Router {
         is_named: bool,
     ) -> Result<SetOutcome, SetStreamError> {
         let (mut began, mut has_asked) = (Instant::now(), false);
+        let patience = || match self.directory.find_by_name(name) {
+            Some((id, _)) => self.directory.patience(id),
+            None => AWAY_WITHIN,
+        };
         loop {
             let known = self.directory.with_table(|table| {
                 table.check_running()?;
@@ -62,7 +77,7 @@ impl Router {
             match set {
                 // The home is about to create the stream, has deleted it, or hands it over.
                 Err(SetStreamError::Stream(StreamError::Unknown { .. } | StreamError::HomeAway { .. }))
-                    if began.elapsed() < AWAY_WITHIN =>
+                    if began.elapsed() < patience() =>
                 {
                     sleep(RETRY_AFTER).await;
                 }
@@ -119,7 +134,9 @@ impl Router {
             found => found?,
         };
         let is_gone = !self.node.members().iter().any(|member| member.node == stream.home);
-        if is_gone && stream.home != *self.node.own() {
+        // Without a majority, no home will be elected.
+        let has_no_home = || !self.node.running().contains(&stream.home) && self.node.check_voters(&stream).is_err();
+        if (is_gone || (stream.has_elections() && has_no_home())) && stream.home != *self.node.own() {
             return self.homed.delete_here(stream.id, true).await;
         }
         let deleted = self.ask_home(&stream.home, Delete(stream.id)).await?;
@@ -134,15 +151,19 @@ impl Router {
         self: &Arc<Self>,
         name: &StreamName,
         to: &NodeId,
-        is_lost: bool,
+        former: Former,
     ) -> Result<(), MoveError> {
         let stream = self.directory.find(name).await?;
         if to != self.node.own() && !self.node.can_be_home(to) {
             return Err(MoveError::NoSuchNode { node: to.clone() });
         }
-        let (asked, moved) = match is_lost {
-            true => (to, self.ask_home(to, TakeOver(stream.id)).await?),
-            false => (
+        let (asked, moved) = match former {
+            Former::IsLostWithCopies if self.node.lacks(to, Feature::StreamElections) => {
+                return Err(outdated(to).into());
+            }
+            Former::IsLostWithCopies => (to, self.ask_home(to, AcceptLoss(stream.id)).await?),
+            Former::IsLost => (to, self.ask_home(to, TakeOver(stream.id)).await?),
+            Former::Runs => (
                 &stream.home,
                 self.ask_home(&stream.home, HandOver(stream.id, to.clone())).await?,
             ),
@@ -151,5 +172,38 @@ impl Router {
             .learn([moved.map_err(|refused| refused.of_move(name, asked))?]);
         let opened = self.ask_home(to, FiguresOf(stream.id)).await?;
         Ok(opened.map(drop).map_err(|refused| refused.of_stream(name, to))?)
+    }
+
+    /// Makes this node the home of a stream whose home is lost.
+    pub(super) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
+        let stream = self.homed.take_over(id).await?;
+        if !stream.has_elections() {
+            return Ok(stream);
+        }
+        // Its voters have elected a home, or are about to.
+        let moved = self
+            .ask_home(&stream.home, HandOver(id, self.node.own().clone()))
+            .await?;
+        moved.map_err(|refused| refused.of_move(&stream.name, &stream.home))
+    }
+
+    /// Like [`take_over`](Self::take_over), but with too few copies, the stream goes on from that of this node.
+    pub(super) async fn accept_loss(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
+        let opened = async {
+            let stream = self.take_over(id).await?;
+            self.directory.learn([stream.clone()]);
+            self.homed.open_own(id).await?.confirm().await?;
+            Ok(stream)
+        };
+        match opened.await {
+            Err(MoveError::Stream(StreamError::NoMajority(_) | StreamError::CopiesAway { .. })) => {}
+            // It may have returned without its files.
+            Err(MoveError::HomeIsRunning { home }) => match self.ask_home(&home, FiguresOf(id)).await? {
+                Err(Refused::CopiesAway(..) | Refused::Lost) => {}
+                _ => return Err(MoveError::HomeIsRunning { home }),
+            },
+            moved => return moved,
+        }
+        self.homed.go_on_alone(id).await
     }
 }

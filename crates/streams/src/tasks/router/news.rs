@@ -85,6 +85,7 @@ impl Router {
             let answer = tokio::select! {
                 answer = self.ask_with(&home, News(known), &[]) => answer,
                 () = more => continue,
+                () = self.end_moved(&home) => continue,
             };
             match answer {
                 Ok(news) => {
@@ -98,6 +99,7 @@ impl Router {
                     }
                 }
                 Err(_) => {
+                    self.end_moved_now(&home);
                     if lost_at.get_or_insert_with(Instant::now).elapsed() >= AWAY_WITHIN {
                         self.on_away(&home);
                     }
@@ -105,6 +107,29 @@ impl Router {
                 }
             }
         }
+    }
+
+    /// Waits until a stream that is followed at a home has another one. The old one may never say so.
+    async fn end_moved(&self, home: &NodeId) {
+        let mut changes = self.directory.changes();
+        while !self.end_moved_now(home) && changes.changed().await.is_ok() {}
+    }
+
+    /// Sends the readers of streams that have left a home to the next one. Returns whether there were any.
+    fn end_moved_now(&self, home: &NodeId) -> bool {
+        let known: Vec<(StreamId, u64)> = {
+            let followed = self.followed.lock();
+            let of_home = followed.homes.get(home).into_iter().flatten();
+            of_home.map(|(id, known)| (*id, known.stored.borrow().last)).collect()
+        };
+        let mut has_moved = false;
+        for (id, last) in known {
+            if self.directory.home_of(id).is_some_and(|present| present != *home) {
+                self.on_news(home, (id, last, true), None);
+                has_moved = true;
+            }
+        }
+        has_moved
     }
 
     /// The streams of a home that are still followed, with their last messages. `None` without any: then the next one
@@ -135,7 +160,7 @@ impl Router {
             known.unread_news = known.unread_news.saturating_sub(1);
             (readers >= MANY_READERS && is_few && known.unread_news == 0).then(|| (known.name.clone(), after))?
         };
-        let mut read = ReadStream::new([]).after(after);
+        let mut read = ReadStream::new([]).after(after).stale();
         read.until = last;
         // After an error, each reader asks for itself.
         let page = timeout(READ_WITHIN, self.page_of((id, &name), home, &read)).await;

@@ -27,6 +27,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             &Planted::STREAMS,
             &Planted::ZONES,
             &Planted::SILENT,
+            &Planted::ELECTIONS,
         ];
         others.contains(bug) || of_whole_nodes.concat().contains(bug)
     };
