@@ -175,7 +175,8 @@ impl Node {
         self.groups_state().work(name)
     }
 
-    /// Answers a job that was [detached](Job::detach), on any node. Ready once the job's origin has the answer.
+    /// Answers a job that was [detached](Job::detach), on any node. Ready once the job's origin has the answer. On a
+    /// stream with elections, [`Answer::Done`] also waits until a majority has synced it.
     ///
     /// # Errors
     /// [`AnswerError`].
@@ -191,16 +192,34 @@ impl Node {
         group: &GroupName,
         answers: impl IntoIterator<Item = (JobId, Answer)>,
     ) -> Vec<Result<(), AnswerError>> {
-        self.groups_state().answer(group, answers).await
+        self.groups_state().answer(group, answers, true).await
+    }
+
+    /// Like [`answer_jobs`](Self::answer_jobs), but does not wait for the voters of a stream: after the loss of its home,
+    /// the jobs may be handed out again.
+    pub async fn answer_jobs_unconfirmed(
+        &self,
+        group: &GroupName,
+        answers: impl IntoIterator<Item = (JobId, Answer)>,
+    ) -> Vec<Result<(), AnswerError>> {
+        self.groups_state().answer(group, answers, false).await
     }
 
     /// Reports a job of a stream as done, with all before it that the group has handed out. They must be
-    /// [detached](Job::detach). Ready once the home of the stream has the answer.
+    /// [detached](Job::detach). Ready once the home of the stream has the answer; with elections, a majority.
     ///
     /// # Errors
     /// [`AnswerError`].
     pub async fn answer_jobs_through(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
-        self.groups_state().answer_through(group, job).await
+        self.groups_state().answer_through(group, job, true).await
+    }
+
+    /// Like [`answer_jobs_through`](Self::answer_jobs_through), but does not wait for the voters of the stream.
+    ///
+    /// # Errors
+    /// [`AnswerError`].
+    pub async fn answer_jobs_through_unconfirmed(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
+        self.groups_state().answer_through(group, job, false).await
     }
 
     /// Gives no more jobs to the worker of this node that has `job`. Call it before the last answer of a worker that is

@@ -18,6 +18,7 @@
 mod additions;
 mod ages;
 mod bucket;
+pub(crate) mod changed_groups;
 mod definitions;
 pub mod election;
 mod expiring;

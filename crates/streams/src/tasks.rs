@@ -51,6 +51,7 @@ pub use self::bridge::origin_of;
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::context::{Host, NodeParts};
 pub use self::copies::Holdings;
+pub use self::copies::WorkGroups;
 pub use self::directory::Directory;
 use self::directory::info;
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};

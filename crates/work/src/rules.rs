@@ -26,6 +26,7 @@ mod done_before;
 mod error;
 mod job;
 mod job_times;
+pub(crate) mod joining;
 mod now;
 mod progress;
 mod ring_map;

@@ -104,33 +104,51 @@ impl Groups {
         Worker::new(self.get(name)?).ok_or(GroupError::Stopping)
     }
 
-    /// Answers detached jobs. Returns the outcomes in the same order, once the origins of all jobs have the answers.
+    /// Answers detached jobs. Returns the outcomes in the same order, once the origins of all jobs have the answers. With
+    /// `confirms`, a job of a stream with elections is done only once a majority has that.
     pub async fn answer(
         &self,
         group: &GroupName,
         answers: impl IntoIterator<Item = (JobId, Answer)>,
+        confirms: bool,
     ) -> Vec<Result<(), AnswerError>> {
-        let answered = match self.get(group) {
-            // Collected first: to get the next answer may need the state of the group, for example to detach a job.
-            Ok(group) => group.answer(answers.into_iter().collect()),
-            Err(_) => return answers.into_iter().map(|_| Err(AnswerError::UnknownGroup)).collect(),
+        let Ok(group) = self.get(group) else {
+            return answers.into_iter().map(|_| Err(AnswerError::UnknownGroup)).collect();
         };
-        let mut outcomes = Vec::with_capacity(answered.len());
-        for answer in answered {
+        // Collected first: to get the next answer may need the state of the group, for example to detach a job.
+        let answers: Vec<_> = answers.into_iter().collect();
+        let mut done = Vec::new();
+        if confirms && group.stream().is_some() {
+            let all = answers.iter().enumerate();
+            done.extend(
+                all.filter_map(|(at, (job, answer))| (*answer == Answer::Done).then_some((at, job.message.seq))),
+            );
+        }
+        let mut outcomes = Vec::with_capacity(answers.len());
+        for answer in group.answer(answers) {
             outcomes.push(answer.outcome().await);
+        }
+        done.retain(|(at, _)| outcomes.get(*at) == Some(&Ok(())));
+        let confirmed = group.confirm(done.iter().map(|(_, number)| *number).collect()).await;
+        for (at, number) in done {
+            if let Some(outcome) = outcomes.get_mut(at) {
+                *outcome = confirmed.of(number);
+            }
         }
         outcomes
     }
 
-    /// Reports a detached job of a stream as done, with all earlier jobs.
+    /// Reports a detached job of a stream as done, with all earlier jobs. `confirms` is as for [`answer`](Self::answer).
     ///
     /// # Errors
     /// [`AnswerError`].
-    pub async fn answer_through(&self, group: &GroupName, job: &JobId) -> Result<(), AnswerError> {
-        match self.get(group) {
-            Ok(group) => group.answer_through(job).outcome().await,
-            Err(_) => Err(AnswerError::UnknownGroup),
-        }
+    pub async fn answer_through(&self, group: &GroupName, job: &JobId, confirms: bool) -> Result<(), AnswerError> {
+        let (group, number) = (self.get(group).map_err(|_| AnswerError::UnknownGroup)?, job.message.seq);
+        group.answer_through(job).outcome().await?;
+        group
+            .confirm(Vec::from_iter(confirms.then_some(number)))
+            .await
+            .of(number)
     }
 
     /// Gives no more jobs to the worker of this node that has `job`.

@@ -222,6 +222,7 @@ impl From<AnswerError> for Refusal {
         let reason = match err {
             AnswerError::UnknownGroup => Reason::UnknownGroup,
             AnswerError::Unreachable => Reason::Unreachable,
+            AnswerError::NoMajority => Reason::TooFewCopies,
             AnswerError::NotWaiting => Reason::NotWaiting,
             _ => Reason::Internal,
         };

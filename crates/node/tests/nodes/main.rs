@@ -26,6 +26,7 @@ mod reporting;
 #[cfg(feature = "otel")]
 mod spans;
 mod storage;
+mod stream_acknowledgements;
 mod stream_alerts;
 mod stream_copies;
 mod stream_cost;

@@ -16,6 +16,7 @@
 
 mod confirming;
 mod electing;
+mod groups;
 mod held;
 mod holding;
 mod mending;
@@ -37,6 +38,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::electing::Elections;
+pub(super) use self::groups::UnknownGroups;
+pub use self::groups::WorkGroups;
 pub use self::holding::Holdings;
 pub(super) use self::holding::Served;
 pub(super) use self::mending::Mending;
@@ -190,6 +193,12 @@ pub(crate) struct CopyUpdate {
     progress: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     groups: Option<GroupStates>,
+    /// Replaces the progress of these groups only. A group without records is removed.
+    #[serde(skip_serializing_if = "GroupStates::is_empty")]
+    changed_groups: GroupStates,
+    /// With any groups: the number of their last change in the term of the home.
+    #[serde(skip_serializing_if = "held::is_unused")]
+    groups_change: u64,
     /// Whether the copy has caught up with this update.
     is_whole: bool,
     /// The holder becomes the home in this term, and has everything for that with this update.

@@ -6,7 +6,6 @@ mod following;
 mod keeper;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::context::NodeContext;
-use super::copies::{Elections, Holdings};
+use super::copies::{Elections, Holdings, UnknownGroups, WorkGroups};
 use super::directory::Directory;
 use super::examining::Outages;
 use super::questions::OrRefused;
@@ -48,18 +47,10 @@ pub struct Homed {
     pub(super) outages: Outages,
     pub(super) elections: Elections,
     has_keeper: AtomicBool,
-    groups: OnceLock<GroupsOfStreams>,
+    pub(super) groups: OnceLock<Box<dyn WorkGroups>>,
+    pub(super) unknown_groups: UnknownGroups,
     /// The runtime that has started the node. A request may come from another runtime.
     runtime: Handle,
-}
-
-/// Returns the progress of the work groups of a stream in a term; `None` if they have not begun that term yet.
-struct GroupsOfStreams(Box<dyn Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync>);
-
-impl fmt::Debug for GroupsOfStreams {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("GroupsOfStreams")
-    }
 }
 
 impl Homed {
@@ -73,6 +64,7 @@ impl Homed {
             elections: Elections::default(),
             has_keeper: AtomicBool::new(false),
             groups: OnceLock::new(),
+            unknown_groups: UnknownGroups::default(),
             runtime: Handle::current(),
         }
     }
@@ -322,9 +314,9 @@ impl Homed {
     }
 
     /// Tells the streams where they get the progress of their work groups, for their copies.
-    pub fn set_groups(&self, states: impl Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync + 'static) {
+    pub fn set_groups(&self, groups: impl WorkGroups + 'static) {
         // There is one caller.
-        let _ = self.groups.set(GroupsOfStreams(Box::new(states)));
+        let _ = self.groups.set(Box::new(groups));
     }
 
     /// Whether the work groups have been read from disk.
@@ -333,6 +325,6 @@ impl Homed {
     }
 
     pub(crate) fn group_states(&self, id: StreamId, term: u64) -> Option<GroupStates> {
-        self.groups.get()?.0(id, term)
+        self.groups.get()?.states(id, term, None)
     }
 }

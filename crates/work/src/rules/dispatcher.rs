@@ -104,6 +104,8 @@ pub struct Dispatcher {
     finished_last: u64,
     /// When the pause of the group ends. `None`: there is none, as far as known.
     pause: Option<Duration>,
+    /// Whether most voters of its stream are missing. Another home may hand out the same jobs then, so this one does not.
+    pub(crate) lacks_majority: bool,
     /// Changes that are not on disk yet; `None` if the group is kept in memory.
     changes: Option<Changes>,
     /// Deliveries before this node was restarted, of messages that were not read since.
@@ -185,6 +187,7 @@ impl Dispatcher {
             deliveries: 0,
             finished_last: 0,
             pause: None,
+            lacks_majority: false,
             changes: None,
             restored: BTreeMap::new(),
         }

@@ -104,4 +104,10 @@ pub enum AnswerError {
     /// The job is answered already, or was handed out again.
     #[error("the job does not wait for an answer: it is answered already, or was handed out again")]
     NotWaiting,
+    /// The home of the stream has the answer, but most voters are missing. Another home may hand the job out again.
+    #[error(
+        "most voters of the stream are missing, so the job may be handed out again: start the nodes that \
+         `bellwether doctor` names"
+    )]
+    NoMajority,
 }

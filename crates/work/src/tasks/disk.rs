@@ -2,8 +2,8 @@
 //! instances in memory, it has the [number](super::tally) of the waiting messages, the [dead letters](super::letters),
 //! and the messages that were [kept](super::kept) at a stop.
 //!
-//! One thread writes changes, a moment after they were made; on a disk that never blocks, a task does. Nothing waits for
-//! that: jobs whose progress a crash has lost are done again.
+//! One thread writes changes, a moment after they were made; on a disk that never blocks, a task does. Only a confirmed
+//! acknowledgement on a stream with elections waits for that: jobs whose progress a crash has lost are done again.
 
 mod stopping;
 
@@ -202,6 +202,31 @@ impl Disk {
     pub(super) async fn store_letters(self: &Arc<Self>) -> io::Result<()> {
         let this = self.clone();
         on_disk(&*self.files, move || this.letters.store()).await
+    }
+
+    /// Waits until the progress of a group in a term of its stream survives a power failure. Returns whether it does.
+    pub(super) async fn store_state(self: &Arc<Self>, group: &Arc<Group>, term: u64) -> bool {
+        let (this, group) = (self.clone(), group.clone());
+        on_disk(&*self.files, move || {
+            let journals = &mut *this.journals.lock();
+            let is_present = || {
+                let state = group.lock();
+                state.term == Some(term) && state.is_on_disk && !state.is_deleted
+            };
+            if !is_present() || this.stops.load(Ordering::Acquire) {
+                return false;
+            }
+            let written = this.write_state(journals, &group);
+            let stored = written.and_then(|()| journals.states.get_mut(&group.name).map_or(Ok(()), Journal::sync));
+            if let Err(err) = &stored
+                && !mem::replace(&mut journals.has_failed, true)
+            {
+                tracing::error!(target: LOG_TARGET, group = %group.name, %err, "cannot store a work group: its acknowledgements are not confirmed");
+                this.set(&this.has_changes);
+            }
+            stored.is_ok() && is_present()
+        })
+        .await
     }
 
     /// Sets a flag, and wakes the thread for it.

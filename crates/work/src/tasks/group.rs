@@ -1,5 +1,6 @@
 //! One group on this node: hands out this node's messages, and has the local workers.
 
+mod confirming;
 mod in_memory;
 mod reading;
 mod takers;
@@ -17,6 +18,8 @@ use bellwether_streams::{Home, StreamFeed, StreamId, StreamWatch};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+pub(super) use self::confirming::CONFIRM;
+use self::confirming::Confirming;
 use self::reading::Rest;
 pub(super) use self::reading::Task;
 use self::takers::TakerLink;
@@ -52,6 +55,7 @@ pub(crate) struct Group {
     begun: Notify,
     /// Notified of each change, while programs wait for the outcome of a message.
     changed: watch::Sender<()>,
+    confirming: Confirming,
 }
 
 /// The parts of the node that a group uses.
@@ -104,7 +108,9 @@ pub(super) struct State {
     pub(super) homes: [Option<NodeId>; 2],
     /// Whether the disk's thread knows that there are changes.
     pub(super) is_listed: bool,
-    is_deleted: bool,
+    /// Whether its stream knows that there are changes which no copy has.
+    is_reported: bool,
+    pub(super) is_deleted: bool,
     /// The reason why the group's task waits; `None` while it runs.
     resting: Option<Rest>,
     scratch: Vec<HandedOut>,
@@ -148,6 +154,7 @@ impl Group {
             term: None,
             homes: [None, None],
             is_listed: false,
+            is_reported: false,
             is_deleted: false,
             resting: None,
             scratch: Vec::new(),
@@ -168,6 +175,7 @@ impl Group {
             wake: Notify::new(),
             begun: Notify::new(),
             changed: watch::Sender::new(()),
+            confirming: Confirming::default(),
         }
     }
 
@@ -231,8 +239,16 @@ impl Group {
         changed
     }
 
-    /// Has the changes written to disk, if there are any.
+    /// Has the changes written to disk and copied, if there are any.
     fn store_changes(&self, state: &mut State) {
+        if let Some(stream) = self.stream
+            && !state.is_reported
+            && state.term.is_some()
+            && state.dispatcher.has_changes()
+        {
+            state.is_reported = true;
+            self.node.streams.homed().on_group_change(stream, self.name.as_str());
+        }
         if !state.is_listed && state.dispatcher.has_changes() {
             state.is_listed = true;
             self.node.disk.on_change(&self.name);
@@ -285,6 +301,7 @@ impl Group {
         self.change(|state, _| {
             state.dispatcher.rewind(start);
             state.dispatcher.stop_collecting();
+            (state.dispatcher.lacks_majority, state.is_reported) = (false, false);
             state.start = Some((start, false));
             (state.next, state.has_begun, state.term) = (Place::FIRST, false, term);
             match term {
@@ -317,6 +334,28 @@ impl Group {
         state.dispatcher.all_records(state.change)
     }
 
+    /// The records of the whole state, for a copy of its stream; `None` in another term. There are none until the group has
+    /// found its beginning: its definition has all there is.
+    pub(super) fn records_to_copy(&self, term: u64) -> Option<Vec<Record>> {
+        let mut state = self.lock();
+        state.term.filter(|present| *present == term)?;
+        state.is_reported = false;
+        if state.dispatcher.is_beginning() {
+            return Some(Vec::new());
+        }
+        self.pass_in_stream(&mut state);
+        Some(state.dispatcher.all_records(state.change))
+    }
+
+    /// Hands out no jobs while its stream lacks a majority in `term`.
+    pub(super) fn follow_majority(&self, term: Option<u64>) {
+        let of_term = self.stream.zip(term);
+        let lacks = of_term.and_then(|(stream, term)| self.node.streams.homed().lacks_majority(stream, term));
+        if let Some(lacks) = lacks.filter(|lacks| *lacks != self.lock().dispatcher.lacks_majority) {
+            self.change(|state, _| state.dispatcher.lacks_majority = lacks);
+        }
+    }
+
     /// Applies new settings.
     pub(super) fn change_settings(&self, settings: GroupSettings, selection: Selection) {
         self.change(|state, _| {
@@ -341,6 +380,9 @@ impl Group {
     /// Ends the group on this node, because it is deleted.
     pub(super) fn end(&self) {
         self.lock().is_deleted = true;
+        if let Some(stream) = self.stream {
+            self.node.streams.homed().on_group_change(stream, self.name.as_str());
+        }
         self.set_stream_watch(None);
         self.node
             .disk

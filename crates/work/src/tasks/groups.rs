@@ -1,6 +1,7 @@
 //! All groups of a node, and their definitions.
 
 mod changes;
+mod copied;
 mod restoring;
 mod running;
 

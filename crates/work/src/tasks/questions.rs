@@ -8,7 +8,7 @@ use bellwether_message::NodeId;
 use tokio::time::{Instant, sleep};
 
 use super::LOG_TARGET;
-use super::group::Group;
+use super::group::{CONFIRM, Group};
 use super::groups::Groups;
 use crate::rules::definitions::Definition;
 use crate::rules::dispatcher::{MessageOutcome, Withdrawn};
@@ -36,6 +36,14 @@ impl Groups {
                 let (this, name) = (this?, definition.name.clone());
                 this.learn(vec![definition]);
                 this.get(&name).ok()?.metrics_of_stream().await
+            }
+        });
+        let this = Arc::downgrade(&self.0);
+        mesh.answer(&CONFIRM, move |(name, numbers)| {
+            let this = this.upgrade().map(Self);
+            async move {
+                let group = this?.get(&GroupName::new(&name).ok()?).ok()?;
+                Some(group.confirm_here(numbers).await)
             }
         });
         let this = Arc::downgrade(&self.0);

@@ -199,17 +199,16 @@ impl Job {
         self.report(Outcome::Answered(Answer::Working));
     }
 
-    /// The job is done. Ready once its origin has the answer.
+    /// The job is done. Ready once its origin has the answer; on a stream with elections, once a majority has synced it.
     ///
     /// # Errors
     /// [`AnswerError`]: the message may be worked on again.
     pub async fn done_confirmed(mut self) -> Result<(), AnswerError> {
         self.is_answered = true;
         let answered = self.group.answer(vec![(self.id(), Answer::Done)]).pop();
-        match answered {
-            Some(answered) => answered.outcome().await,
-            None => Err(AnswerError::NotWaiting),
-        }
+        answered.ok_or(AnswerError::NotWaiting)?.outcome().await?;
+        let number = self.envelope().seq();
+        self.group.confirm(vec![number]).await.of(number)
     }
 
     /// Lets the job be answered by `Node::answer_job`, on any node. It no longer counts for

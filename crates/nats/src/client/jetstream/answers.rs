@@ -88,9 +88,15 @@ impl Client {
         let node = self.server.node.clone();
         let wants_confirmation = reply.is_some() && next.is_none();
         let mut answering = Box::pin(async move {
-            let answered = match answers_all && answer == Answer::Done {
-                true => node.answer_jobs_through(&group, &job).await,
-                false => node.answer_job(&group, &job, answer).await,
+            let answered = match (answers_all && answer == Answer::Done, wants_confirmation) {
+                (true, true) => node.answer_jobs_through(&group, &job).await,
+                (true, false) => node.answer_jobs_through_unconfirmed(&group, &job).await,
+                (false, true) => node.answer_job(&group, &job, answer).await,
+                (false, false) => node
+                    .answer_jobs_unconfirmed(&group, [(job, answer)])
+                    .await
+                    .into_iter()
+                    .collect(),
             };
             match answered {
                 Ok(()) => {
@@ -125,7 +131,7 @@ impl Client {
         let (node, group) = (self.server.node.clone(), known.group.clone());
         let answers: Vec<_> = known.done.drain(..).map(|job| (job, Answer::Done)).collect();
         let mut answering = Box::pin(async move {
-            let outcomes = node.answer_jobs(&group, answers).await;
+            let outcomes = node.answer_jobs_unconfirmed(&group, answers).await;
             for err in outcomes.into_iter().filter_map(Result::err) {
                 tracing::debug!(%err, "a NATS client has answered a message in vain");
             }

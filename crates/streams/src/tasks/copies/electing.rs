@@ -433,15 +433,17 @@ impl Homed {
         let progress = voted.iter().filter_map(|(of, _)| of.state.progress.clone());
         let progress = progress.max_by_key(|progress| progress.order());
         // A former home that has not read its groups has older ones than its holders.
-        let groups = voted.iter().max_by_key(|(of, has_own_groups)| {
+        let mut by_groups: Vec<_> = voted.iter().collect();
+        by_groups.sort_by_key(|(of, has_own_groups)| {
             (
                 of.surveyed.standing.copied_in,
                 *has_own_groups,
                 of.offer.node != stream.home,
-                of.offer.log.last,
+                of.state.groups_change,
             )
         });
-        let groups = groups.and_then(|(of, _)| of.state.groups.clone());
+        let groups = by_groups.into_iter().filter_map(|(of, _)| of.state.groups.clone());
+        let groups = Some(self.inherit_groups(id, groups.collect()));
         let session = (id, mine.surveyed.session);
         // Otherwise it keeps its index.
         if source.offer.node != *own || removed != mine.offer.removed {

@@ -32,12 +32,18 @@ pub(super) struct CopyState {
     /// all there is.
     pub(super) is_whole: bool,
     pub(super) groups: GroupStates,
+    /// Number of the last change of the groups, in the term of the home that has sent them.
+    #[serde(skip_serializing_if = "is_unused")]
+    groups_change: u64,
+    /// Whether the record has only the groups that have changed since the previous record.
+    #[serde(skip_serializing_if = "is_unused")]
+    is_partial: bool,
     #[serde(skip_serializing_if = "is_unused")]
     pub(super) standing: Standing,
 }
 
-fn is_unused(standing: &Standing) -> bool {
-    *standing == Standing::default()
+pub(super) fn is_unused<T: Default + PartialEq>(field: &T) -> bool {
+    *field == T::default()
 }
 
 impl CopyState {
@@ -45,8 +51,47 @@ impl CopyState {
     pub(super) fn read(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
         let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
         let folder = StateFolder::stream_copies(&node.folder);
-        let (journal, records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
-        Ok((journal, records.into_iter().max_by_key(|state| state.number)))
+        let (journal, mut records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
+        records.sort_by_key(|state| state.number);
+        let state = records.into_iter().reduce(|mut before, mut next| {
+            if next.is_partial {
+                before.replace_groups(std::mem::take(&mut next.groups));
+                next.groups = before.groups;
+            }
+            next
+        });
+        Ok((
+            journal,
+            state.map(|state| Self {
+                is_partial: false,
+                ..state
+            }),
+        ))
+    }
+
+    fn replace_groups(&mut self, changed: GroupStates) {
+        for (name, records) in changed {
+            match records.is_empty() {
+                true => self.groups.remove(&name),
+                false => self.groups.insert(name, records),
+            };
+        }
+    }
+
+    /// Replaces some groups, and stores only these, unless the journal is to be rewritten.
+    fn write_groups(&mut self, changed: GroupStates, change: u64, journal: &mut Journal) -> io::Result<()> {
+        self.groups_change = change;
+        self.replace_groups(changed.clone());
+        if journal.wants_rewrite() {
+            return self.write(journal);
+        }
+        let mut partial = Self {
+            groups: changed,
+            is_partial: true,
+            ..*self
+        };
+        self.number += 1;
+        partial.write(journal)
     }
 
     /// Whether this node has the files of a stream as its home in the present term. May block.
@@ -161,6 +206,13 @@ impl Held {
         self.state.as_ref().map(|state| state.standing).unwrap_or_default()
     }
 
+    pub(super) fn groups(&self) -> GroupStates {
+        self.state
+            .as_ref()
+            .map(|state| state.groups.clone())
+            .unwrap_or_default()
+    }
+
     /// Stores a vote. `groups` have the progress of the work groups, if this node has been the home until now.
     pub(super) fn promise(&mut self, term: u64, groups: Option<GroupStates>) -> io::Result<()> {
         let promise = |state: &mut CopyState| {
@@ -245,6 +297,7 @@ impl Held {
             erasures: self.removed.erasures,
             progress: self.progress.clone(),
             groups: self.state.as_ref().map(|state| state.groups.clone()),
+            groups_change: self.state.as_ref().map_or(0, |state| state.groups_change),
             ..CopyUpdate::default()
         }
     }
@@ -310,6 +363,10 @@ impl Held {
             self.node.wake_keeper();
         }
         self.log.append(batches, max_bytes)?;
+        if !update.changed_groups.is_empty() {
+            let state = self.state.get_or_insert_default();
+            state.write_groups(update.changed_groups, update.groups_change, &mut self.states)?;
+        }
         let copied_in = update.copied_in.filter(|term| *term != self.standing().copied_in);
         if update.groups.is_none() && update.home_in.or(copied_in).is_none() && update.is_whole == self.is_whole() {
             return Ok(());
@@ -319,7 +376,7 @@ impl Held {
             state.home_in = update.home_in;
             state.standing.copied_in = copied_in.unwrap_or(state.standing.copied_in);
             if let Some(groups) = update.groups {
-                state.groups = groups;
+                (state.groups, state.groups_change) = (groups, update.groups_change);
             }
         })
     }

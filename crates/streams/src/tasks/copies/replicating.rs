@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::changed;
+use crate::rules::changed_groups::ChangedGroups;
 use crate::rules::replication::{Event, Replication, Step};
 use crate::rules::{Definition, StreamProblem, Written};
 use crate::tasks::directory::info;
@@ -38,6 +39,7 @@ pub(crate) struct Copying {
     has_disk_failed: AtomicBool,
     /// Notified when the bridge or a work group has made progress.
     pub(crate) progressed: watch::Sender<()>,
+    pub(super) changed_groups: watch::Sender<ChangedGroups>,
     /// Wakes the task that takes the steps.
     pub(crate) wake: Notify,
     /// Notified after each event.
@@ -76,6 +78,7 @@ impl Copying {
             is_started: AtomicBool::new(false),
             has_disk_failed: AtomicBool::new(false),
             progressed: watch::Sender::new(()),
+            changed_groups: watch::Sender::default(),
             wake: Notify::new(),
             events: watch::Sender::new(()),
             opened_at: Instant::now(),
@@ -103,9 +106,10 @@ impl Copying {
         let round = state.rule.round();
         self.round
             .send_if_modified(|known| std::mem::replace(known, round) != round);
+        let had_majority = !self.confirmed.borrow().lacks_majority;
         self.confirmed
             .send_if_modified(|known| std::mem::replace(known, confirmed) != confirmed);
-        let has_work = !steps.is_empty() || due != state.due;
+        let has_work = !steps.is_empty() || due != state.due || had_majority == confirmed.lacks_majority;
         state.steps.extend(steps);
         state.due = due;
         drop(state);
@@ -161,9 +165,14 @@ impl Homed {
         let mut members = self.node.mesh.as_ref().map(Mesh::watch_members);
         let mut definition = copying.definition.subscribe();
         let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
-        let mut has_alert = false;
+        let (mut has_alert, mut lacked_majority) = (false, false);
         self.rank_candidates(&stream);
         while !stream.stored.borrow().has_ended {
+            let lacks_majority = copying.confirmed.borrow().lacks_majority;
+            if std::mem::replace(&mut lacked_majority, lacks_majority) != lacks_majority {
+                // Its work groups stop or go on.
+                self.directory.changed.send_replace(());
+            }
             let steps = std::mem::take(&mut copying.state.lock().steps);
             for step in steps {
                 match step {

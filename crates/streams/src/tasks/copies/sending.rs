@@ -25,6 +25,8 @@ use crate::tasks::stream::Stream;
 /// The progress of the bridge and of work groups is sent this long after it has changed. What they do meanwhile is done
 /// again after the loss of the home.
 const PROGRESS_AFTER: Duration = Duration::from_secs(1);
+/// With elections, the work groups that have changed are sent after this time, or at once for a confirmation.
+const GROUPS_AFTER: Duration = Duration::from_millis(50);
 /// A sender closes its file when it has had nothing to send for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Longest pause before a holder that has failed is tried again. Any change of the members ends it.
@@ -85,7 +87,9 @@ impl Homed {
             copying.on(Event::Surveyed(sender.clone(), session.copy));
         }
         let (mut progress_at, mut issued) = (Some(Instant::now()), stream.rewriting.order.subscribe());
+        let (mut groups_at, mut changed_groups) = (None, copying.changed_groups.subscribe());
         loop {
+            session.are_groups_due = groups_at.take_if(|at| *at <= Instant::now()).is_some();
             let with_progress = progress_at.take_if(|at| *at <= Instant::now()).is_some();
             // First: the update has to have all that was written before the round.
             let round = *rounds.borrow_and_update();
@@ -99,6 +103,11 @@ impl Homed {
                 let order = issued.borrow_and_update().clone();
                 let order = order.filter(|issued| issued.order.horizon.last <= has.last);
                 let ask_at = session.pass_on(order).await?;
+                let last_change = changed_groups.borrow_and_update().last();
+                groups_at = match session.groups.is_some_and(|sent| sent < last_change) {
+                    true => groups_at.or_else(|| Some(Instant::now() + GROUPS_AFTER)),
+                    false => None,
+                };
                 if !has.covers(*written.borrow_and_update()) || *rounds.borrow_and_update() > round {
                     break;
                 }
@@ -110,6 +119,8 @@ impl Homed {
                         progress_at = Some(Instant::now() + PROGRESS_AFTER);
                     }
                     () = at(progress_at) => break,
+                    _ = changed_groups.changed(), if groups_at.is_none() && session.groups.is_some() => {}
+                    () = at(groups_at) => break,
                     () = at(ask_at) => {}
                     () = at(idle_at) => {
                         session.scan.iter_mut().for_each(StreamScan::close);
@@ -153,6 +164,9 @@ pub(super) struct Session<'a> {
     progress: Option<Progress>,
     /// The same for the round of forgotten purges.
     forgotten: u64,
+    /// The last change of the work groups that was sent; `None` before all were, and without elections.
+    groups: Option<u64>,
+    are_groups_due: bool,
     /// `None` for a holder of a released version, which rewrites nothing.
     orders: Option<Orders>,
 }
@@ -230,6 +244,8 @@ impl<'a> Session<'a> {
             purges: None,
             progress: None,
             forgotten: 0,
+            groups: None,
+            are_groups_due: false,
             orders: rewrites.then(Orders::default),
         })
     }
@@ -318,7 +334,8 @@ impl<'a> Session<'a> {
         };
         let term = stream.copying.definition.borrow().term;
         let has_term = (is_whole || is_planted(Planted::TermBeforeMessages)) && !is_planted(Planted::CountsBeforeTerm);
-        let update = CopyUpdate {
+        let has_elections = stream.copying.has_elections();
+        let mut update = CopyUpdate {
             definition,
             cut: self.cut.map(|cut| cut.last),
             erased: self.cut.map(|_| erased),
@@ -328,14 +345,19 @@ impl<'a> Session<'a> {
             erasures,
             rewritten,
             progress: is_due.then(|| self.progress.insert(progress).clone()),
-            groups: with_progress
+            groups: (with_progress && !has_elections)
                 .then(|| self.homed.group_states(stream.id, term))
                 .flatten(),
             is_whole,
             home_in: home_in.filter(|_| is_whole),
             copy: std::mem::take(&mut self.is_new_copy).then_some(self.copy),
             copied_in: (self.copy != 0 && has_term).then_some(term),
+            ..CopyUpdate::default()
         };
+        let sent = (self.groups.take(), self.are_groups_due || with_progress);
+        if has_elections {
+            self.groups = Some(self.homed.add_groups(stream, sent, &mut update).await?);
+        }
         let question = Update(stream.id, self.number, Box::new(update));
         self.homed.directory.ask_about_copy(self.to, question, &batches).await?;
         (self.scan, self.purges, self.forgotten) = (Some(scan), Some(count), erasures.forgotten);

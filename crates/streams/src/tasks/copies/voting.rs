@@ -82,7 +82,10 @@ impl Homed {
         self.start_keeper();
         let groups = self.group_states(id, known.term).filter(|_| known.home == own);
         let has_own_groups = groups.is_some();
+        let this = self.clone();
         let voting = self.holdings.begin_session_if(stream, move |held, stream, known| {
+            // After a crash, its groups may have read a state from before the last election.
+            let groups = groups.map(|own| this.join_groups(vec![held.groups(), own]));
             match held.standing().check_vote(&own, known, stream, term) {
                 Ok(()) => Ok(held.promise(term, groups)?),
                 Err(Objection::LaterDefinition) => Err(CopyError::Outdated(Box::new(known.clone()))),

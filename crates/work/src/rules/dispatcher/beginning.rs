@@ -56,6 +56,7 @@ impl Dispatcher {
             counts: std::mem::take(&mut self.counts),
             finished: self.finished.take(),
             keeps_dead: self.keeps_dead,
+            lacks_majority: self.lacks_majority,
             ends: std::mem::take(&mut self.ends),
             changes: self.changes.as_ref().map(|_| Changes::all()),
             progress: Progress::new(start.place),

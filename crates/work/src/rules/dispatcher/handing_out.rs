@@ -37,6 +37,7 @@ impl Dispatcher {
     /// Whether a job can be handed out now.
     pub fn has_jobs(&self) -> bool {
         self.pause.is_none()
+            && !self.lacks_majority
             && !self.ready.is_empty()
             && self.unacknowledged() < self.settings.max_unacknowledged as usize
     }

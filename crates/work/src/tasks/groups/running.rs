@@ -108,38 +108,20 @@ impl Groups {
             if state.homes[0] != home {
                 state.homes[1] = std::mem::replace(&mut state.homes[0], home);
             }
-            if state.term == term {
+            let is_same_term = state.term == term;
+            drop(state);
+            if is_same_term {
+                group.follow_majority(term);
                 continue;
             }
-            drop(state);
             let restored = term.and_then(|_| {
                 let states = states.entry(id).or_insert_with(|| streams.holdings().copied_groups(id));
                 copied(states, &group.name, started.change)
             });
             let start = self.start_of((group.instance, Some(id)), started, ChangeFrom::Mesh);
             group.begin_term(term, start, restored);
+            group.follow_majority(term);
             self.0.node.disk.raise(self);
-        }
-    }
-
-    /// Returns the progress of the groups of a stream in a term; `None` while they have not begun that term here. The function
-    /// does not keep the groups alive.
-    pub fn states(&self) -> impl Fn(StreamId, u64) -> Option<GroupStates> + Send + Sync + use<> {
-        let this = Arc::downgrade(&self.0);
-        move |stream, term| {
-            let mut states = GroupStates::new();
-            let all = Self(this.upgrade()?).all().into_iter();
-            for group in all.filter(|group| group.stream().is_some_and(|(_, id)| id == stream)) {
-                let state = group.lock();
-                // Until a group has found its beginning, its definition has all there is.
-                let has_begun = (state.term == Some(term)).then(|| !state.dispatcher.is_beginning())?;
-                drop(state);
-                if has_begun {
-                    let records = group.all_records().iter().map(Record::encode).collect();
-                    states.insert(group.name.to_string(), records);
-                }
-            }
-            Some(states)
         }
     }
 
@@ -181,6 +163,7 @@ impl Groups {
         );
         let home = group.home();
         group.change(|state, _| (state.term, state.homes) = (term, [home, None]));
+        group.follow_majority(term);
         if is_on_disk {
             group.keep_on_disk(restored);
         }
