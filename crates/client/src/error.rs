@@ -155,7 +155,7 @@ impl CallError {
         let is_unavailable = match status {
             // A lack of capacity concerns only this message; the node is available.
             hyper::StatusCode::SERVICE_UNAVAILABLE => reason != NO_ROOM,
-            hyper::StatusCode::OK => [STOPPING, HOME_AWAY].contains(&reason.as_str()),
+            hyper::StatusCode::OK => [STOPPING, HOME_AWAY, "too_few_copies"].contains(&reason.as_str()),
             _ => false,
         };
         match is_unavailable {

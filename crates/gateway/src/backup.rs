@@ -38,7 +38,7 @@ list_routes! {
     /// ?after text - `next` in the head of the previous part
     /// 200 application/octet-stream binary - the part
     GET "/v1/backup/{stream}" backup_part = save, with STREAM_NAME,
-        errors BadField UnknownStream NotJoined HomeAway StreamLost StreamConflict StorageFailed Stopping;
+        errors BadField UnknownStream NotJoined HomeAway StreamLost TooFewCopies StreamConflict StorageFailed Stopping;
 
     /// Begin a restore, with the event types and the work groups that have no stream
     /// For `bellwether restore`. Nothing is changed if the mesh has one of the `streams`, or a definition in another form,

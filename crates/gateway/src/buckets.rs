@@ -79,12 +79,12 @@ list_routes! {
     /// 200 Bucket - the bucket as it is now
     /// 201 Bucket - the new bucket
     PUT "/v1/kv/{bucket}" put_bucket = put, with BUCKET_NAME,
-        errors BadField HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;
+        errors BadField HomeAway StreamLost TooFewCopies StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Delete a bucket with all its values
     /// 200 {bucket: text, removed: boolean} - deleted
     DELETE "/v1/kv/{bucket}" delete_bucket = delete, with BUCKET_NAME,
-        errors BadQuery BadField UnknownBucket HomeAway StreamLost StorageFailed Stopping;
+        errors BadQuery BadField UnknownBucket HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// Read the values of a bucket
     /// ?key text (ui.*) - only this key, or all below it; default: all
@@ -94,15 +94,16 @@ list_routes! {
     ///   number in `through`, unless this is the `end`
     /// BucketValue = {key: text, revision: count, message: Message}
     GET "/v1/kv/{bucket}/keys" bucket_values = values, with BUCKET_NAME,
-        errors BadField UnknownBucket HomeAway StreamLost StorageFailed Stopping;
+        errors BadField UnknownBucket HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// Read a value
     /// The header `ETag` has its revision.
+    /// ?stale boolean - take what the home has, without a majority of the bucket's voters: a later value may exist
     /// header if-none-match text (\"17\") - the revision that the client has
     /// 200 */* any - the value, with the type that it was set with
     /// 304 - the client has this revision
     GET "/v1/kv/{bucket}/keys/{*key}" bucket_value = get, with BUCKET_NAME KEY,
-        errors BadQuery BadField UnknownBucket UnknownKey HomeAway StreamLost StorageFailed Stopping;
+        errors BadQuery BadField UnknownBucket UnknownKey HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// Set a value
     /// The Content-Type is kept. Without one, it is detected. The answer comes once the value is on disk.
@@ -350,8 +351,14 @@ async fn newest(api: &Api, found: &Found, topic: &Topic) -> Result<Option<Stream
     Ok(api.node.streams().bucket(&found.bucket).newest(topic).await?)
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct GetQuery {
+    stale: Option<String>,
+}
+
 pub(crate) async fn get(
-    Call { api, client, .. }: Call,
+    Call { api, client, query }: Call<GetQuery>,
     path: InPath<(String, String)>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
@@ -359,7 +366,11 @@ pub(crate) async fn get(
     let found = find(&api, &name).await?;
     let topic = found.bucket.topic(&key).map_err(|err| bad_name(&err))?;
     may_receive_all(client.caller(), Bucket::INSTANCE, &[Pattern::from(topic.clone())])?;
-    let Some(value) = newest(&api, &found, &topic).await?.filter(has_value) else {
+    let newest = match query_flag("stale", query.stale.as_deref())? {
+        true => api.node.streams().bucket(&found.bucket).stale().newest(&topic).await?,
+        false => newest(&api, &found, &topic).await?,
+    };
+    let Some(value) = newest.filter(has_value) else {
         let words = format!("the key `{key}` has no value in the bucket `{name}`");
         return Err(Refusal::new(Reason::UnknownKey, words));
     };

@@ -68,14 +68,14 @@ list_routes! {
     /// 200 Process - the process as it is now
     /// 201 Process - the new process
     PUT "/v1/processes/{process}" put_process = put, with NAME,
-        errors BadQuery UnknownStream HomeAway StreamLost ProcessConflict StreamConflict OtherGroup TooManyStreams
+        errors BadQuery UnknownStream HomeAway StreamLost TooFewCopies ProcessConflict StreamConflict OtherGroup TooManyStreams
         TooManyGroups StorageFailed Stopping;
 
     /// Delete a process with its runs and work groups
     /// ?force boolean - also if runs have not ended; nothing undoes their steps then
     /// 200 {process: text, removed: boolean} - deleted; its workers end
     DELETE "/v1/processes/{process}" delete_process = delete, with NAME,
-        errors BadField UnknownProcess ProcessConflict HomeAway StreamLost StorageFailed Stopping;
+        errors BadField UnknownProcess ProcessConflict HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// The runs of a process that have not ended
     /// ?state 'running'|'undoing'|'stuck' - only runs in this state
@@ -92,14 +92,14 @@ list_routes! {
     /// ?wait text (5s) - how long to wait until it has ended or is stuck: seconds, or a duration, up to 30 s; default: 0
     /// 200 Run - the run, with all that was begun
     GET "/v1/processes/{process}/runs/{run}" run = run, with NAME RUN,
-        errors BadField UnknownProcess UnknownRun UnknownStream HomeAway StreamLost StorageFailed Stopping;
+        errors BadField UnknownProcess UnknownRun UnknownStream HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 
     /// Continue a run that is stuck, or undo one that is running
     /// `retry` hands its job out again, `skip` counts the job as done, and `undo` undoes the steps that workers can undo.
     /// body exactly {with: 'retry'|'skip'|'undo'}
     /// 200 Run - the run as it is now
     POST "/v1/processes/{process}/runs/{run}/continue" continue_run = continue_run, with NAME RUN,
-        errors BadQuery UnknownProcess UnknownRun UnknownStream ProcessConflict UnknownOutcome HomeAway StreamLost
+        errors BadQuery UnknownProcess UnknownRun UnknownStream ProcessConflict UnknownOutcome HomeAway StreamLost TooFewCopies
         StorageFailed Stopping;
 }
 

@@ -94,27 +94,28 @@ list_routes! {
     /// 200 Stream - the stream as it is now
     /// 201 Stream - the new stream
     PUT "/v1/streams/{stream}" put_stream = put, with STREAM_NAME,
-        errors HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;
+        errors HomeAway StreamLost TooFewCopies StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Give a stream another home
     /// Its messages, numbers and work groups go with it. The answer comes when the stream can be used there.
     /// ?to! text (host2) - the new home
     /// ?lost boolean - the present home is lost for good, and switched off: continue from the copies
+    /// ?accept_loss boolean - with `lost`: go on from the copy of the new home, even if it is the last one and lacks messages
     /// 200 Stream - the stream as it is now
     POST "/v1/streams/{stream}/move" move_stream = move_to, with STREAM_NAME,
-        errors BadField UnknownStream HomeAway StreamLost StreamConflict StorageFailed Stopping;
+        errors BadField UnknownStream HomeAway StreamLost TooFewCopies StreamConflict StorageFailed Stopping;
 
     /// Give a JetStream stream of release 0.1 a home
     /// This node must serve NATS clients, and becomes the home. The stream gets the messages that the nodes retain, and
     /// its consumers go on with the open messages. After an error, the request can be repeated.
     /// 200 Stream - the stream as it is now
     POST "/v1/streams/{stream}/adopt" adopt_stream = adopt, with STREAM_NAME,
-        errors BadQuery BadField UnknownStream HomeAway StreamLost StreamConflict TooManyStreams StorageFailed Stopping;
+        errors BadQuery BadField UnknownStream HomeAway StreamLost TooFewCopies StreamConflict TooManyStreams StorageFailed Stopping;
 
     /// Delete a stream with all its messages
     /// 200 {stream: text, removed: boolean} - deleted; its readers end
     DELETE "/v1/streams/{stream}" delete_stream = delete, with STREAM_NAME,
-        errors BadQuery BadField UnknownStream HomeAway StreamLost StreamConflict StorageFailed Stopping;
+        errors BadQuery BadField UnknownStream HomeAway StreamLost TooFewCopies StreamConflict StorageFailed Stopping;
 
     /// Remove messages of a stream for good
     /// Without parameters, all messages are removed. Their payloads begin to leave the files of the stream and its copies
@@ -340,18 +341,28 @@ pub(crate) async fn put(
 pub(crate) struct MoveQuery {
     to: String,
     lost: Option<String>,
+    accept_loss: Option<String>,
 }
 
 pub(crate) async fn move_to(Call { api, client, query }: Call<MoveQuery>, path: InPath) -> Result<Response, Refusal> {
     client.may_administer()?;
     let (name, to) = (parse_name(&path_parameters(path)?)?, parse_node(&query.to, "to")?);
     let (streams, is_lost) = (api.node.streams(), query_flag("lost", query.lost.as_deref())?);
+    let accepts_loss = query_flag("accept_loss", query.accept_loss.as_deref())?;
+    if accepts_loss && !is_lost {
+        let words = "`accept_loss` is for a stream whose other nodes are lost: add `lost`, or leave it out";
+        return Err(Refusal::new(Reason::BadField, words));
+    }
     // First: the stream moves even if the client does not wait for that.
     let before = json!({"home": streams.find(&name).await?.home});
-    tracing::info!(stream = %name, by = client.name(), %to, is_lost, "a client moves a stream");
-    let change = Change::new(STREAM, name.as_str(), "move").details(json!({"lost": is_lost}));
+    tracing::info!(stream = %name, by = client.name(), %to, is_lost, accepts_loss, "a client moves a stream");
+    let change = Change::new(STREAM, name.as_str(), "move").details(match accepts_loss {
+        true => json!({"lost": true, "accept_loss": true}),
+        false => json!({"lost": is_lost}),
+    });
     client.audit(change.values(&before, &json!({"home": to})));
     match is_lost {
+        true if accepts_loss => streams.move_accepting_loss(&name, &to).await?,
         true => streams.move_lost_to(&name, &to).await?,
         false => streams.move_to(&name, &to).await?,
     }

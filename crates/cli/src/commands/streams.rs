@@ -99,6 +99,9 @@ struct Move {
     /// Its home is lost for good: continue from the copies. First make sure that the old home is switched off
     #[arg(long)]
     lost: bool,
+    /// Go on from the copy on NODE even if it is the last one. Messages that were answered may be missing in it
+    #[arg(long, requires = "lost")]
+    accept_loss: bool,
 }
 
 #[derive(Debug, Args)]
@@ -328,6 +331,7 @@ impl Streams {
         let mut query = path_of(&moved.stream).segment("move").query();
         query.add_given("to", Some(moved.to.as_str()));
         query.add_given("lost", moved.lost.then_some("true"));
+        query.add_given("accept_loss", moved.accept_loss.then_some("true"));
         print_stream(&self.node.post_with_timeout(&query, MOVED_WITHIN)?)
     }
 

@@ -55,7 +55,7 @@ list_routes! {
     /// 200 text/event-stream text - server-sent events
     /// StreamMessage = {number version: count, message: Message, lineage?: text}
     GET "/v1/streams/{stream}/messages" read_stream = read, with STREAM_NAME,
-        errors BadPattern TooManyPatterns BadField BadToken UnknownStream OtherLineage HomeAway StreamLost StorageFailed Stopping;
+        errors BadPattern TooManyPatterns BadField BadToken UnknownStream OtherLineage HomeAway StreamLost TooFewCopies StorageFailed Stopping;
 }
 
 pub(crate) async fn read(

@@ -114,6 +114,11 @@ async fn without_a_majority_pages_are_served_but_not_the_present() {
     assert!(matches!(err, StreamError::NoMajority(_)), "{err}");
     let words = "lacks `b`, `c`; start these nodes. If their disks are lost, `bellwether streams move orders a --lost --accept-loss`";
     assert!(err.to_string().contains(words), "{err}");
+    let problems = streams.examine().remove(0).problems.unwrap();
+    assert!(
+        problems[0].remedy.contains("(b, c)") && problems[0].remedy.contains("orders a --lost --accept-loss"),
+        "{problems:?}"
+    );
     assert_eq!(streams.read(&name, &newest.stale()).await.unwrap().messages.len(), 1);
     let page = streams.read(&name, &ReadStream::new([])).await.unwrap();
     assert_eq!((page.messages.len(), page.is_end), (1, false));

@@ -70,6 +70,8 @@ pub(crate) enum Outage {
     Away,
     /// With the number of holders that answer and have their copy.
     Lost(usize),
+    /// With the voters that are missing, and one that is left.
+    NoMajority(Vec<NodeId>, Option<NodeId>),
     /// With the reason.
     Failed(String),
 }
@@ -99,6 +101,7 @@ impl Examined<'_> {
             Ok(measured) => measured,
             Err(Outage::Away) => return vec![self.away()],
             Err(Outage::Lost(present)) => return vec![self.lost(present)],
+            Err(Outage::NoMajority(missing, left)) => return vec![self.no_majority(&missing, left.as_ref())],
             Err(Outage::Failed(why)) => return vec![self.failed(&why)],
         };
         let found = [
@@ -110,6 +113,21 @@ impl Examined<'_> {
         let mut found: Vec<StreamProblem> = found.into_iter().flatten().collect();
         found.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         found
+    }
+
+    /// To its users, it is as if its home were away.
+    fn no_majority(&self, missing: &[NodeId], left: Option<&NodeId>) -> StreamProblem {
+        let (kind, name) = self.known_as();
+        let missing = missing.iter().map(NodeId::as_str).collect::<Vec<_>>().join(", ");
+        let last_copy = left.map(|node| {
+            let stream = self.name;
+            format!("; if their disks are lost, `bellwether streams move {stream} {node} --lost --accept-loss`")
+        });
+        StreamProblem {
+            words: format!("the {kind} {name} lacks most of its voters"),
+            remedy: format!("start the missing voters ({missing}){}", last_copy.unwrap_or_default()),
+            ..self.away()
+        }
     }
 
     /// Whether users know it as a `stream`, a `bucket` or a `process`, and by which name.

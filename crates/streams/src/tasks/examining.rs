@@ -72,7 +72,12 @@ impl Streams {
         let may_be_out_of_sight = zones.into_iter().any(|zone| zone.never_reached);
         let examine = |(id, info): (StreamId, StreamInfo)| {
             let (figures, outage) = match info.home == *node.own() {
-                true => (homed.opened(id).map(|stream| stream.figures()), outages.remove(&id)),
+                true => match homed.opened(id) {
+                    Some(stream) if stream.copying.with_rule(|rule, now| rule.missing_voters(now).is_some()) => {
+                        (None, outage_of(&stream.too_few_copies(false).into()))
+                    }
+                    open => (open.map(|stream| stream.figures()), outages.remove(&id)),
+                },
                 false => {
                     let is_running = is_running.get(&info.home).copied().unwrap_or(may_be_out_of_sight);
                     (None, (!is_running).then_some(Outage::Away))
@@ -153,7 +158,7 @@ fn outage_of(err: &StreamError) -> Option<Outage> {
         StreamError::HomeAway { .. } => Some(Outage::Away),
         StreamError::Lost { .. } => Some(Outage::Lost(0)),
         StreamError::CopiesAway { present, .. } => Some(Outage::Lost(*present)),
-        StreamError::NoMajority(too_few) => Some(Outage::Lost(too_few.current)),
+        StreamError::NoMajority(too_few) => Some(Outage::NoMajority(too_few.missing.clone(), too_few.left.clone())),
         StreamError::Storage { source, .. } => Some(Outage::Failed(with_causes(source))),
         StreamError::Refused { words, .. } => Some(Outage::Failed(words.clone())),
         _ => None,
