@@ -391,8 +391,12 @@ impl Holdings {
         if let Some(last) = update.cut {
             self.branch_after(id, session, last).await?;
         }
-        let is_whole = update.is_whole;
+        let (is_whole, own) = (update.is_whole, self.node.own().clone());
         let applied = self.in_session((id, session), move |held, _, stream| {
+            // The session may have begun with a definition in which this node was no voter, so that its vote did not matter.
+            if update.copied_in.is_some() && !held.standing().may_follow(&own, stream) {
+                return Err(io::Error::other("it has voted in a later term"));
+            }
             let (max_bytes, before) = (
                 stream.settings.as_ref().and_then(|settings| settings.max_bytes),
                 held.last(),
