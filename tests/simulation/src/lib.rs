@@ -5,7 +5,8 @@
 //! The same seed gives the same history, byte for byte.
 //!
 //! Start reading at [`Run`], then `world.rs`. Work groups have a simulation of their own, [`WorkRun`], and so
-//! have the copies of streams, [`ReplicationRun`], and many zones, [`ZoneCounts`].
+//! have the copies of streams, [`ReplicationRun`], and many zones, [`ZoneCounts`]. Elections have a model check: see
+//! [`Bounds`].
 
 mod plan;
 mod random;
@@ -40,10 +41,12 @@ mod workload;
 mod marker;
 mod tally;
 
+mod elections;
 mod replication;
 mod work;
 mod zones;
 
+pub use self::elections::{Bounds, Counterexample};
 pub use self::marker::{Marker, Markers};
 pub use self::replication::ReplicationRun;
 pub use self::run::{ClusterKeys, Failure, Run, cluster_keys};

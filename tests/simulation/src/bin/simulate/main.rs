@@ -1,6 +1,7 @@
 //! Runs seeds of the simulated mesh and checks each: `simulate --seeds 20000`.
 
 mod batch;
+mod elections;
 mod planted;
 
 use std::path::{Path, PathBuf};
@@ -37,6 +38,10 @@ struct Arguments {
     /// Run 20 zones of 50 nodes without faults, and count their connections, frames and bytes
     #[arg(long, exclusive = true)]
     zones: bool,
+    /// Check every order of the steps of elections within bounds such as `elections=2,groups=1`; without any, within the
+    /// usual ones, which must also show each planted bug
+    #[arg(long, value_name = "BOUNDS", num_args = 0.., exclusive = true)]
+    elections: Option<Vec<String>>,
     /// Run only this seed, and print what happened
     #[arg(long)]
     seed: Option<u64>,
@@ -53,6 +58,9 @@ struct Arguments {
 
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    if let Some(bounds) = &arguments.elections {
+        return elections::check(bounds);
+    }
     let (seeds, events) = (arguments.seeds, arguments.events.as_deref());
     match arguments.seed {
         Some(seed) if arguments.work => run_one_of_work(seed, events),

@@ -12,6 +12,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
     println!("{:<24}  {:>5}  found as", "bug", "seed");
     // The simulation has no damaged or unknown files, no subscriptions that search for copies, and no requests on lanes
     // without messages. These bugs are found by the tests of `bellwether_store`, and by the simulation of whole nodes.
+    // Those of elections are found by their model check.
     let is_elsewhere = |bug: &&Planted| {
         let others = [
             Planted::RecordTrusted,
