@@ -4,6 +4,8 @@
     helm.py present                                          checks that the library is installed and supports this machine
     helm.py lint CHART
     helm.py render CHART NAMESPACE RELEASE [VALUES.json]     prints the manifests to stdout, and the notes to stderr
+    helm.py render CHART NAMESPACE RELEASE VALUES.json OBJECTS.json
+                                                             `lookup` finds these StatefulSets; with `null`, no cluster
 
 Helm can only install into a cluster. This script therefore acts as the API server of an empty cluster that accepts all objects,
 and prints the release that Helm stores there. Helm has then rendered it, and validated its values with the chart's schema.
@@ -37,6 +39,7 @@ class Cluster(http.server.BaseHTTPRequestHandler):
     """The API server of an empty cluster. Accepts all objects, and records Helm's releases."""
 
     releases = []
+    objects = []
 
     def do_GET(self):
         path = self.path.split("?")[0]
@@ -55,6 +58,10 @@ class Cluster(http.server.BaseHTTPRequestHandler):
                 for kind in KINDS[group]
             ]
             self.answer(200, {"kind": "APIResourceList", "groupVersion": group, "resources": resources})
+        elif path.endswith("/statefulsets") and self.objects is not None:
+            self.answer(200, {"kind": "StatefulSetList", "apiVersion": "apps/v1", "metadata": {}, "items": []})
+        elif "/statefulsets/" in path and (found := [d for d in self.objects or [] if d["kind"] == "StatefulSet"]):
+            self.answer(200, owned(found[0]))
         elif path.endswith("/secrets"):
             self.answer(200, {"kind": "SecretList", "apiVersion": "v1", "metadata": {}, "items": []})
         else:
@@ -73,6 +80,10 @@ class Cluster(http.server.BaseHTTPRequestHandler):
     def do_PUT(self):
         self.do_POST()
 
+    def do_PATCH(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
+
     def answer(self, code, what):
         body = json.dumps(what).encode()
         self.send_response(code)
@@ -83,6 +94,13 @@ class Cluster(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
+
+
+def owned(workload):
+    """Marks a workload as part of the release of its name, which Helm then installs over it."""
+    metadata = workload["metadata"]
+    owner = {"meta.helm.sh/release-name": metadata["name"], "meta.helm.sh/release-namespace": metadata["namespace"]}
+    return workload | {"metadata": metadata | {"annotations": owner}}
 
 
 def plural(kind):
@@ -150,6 +168,8 @@ def main():
         return
     chart, namespace, release = sys.argv[2:5]
     values = pathlib.Path(sys.argv[5]).read_text() if len(sys.argv) > 5 else "{}"
+    if len(sys.argv) > 6:
+        Cluster.objects = json.loads(pathlib.Path(sys.argv[6]).read_text())
     Helm(namespace, address).install(chart, release, values)
     kept = Cluster.releases[0]
     print(kept["manifest"])

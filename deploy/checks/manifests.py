@@ -56,6 +56,12 @@ def references(documents, workload):
             target = port.get("targetPort", port.get("port") if document["kind"] == "PodMonitor" else None)
             if isinstance(target, str) and target not in ports:
                 yield f"{what}: the pods have no port named {target}"
+    for policy in (d["spec"] for d in documents if d["kind"] == "NetworkPolicy"):
+        admitted = {port["port"] for rule in policy["ingress"] for port in rule["ports"]}
+        served = {port["port"] for d in documents if d["kind"] == "Service" for port in d["spec"]["ports"]}
+        # A policy may admit no clients at all.
+        if admitted not in (served, {7400}):
+            yield f"the NetworkPolicy admits the ports {admitted}, but the services have {served}"
     if workload["kind"] == "StatefulSet" and ("Service", workload["spec"]["serviceName"]) not in names:
         yield f"the service {workload['spec']['serviceName']} does not exist"
     for volume in workload["spec"]["template"]["spec"]["volumes"]:

@@ -42,13 +42,13 @@ class Failed(Exception):
 class Pod:
     """One pod of a workload. Its volumes are in a folder, and its address is on the loopback interface."""
 
-    def __init__(self, program, documents, folder, index, secrets):
+    def __init__(self, program, documents, folder, index, secrets, addresses=ADDRESSES):
         self.documents, self.folder, self.secrets = documents, folder, secrets
         workload = next(d for d in documents if d["kind"] in ("DaemonSet", "StatefulSet"))
         self.template = workload["spec"]["template"]
         self.spec = self.template["spec"]
         self.claims = [claim["metadata"]["name"] for claim in workload["spec"].get("volumeClaimTemplates", [])]
-        self.address = ADDRESSES[index]
+        self.address, self.peers = addresses[index], addresses
         self.namespace = workload["metadata"].get("namespace", "default")
         self.name = f"{workload['metadata']['name']}-{index}"
         self.container = self.spec["containers"][0]
@@ -119,7 +119,7 @@ class Pod:
         hosts = self.folder / "hosts"
         # Like the headless service, its name resolves to all pods.
         mesh = [d["metadata"]["name"] for d in self.documents if d["kind"] == "Service" and d["spec"].get("clusterIP") == "None"]
-        hosts.write_text("".join(f"{a} {name}\n" for a in ADDRESSES for name in mesh) + "127.0.0.1 localhost\n")
+        hosts.write_text("".join(f"{a} {name}\n" for a in self.peers for name in mesh) + "127.0.0.1 localhost\n")
         sandbox = ["bwrap", "--die-with-parent", "--unshare-pid", "--unshare-ipc", "--as-pid-1", "--clearenv"]
         sandbox += ["--cap-add", "CAP_SETUID", "--cap-add", "CAP_SETGID", "--cap-add", "CAP_SETPCAP"]
         for folder in IMAGE:
@@ -176,7 +176,7 @@ class Pod:
                     raise Failed(f"{self.name}: {probe} got the status {status}\n{self.output()}")
                 time.sleep(0.1)
 
-    def stop(self):
+    def stop(self, codes=(0,)):
         """Stops the pod as a kubelet does: SIGTERM, then the grace period, less the pause of preStop."""
         pause = self.container.get("lifecycle", {}).get("preStop", {}).get("sleep", {}).get("seconds", 0)
         grace = self.spec.get("terminationGracePeriodSeconds", 30) - pause
@@ -188,8 +188,15 @@ class Pod:
         except subprocess.TimeoutExpired:
             self.process.kill()
             raise Failed(f"{self.name}: it did not stop within {grace} s\n{self.output()}") from None
-        if code != 0:
+        if code not in codes:
             raise Failed(f"{self.name}: it stopped with exit code {code}\n{self.output()}")
+
+    def kill(self):
+        if hasattr(self, "process") and self.process.poll() is None:
+            # bwrap's signal for the death of a parent does not survive the change of user, so kill the program itself.
+            for child in Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split():
+                os.kill(int(child), signal.SIGKILL)
+            self.process.wait()
 
 
 def expanded(text, variables):
@@ -212,6 +219,7 @@ def run(program, manifests):
                 # All pods share one loopback interface here, and the first pod uses its HTTP port on all addresses.
                 pod.http_port = 7481
                 pod.variables["BELLWETHER_HTTP"] = f"{pod.address}:{pod.http_port}"
+                pod.variables["BELLWETHER_NATS"] = "off"
             pods.append(pod)
         try:
             for pod in pods:
@@ -223,9 +231,7 @@ def run(program, manifests):
                 pod.stop()
         finally:
             for pod in pods:
-                if hasattr(pod, "process") and pod.process.poll() is None:
-                    pod.process.kill()
-                    pod.process.wait()
+                pod.kill()
 
 
 def check_mesh(pods, token, ca):
@@ -268,7 +274,7 @@ def make_secrets(program, documents, scratch):
     names = f"DNS:{service['metadata']['name']}.{namespace}.svc"
     subprocess.run(["sh", "-c", f"names={names}\n{recipe}\n"], check=True, capture_output=True, cwd=scratch)
     environment = os.environ | {"SECRET_KEY_BASE": secret.strip()}
-    config = next(d for d in documents if d["kind"] == "ConfigMap")["data"]["bellwether.toml"]
+    config = next(d["data"]["bellwether.toml"] for d in documents if "bellwether.toml" in d.get("data", {}))
     cluster = tomllib.loads(config).get("cluster", "bellwether")
     token = [program, "token", "new", "--cluster", cluster, "--name", "prometheus"]
     token = subprocess.run(token, check=True, capture_output=True, text=True, env=environment).stdout.strip()
@@ -291,11 +297,16 @@ def main():
             except Failed as err:
                 sys.exit(str(err))
         return
+    enter_namespaces(__file__)
+
+
+def enter_namespaces(script):
+    """Runs the script again with `--inside`, in a network and with mounts of its own."""
     missing = [tool for tool in TOOLS if not shutil.which(tool)]
     if os.geteuid() != 0 or missing:
         print(f"not installed: {', '.join(missing)}" if missing else "pods can only be run as root")
         sys.exit(77)
-    inside = ["unshare", "--net", "--mount", sys.executable, os.path.abspath(__file__), "--inside"]
+    inside = ["unshare", "--net", "--mount", sys.executable, os.path.abspath(script), "--inside"]
     os.execvp("unshare", inside + sys.argv[1:])
 
 

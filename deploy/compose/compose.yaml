@@ -49,7 +49,7 @@ services:
       mesh:
         ipv4_address: 172.28.0.11
     ports: ["127.0.0.1:7481:7480"]
-    volumes: ["a:/var/lib/bellwether"]
+    volumes: [{type: volume, source: a, target: /var/lib/bellwether}]
   b:
     <<: *node
     environment:
@@ -59,7 +59,7 @@ services:
       mesh:
         ipv4_address: 172.28.0.12
     ports: ["127.0.0.1:7482:7480"]
-    volumes: ["b:/var/lib/bellwether"]
+    volumes: [{type: volume, source: b, target: /var/lib/bellwether}]
   c:
     <<: *node
     environment:
@@ -69,7 +69,7 @@ services:
       mesh:
         ipv4_address: 172.28.0.13
     ports: ["127.0.0.1:7483:7480"]
-    volumes: ["c:/var/lib/bellwether"]
+    volumes: [{type: volume, source: c, target: /var/lib/bellwether}]
 
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -132,7 +132,8 @@ networks:
         - subnet: 172.28.0.0/24
 
 volumes:
-  # Each node's last epoch, which must increase with every start, and the messages that it keeps on disk.
+  # Each node's last epoch, which must increase with every start, and its messages, streams and votes.
+  # They are mounted by the long syntax: in the short one, compose takes a single letter for a drive of Windows.
   a:
   b:
   c:

@@ -1,6 +1,7 @@
-# StatefulSet: a fixed number of nodes, on any hosts. DaemonSet: one node on every host, to which the programs on that host connect.
+# StatefulSet: a fixed number of nodes, on any hosts. DaemonSet: one node on every host, to which the programs on that host connect;
+# it has no volumes, so it is not for streams.
 kind: StatefulSet
-# Number of nodes. StatefulSet only.
+# Number of nodes. Streams need three to survive the loss of one. StatefulSet only.
 replicas: 3
 
 image:
@@ -15,6 +16,12 @@ fullnameOverride: ""
 
 # Nodes with another cluster name are refused, even if they have the same secret.
 cluster: bellwether
+
+# The zone of these nodes, in a mesh over several sites. Nodes have the names of their pods, which must be unique in the mesh: give
+# the release another name in each zone.
+zone: ""
+# Nodes outside this release, such as those of another zone, as HOST:PORT. Needs `networkPolicy.mesh`.
+seeds: []
 
 secret:
   # A secret whose key `secret` contains the output of `bellwether secret new`. Default: RELEASE-secret.
@@ -36,6 +43,10 @@ door:
   # by other means.
   insecure: false
 
+# The listener for NATS clients, on port 4222 of the service. It has the certificate and the access control of `door`.
+nats:
+  enabled: false
+
 # A Unix socket in a folder of the host, for pods that mount the folder and belong to the group 65532 (`supplementalGroups`). They
 # need no certificate, since the kernel identifies their user. An init container running as root sets the folder's owner. DaemonSet
 # only.
@@ -55,13 +66,13 @@ settings: ""
 # Further tables of the configuration, as TOML.
 tables: ""
 
-# Uses the hosts' network and addresses, for a mesh with nodes outside the Kubernetes cluster. UDP 7400 and TCP 7480 are then open
-# on each host, without protection by a NetworkPolicy. DaemonSet only.
+# Uses the hosts' network and addresses, for a mesh with nodes outside the Kubernetes cluster. UDP 7400 and the listeners are then
+# open on each host, without protection by a NetworkPolicy. DaemonSet only.
 hostNetwork: false
 
 networkPolicy:
   enabled: true
-  # Pods that may connect to the HTTP port, in the format of a NetworkPolicy.
+  # Pods that may connect to the listeners for HTTP and NATS, in the format of a NetworkPolicy.
   from:
     - namespaceSelector: {}
       podSelector:
@@ -70,15 +81,21 @@ networkPolicy:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
+  # Nodes outside this release, in the format of a NetworkPolicy: all nodes of the other zones, not only the seeds. For example:
+  # [{ipBlock: {cidr: 10.1.0.0/16}}]
+  mesh: []
   # Further connections that the nodes may open, in the format of a NetworkPolicy: to webhooks and on-call services. Without this,
   # they reach only each other and DNS. For all by HTTPS: [{ports: [{port: 443, protocol: TCP}]}]
   egress: []
 
-# The nodes' data: their messages on disk, by default on `audit`, `security` and `alerts`, up to 1.6 GB each.
+# The nodes' data: streams, buckets, processes, and the messages of instances on disk (by default up to 1.6 GB for each node).
 storage:
-  # Size of a volume claim for each pod, such as 4Gi. It must hold `retain_bytes` of every instance on disk, and as much again for each
-  # of its `copies`. Without it, the data is deleted with the pod. StatefulSet only: otherwise refused. Kubernetes does not allow changing
-  # it after the installation.
+  # Size of a volume claim for each pod, such as 20Gi, or `none`: then the data is deleted with the pod. It must hold two and a half
+  # times the node's streams and copies of streams, `retain_bytes` of every instance on disk, and as much again for each of its
+  # `copies`. StatefulSet only. Kubernetes does not allow changing it after the installation.
+  #
+  # Default: 10Gi for a new installation; an upgrade keeps what it has. `helm template` and Argo CD cannot tell the two apart, and
+  # render no claim: set a size there.
   size: ""
   # Default: that of the cluster.
   className: ""
@@ -100,7 +117,8 @@ podMonitor:
   labels: {}
 
 # Times for stopping a pod, in seconds; their sum is the pod's grace period. `pause`: until no service lists the pod. `drain`: until
-# its peers have confirmed its messages. `spare`: for ending the clients' connections, and a reserve; must exceed 15.
+# it has handed over its streams and its peers have confirmed its messages. `spare`: for ending the clients' connections, and a
+# reserve; must exceed 15.
 stopping:
   pause: 3
   drain: 10

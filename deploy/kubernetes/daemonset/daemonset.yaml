@@ -34,7 +34,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bellwether
-          image: bellwether:0.2.0
+          image: bellwether:0.3.0
           args: [start, --config, /etc/bellwether/config/bellwether.toml, --data-dir, /var/lib/bellwether]
           env:
             - name: POD_IP
@@ -51,6 +51,9 @@ spec:
               value: $(POD_IP):7400
             - name: SECRET_KEY_BASE_FILE
               value: /etc/bellwether/secret/secret
+            # A voter must keep its votes and copies when its pod is replaced. Images before 0.3 do not start with this variable.
+            - name: BELLWETHER_STREAM_VOTES
+              value: "false"
           ports:
             - name: mesh
               containerPort: 7400
@@ -64,12 +67,13 @@ spec:
               port: http
               scheme: HTTPS
             periodSeconds: 1
-            failureThreshold: 30
+            # Ten minutes: a node that is killed while it reads its files after a crash would never start.
+            failureThreshold: 600
           livenessProbe:
             httpGet: *health
             periodSeconds: 10
             timeoutSeconds: 3
-          # Responds with 503 until the node is linked with another.
+          # Responds with 503 until the node is linked with another, and while it fills its copies of streams.
           readinessProbe:
             httpGet:
               path: /readyz

@@ -1,4 +1,4 @@
-# Maintenance stops only one node at a time, so that its peers have its messages before the next node stops. A DaemonSet needs no
+# Maintenance stops only one node at a time, so that its peers have its messages, and streams keep a majority. A DaemonSet needs no
 # budget: `kubectl drain` does not evict its pods, and `maxUnavailable` does not support them.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -7,6 +7,8 @@ metadata:
   namespace: bellwether
 spec:
   maxUnavailable: 1
+  # Otherwise pods that are not ready, such as those that wait for a secret, would block the maintenance of their hosts.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app.kubernetes.io/name: bellwether

@@ -28,3 +28,8 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- $space := .Release.Namespace -}}
 {{- concat (list $name (printf "%s.%s" $name $space) (printf "%s.%s.svc" $name $space) (printf "%s.%s.svc.cluster.local" $name $space)) .Values.door.hosts | toJson -}}
 {{- end }}
+
+{{- /* Not empty if the nodes serve NATS. With `--reuse-values`, keys that the installed chart lacked are missing. */ -}}
+{{- define "bellwether.nats" -}}
+{{- if (.Values.nats | default dict).enabled }}true{{ end -}}
+{{- end }}

@@ -8,10 +8,16 @@ metadata:
 data:
   bellwether.toml: |
     cluster = {{ .Values.cluster | quote }}
-    seeds = ["{{ include "bellwether.name" . }}-mesh:7400"]
+    {{- with .Values.zone }}
+    zone = {{ quote . }}
+    {{- end }}
+    seeds = {{ prepend (.Values.seeds | default list) (printf "%s-mesh:7400" (include "bellwether.name" .)) | toJson }}
     drain_timeout_ms = {{ mul .Values.stopping.drain 1000 }}
     http = "0.0.0.0:7480"
     http_hosts = {{ include "bellwether.hosts" . }}
+    {{- if include "bellwether.nats" . }}
+    nats = "0.0.0.0:4222"
+    {{- end }}
     {{- if .Values.door.insecure }}
     insecure_doors = true
     {{- else }}

@@ -1,4 +1,7 @@
 {{- if and .Values.networkPolicy.enabled (not .Values.hostNetwork) }}
+{{- if and .Values.seeds (not .Values.networkPolicy.mesh) (not .Values.networkPolicy.egress) }}
+{{- fail "seeds: the NetworkPolicy would block them; list the networks of the other nodes in networkPolicy.mesh, such as [{ipBlock: {cidr: 10.1.0.0/16}}]" }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -19,12 +22,23 @@ spec:
       ports:
         - port: 7400
           protocol: UDP
+    {{- with .Values.networkPolicy.mesh }}
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - port: 7400
+          protocol: UDP
+    {{- end }}
     {{- with .Values.networkPolicy.from }}
     - from:
         {{- toYaml . | nindent 8 }}
       ports:
         - port: 7480
           protocol: TCP
+        {{- if include "bellwether.nats" $ }}
+        - port: 4222
+          protocol: TCP
+        {{- end }}
     {{- end }}
   egress:
     - to:
@@ -34,6 +48,13 @@ spec:
       ports:
         - port: 7400
           protocol: UDP
+    {{- with .Values.networkPolicy.mesh }}
+    # These nodes may listen on any port.
+    - to:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - protocol: UDP
+    {{- end }}
     # DNS.
     - ports:
         - port: 53

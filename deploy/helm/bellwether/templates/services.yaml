@@ -35,3 +35,8 @@ spec:
     - name: http
       port: 7480
       targetPort: http
+    {{- if include "bellwether.nats" . }}
+    - name: nats
+      port: 4222
+      targetPort: nats
+    {{- end }}

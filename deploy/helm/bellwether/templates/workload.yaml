@@ -1,9 +1,5 @@
 {{- $daemon := eq .Values.kind "DaemonSet" -}}
-{{- $storage := .Values.storage | default dict -}}
-{{- if and $daemon $storage.size -}}
-{{- fail "storage.size: only a StatefulSet has volume claims; leave it empty, or set `kind: StatefulSet`" -}}
-{{- end -}}
-{{- $claim := $storage.size -}}
+{{- $claim := include "bellwether.claim" . | default "{}" | fromJson -}}
 {{- $scheme := .Values.door.insecure | ternary "HTTP" "HTTPS" -}}
 apiVersion: apps/v1
 kind: {{ .Values.kind }}
@@ -80,6 +76,8 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        # Otherwise the kubelet visits every file of the volume before each start.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       {{- if .Values.socket.enabled }}
@@ -119,19 +117,29 @@ spec:
               value: $(POD_IP):7400
             - name: SECRET_KEY_BASE_FILE
               value: /etc/bellwether/secret/secret
+            {{- if and (not $claim) (include "bellwether.hasVotes" .) (not (include "bellwether.setsVotes" .)) }}
+            # A voter must keep its votes and copies when its pod is replaced.
+            - name: BELLWETHER_STREAM_VOTES
+              value: "false"
+            {{- end }}
           ports:
             - name: mesh
               containerPort: 7400
               protocol: UDP
             - name: http
               containerPort: 7480
+            {{- if include "bellwether.nats" . }}
+            - name: nats
+              containerPort: 4222
+            {{- end }}
           startupProbe:
             httpGet:
               path: /healthz
               port: http
               scheme: {{ $scheme }}
             periodSeconds: 1
-            failureThreshold: 30
+            # Ten minutes: a node that is killed while it reads its files after a crash would never start.
+            failureThreshold: 600
           livenessProbe:
             httpGet:
               path: /healthz
@@ -139,7 +147,7 @@ spec:
               scheme: {{ $scheme }}
             periodSeconds: 10
             timeoutSeconds: 3
-          # Responds with 503 until the node is linked with another.
+          # Responds with 503 until the node is linked with another, and while it fills its copies of streams.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -210,10 +218,10 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with $storage.className }}
+        {{- with $claim.className }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ $storage.size }}
+            storage: {{ $claim.size | quote }}
   {{- end }}

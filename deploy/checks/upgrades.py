@@ -1,0 +1,137 @@
+#!/usr/bin/env python3
+"""Checks that new installations have volumes, and that those of released charts and manifests can be upgraded.
+
+    upgrades.py        needs PyYAML, Helm's library, kubectl, and the history of the repository
+
+Exits with 77 if kubectl or the history is missing.
+"""
+
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import yaml
+
+RELEASES = ["a5c2216", "542c9ad1", "551d8195"]
+CHART = "deploy/helm/bellwether"
+# Fields of a workload that Kubernetes refuses to change.
+IMMUTABLE = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
+# Seconds that a stopping node may need for its clients, after the drain.
+CLIENTS_S = 15
+
+
+class Objects:
+    """The objects of an installation."""
+
+    def __init__(self, manifests: str, notes: str = "") -> None:
+        self.all, self.notes = [d for d in yaml.safe_load_all(manifests) if d], notes
+        self.workload = self.of("StatefulSet", "DaemonSet")[0]
+        self.pod = self.workload["spec"]["template"]["spec"]
+        self.has_claim = "volumeClaimTemplates" in self.workload["spec"]
+        self.votes = "BELLWETHER_STREAM_VOTES" not in [entry["name"] for entry in self.pod["containers"][0]["env"]]
+        self.warns = any(d["metadata"]["name"].endswith("-warning-no-volumes") for d in self.all)
+
+    def of(self, *kinds: str) -> list[dict]:
+        return [d for d in self.all if d["kind"] in kinds]
+
+
+def render(chart: str | Path, values: dict, cluster: list[dict] | None) -> Objects:
+    """Renders a chart for a cluster with these objects; with `None`, `lookup` finds no cluster."""
+    with tempfile.NamedTemporaryFile("w") as given, tempfile.NamedTemporaryFile("w") as present:
+        for file, content in (given, values), (present, cluster):
+            json.dump(content, file)
+            file.flush()
+        helm = [sys.executable, "deploy/checks/helm.py", "render", chart, "mesh", "events", given.name, present.name]
+        done = subprocess.run(helm, capture_output=True, text=True)
+    if done.returncode:
+        raise ValueError(done.stderr)
+    return Objects(done.stdout, done.stderr)
+
+
+def kustomize(folder: str | Path) -> Objects:
+    return Objects(subprocess.check_output(["kubectl", "kustomize", folder], text=True))
+
+
+def expect(holds: object, what: str) -> None:
+    if not holds:
+        sys.exit(f"not true: {what}")
+
+
+def check_new(what: str, new: Objects) -> None:
+    expect(new.has_claim and all(v["name"] != "data" for v in new.pod["volumes"]), f"{what}: the data is on a claim")
+    expect(new.votes and not new.warns and "WARNING" not in new.notes, f"{what}: nodes vote, without a warning")
+    expect(new.workload["spec"]["podManagementPolicy"] == "Parallel", f"{what}: no pod waits for another")
+    mesh = next(d["spec"] for d in new.of("Service") if d["spec"].get("clusterIP") == "None")
+    expect(mesh["publishNotReadyAddresses"], f"{what}: pods that are not ready find each other")
+    budget = new.of("PodDisruptionBudget")[0]["spec"]
+    expect(budget["maxUnavailable"] == 1, f"{what}: maintenance stops one node at a time")
+    expect(budget["unhealthyPodEvictionPolicy"] == "AlwaysAllow", f"{what}: unready pods can be evicted")
+    pause = new.pod["containers"][0]["lifecycle"]["preStop"]["sleep"]["seconds"]
+    expect(new.pod["terminationGracePeriodSeconds"] > pause + 10 + CLIENTS_S, f"{what}: a drain fits the grace period")
+
+
+def check_upgrade(what: str, old: Objects, new: Objects) -> None:
+    for field in IMMUTABLE:
+        expect(old.workload["spec"].get(field) == new.workload["spec"].get(field), f"{what}: {field} is unchanged")
+    expect(new.votes == new.has_claim, f"{what}: nodes vote only with a volume")
+    expect(new.warns != new.has_claim, f"{what}: an object warns if there are no volumes")
+    expect(not new.notes or ("WARNING" in new.notes) != new.has_claim, f"{what}: the notes warn if there are none")
+
+
+def check_release(commit: str, folder: Path) -> None:
+    for kind in ("statefulset", "daemonset"):
+        path = f"deploy/kubernetes/{kind}"
+        check_upgrade(f"{path} of {commit}", kustomize(folder / path), kustomize(path))
+    # `--reuse-values` replaces the defaults of the new chart with those of the installed chart.
+    reusing = shutil.copytree(CHART, folder / "reusing")
+    shutil.copy(folder / CHART / "values.yaml", reusing)
+    cases = [{}, {"kind": "DaemonSet"}] if commit == RELEASES[0] else [{}, {"storage": {"size": "4Gi"}}]
+    for values in cases:
+        old, what = render(folder / CHART, values, []), f"the chart of {commit} with {values}"
+        check_upgrade(what, old, render(CHART, values, old.all))
+        check_upgrade(f"{what}, --reuse-values", old, render(reusing, values, old.all))
+        check_upgrade(f"{what}, helm template", old, render(CHART, values, None))
+
+
+def check_refused(values: dict, cluster: list[dict], words: str) -> None:
+    try:
+        render(CHART, values, cluster)
+    except ValueError as err:
+        expect(words in str(err), f"the error for {values} has `{words}`: {err}")
+    else:
+        expect(False, f"{values} is refused")
+
+
+def check_chart() -> None:
+    check_new("the chart", render(CHART, {}, []))
+    claimed = render(CHART, {"storage": {"size": "3Gi", "className": "fast"}}, [])
+    check_upgrade("an upgrade without values", claimed, render(CHART, {}, claimed.all))
+    bare = render(CHART, {"storage": {"size": "none"}}, [])
+    expect(not bare.has_claim and not bare.votes, "the size `none` gives no claim and no votes")
+    check_refused({"storage": {"size": "4Gi"}}, bare.all, "Add volumes")
+    check_refused({"storage": {"size": "none"}}, claimed.all, "cannot remove")
+    check_refused({"seeds": ["192.0.2.1:7400"]}, [], "networkPolicy.mesh")
+    for tag in ("0.2.0", "latest", "1.2.3"):
+        older = render(CHART, {"image": {"tag": tag}}, None)
+        expect(older.votes and "stream_votes = false" in older.notes, f"the image {tag} gets no unknown setting")
+
+
+def main() -> None:
+    has_history = subprocess.run(["git", "cat-file", "-e", RELEASES[0]], capture_output=True).returncode == 0
+    if not has_history or not shutil.which("kubectl"):
+        print("needs kubectl and the history of the repository")
+        sys.exit(77)
+    check_new("deploy/kubernetes/persistent", kustomize("deploy/kubernetes/persistent"))
+    check_chart()
+    for commit in RELEASES:
+        with tempfile.TemporaryDirectory() as folder:
+            archive = subprocess.check_output(["git", "archive", commit, "deploy/helm", "deploy/kubernetes"])
+            subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
+            check_release(commit, Path(folder))
+
+
+if __name__ == "__main__":
+    main()
