@@ -52,7 +52,7 @@ class Mesh:
         node = ["--node", f"https://{self.name}:{at.http_port}", "--ca", self.ca, "--token", self.token]
         deadline = time.monotonic() + pod.WITHIN_S
         while True:
-            done = subprocess.run([self.program, *node, *arguments], capture_output=True, text=True, env={})
+            done = subprocess.run([self.program, *node, *arguments], check=False, capture_output=True, text=True, env={})
             if done.returncode == 0 and until in done.stdout:
                 return done.stdout
             if time.monotonic() > deadline:

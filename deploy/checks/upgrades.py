@@ -45,7 +45,7 @@ def render(chart: str | Path, values: dict, cluster: list[dict] | None) -> Objec
             json.dump(content, file)
             file.flush()
         helm = [sys.executable, "deploy/checks/helm.py", "render", chart, "mesh", "events", given.name, present.name]
-        done = subprocess.run(helm, capture_output=True, text=True)
+        done = subprocess.run(helm, check=False, capture_output=True, text=True)
     if done.returncode:
         raise ValueError(done.stderr)
     return Objects(done.stdout, done.stderr)
@@ -120,8 +120,8 @@ def check_chart() -> None:
 
 
 def main() -> None:
-    has_history = subprocess.run(["git", "cat-file", "-e", RELEASES[0]], capture_output=True).returncode == 0
-    if not has_history or not shutil.which("kubectl"):
+    found = subprocess.run(["git", "cat-file", "-e", RELEASES[0]], check=False, capture_output=True)
+    if found.returncode or not shutil.which("kubectl"):
         print("needs kubectl and the history of the repository")
         sys.exit(77)
     check_new("deploy/kubernetes/persistent", kustomize("deploy/kubernetes/persistent"))
