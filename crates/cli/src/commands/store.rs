@@ -285,7 +285,8 @@ fn verify(all: &[Stored], mut seen: Vec<SeenHead>) -> Vec<VerifiedJson<'_>> {
     rows
 }
 
-/// Prints one list for programs, and two tables for people.
+/// Prints two tables for people. Programs take each row of their list for a feed, so they get the problems of streams on
+/// stderr.
 fn print_verified(
     feeds: Vec<VerifiedJson<'_>>,
     streams: Vec<VerifiedJson<'_>>,
@@ -293,7 +294,12 @@ fn print_verified(
 ) -> Result<(), Failure> {
     let rows: Vec<&VerifiedJson<'_>> = feeds.iter().chain(&streams).collect();
     if output.format == Format::Json || streams.is_empty() {
-        table::print_rows(&rows, VERIFIED, output.format)?;
+        table::print_rows(&feeds, VERIFIED, output.format)?;
+        for (row, name) in streams.iter().filter_map(|row| Some((row, row.stream?))) {
+            for problem in &row.problems {
+                print_stderr(format_args!("stream {name}: {problem}"));
+            }
+        }
     } else {
         if !feeds.is_empty() {
             table::print_rows(&feeds, VERIFIED, output.format)?;

@@ -208,14 +208,13 @@ fn the_files_of_streams_are_exported_and_removal_is_told_from_damage() {
     };
     for node in [node, other] {
         let data_dir = node.data.path();
-        let verified = store(data_dir, "verify --format json").json();
-        let streams = verified
-            .as_array()
-            .unwrap()
-            .iter()
-            .filter(|row| row["stream"].is_string());
-        let counts: Vec<_> = streams.map(|row| (&row["stream"], &row["messages"])).collect();
-        assert_eq!(json!(counts), json!([["KV_settings", 1], ["bills", 3], ["orders", 2]]));
+        let feeds = store(data_dir, "verify --format json").json();
+        assert!(feeds.as_array().unwrap().iter().all(|row| row["stream"].is_null()));
+        let verified = store(data_dir, "verify").stdout;
+        let streams = verified.lines().skip_while(|line| !line.starts_with("STREAM")).skip(1);
+        let streams = streams.map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let counts: Vec<_> = streams.map(|cells| (cells[0], cells[2])).collect();
+        assert_eq!(counts, [("KV_settings", "1"), ("bills", "3"), ("orders", "2")]);
         let orders = json!([[1, 1, "order-one"], [3, 2, "order-three"]]);
         assert_eq!(exported(data_dir, "--stream orders"), orders);
         assert_eq!(exported(data_dir, "--stream KV_settings"), json!([[2, 2, "dark"]]));
@@ -227,6 +226,7 @@ fn the_files_of_streams_are_exported_and_removal_is_told_from_damage() {
         let data = stopped(node);
         damage(&file_with(data.path(), "bill-three"), "bill-three");
         store(data.path(), "verify").expect(1, &[]);
+        store(data.path(), "verify --format json").expect(1, &["stream bills: "]);
         store(data.path(), "export --stream bills").expect(1, &["bills: messages 3 to 3 are damaged"]);
         assert_eq!(exported(data.path(), "--stream bills")[1], json!([2, 2, "bill-two"]));
     }
