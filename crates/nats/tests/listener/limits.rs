@@ -246,13 +246,16 @@ async fn a_slow_client_gets_whole_messages_and_then_the_end_so_that_it_reconnect
     for wire in [&mut stuck, &mut reader] {
         wire.carry_out("SUB events.flood 1\r\n").await;
     }
-    let reading = async {
-        for _ in 0..100 {
-            assert_eq!(reader.message().await.payload.len(), 1 << 20);
+    // No more than it takes: once it is found slow, the client has only two seconds to read the rest.
+    for sent in 0.. {
+        assert!(sent < 100, "the client is not found slow");
+        flood(&server, 1, 1 << 20).await;
+        // The other client gets everything meanwhile.
+        assert_eq!(reader.message().await.payload.len(), 1 << 20);
+        if server.node.subscribers(Some(Instance::Events), None).len() < 2 {
+            break;
         }
-    };
-    // The other client gets everything meanwhile.
-    tokio::join!(flood(&server, 100, 1 << 20), reading);
+    }
     let mut messages = 0;
     loop {
         // The next line belongs to a message, or is empty at the end.
@@ -266,6 +269,8 @@ async fn a_slow_client_gets_whole_messages_and_then_the_end_so_that_it_reconnect
         break;
     }
     assert!(messages < 64, "{messages}");
+    flood(&server, 1, 7).await;
+    assert_eq!(reader.message().await.payload.len(), 7);
 }
 
 #[tokio::test]
