@@ -14,7 +14,7 @@ use crate::net::{Condition, HostSockets, Hosts, Impairment, address_of};
 use crate::plan::{PROBE_TOPIC, PROBES, name};
 use crate::subscriber::Pace;
 use crate::world::{NodeSlot, World};
-use crate::{outage, streams};
+use crate::{elections, outage, streams};
 
 /// Time after the last fault within which all nodes must agree on the membership.
 pub(crate) const VIEWS_WITHIN: Duration = Duration::from_secs(10);
@@ -100,6 +100,7 @@ pub async fn run(world: &Arc<World>) -> Duration {
     let all = async {
         while faults.join_next().await.is_some() {}
         while starting.join_next().await.is_some() {}
+        elections::run(world).await;
         for fault in last {
             tokio::time::sleep(FOUND_WITHIN + SPARE).await;
             run_fault(world, fault).await;
@@ -238,6 +239,16 @@ pub(crate) async fn run_fault(world: &Arc<World>, plan: FaultPlan) {
             loses_files,
             successor,
         } => lose_home(world, node, (loses_files, successor), plan.duration).await,
+        Fault::Emptied { node } => {
+            let mut killed = kill(world, &[node]).await;
+            for (_, slot) in &mut killed {
+                let folder = world.data_dir(slot.host()).join("streams");
+                slot.lose_files(&folder);
+            }
+            world.record.reached("voter started without its files");
+            tokio::time::sleep(plan.duration).await;
+            start_again(world, killed).await;
+        }
         Fault::StartInCut { node, is_clean } => {
             let imposed = world.net.impose(conditions);
             tokio::time::sleep(plan.duration / 2).await;
@@ -325,6 +336,7 @@ fn create_twice(world: &World, left: &[usize]) {
     let right = world.numbers().into_iter().find(|number| !left.contains(number));
     if let Some((left, right)) = left.first().zip(right)
         && !world.plan.faults.iter().any(loses_files)
+        && world.plan.elections.is_empty()
     {
         world.twice.ask([name(*left), name(right)]);
     }

@@ -123,6 +123,11 @@ pub enum Fault {
         /// The node that takes the stream over before it comes back, if any.
         successor: Option<usize>,
     },
+    /// F5: a node is killed, and started again without its files of streams.
+    Emptied {
+        /// The node.
+        node: usize,
+    },
     /// F2, F5: a node is cut off from all others, and started in the middle of that time. If it is running, it ends first.
     StartInCut {
         /// The node.
@@ -208,6 +213,7 @@ impl Fault {
             Self::LostDisk { .. } => "lost_disk",
             Self::DamagedDisk { .. } => "damaged_disk",
             Self::LostHome { .. } => "lost_home",
+            Self::Emptied { .. } => "emptied",
             Self::StartInCut { .. } => "start_in_cut",
             Self::CrashLoop { .. } => "crash_loop",
             Self::Suspend { .. } => "suspend",
@@ -238,6 +244,7 @@ impl Fault {
             | Self::Replace { node, .. }
             | Self::LostHome { node, .. }
             | Self::CrashLoop { node, .. }
+            | Self::Emptied { node }
             | Self::Suspend { node }
             | Self::Clock { node, .. }
             | Self::Duplicate { node }

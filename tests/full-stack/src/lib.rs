@@ -5,6 +5,7 @@
 
 pub mod clock;
 pub mod driver;
+pub mod elections;
 pub mod fault;
 pub mod marker;
 pub mod net;

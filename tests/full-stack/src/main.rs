@@ -9,7 +9,9 @@ use std::{fmt, fs};
 use anyhow::{Context, Result};
 use bellwether_full_stack::fault::{Damage, Fault};
 use bellwether_full_stack::outcome::Outcome;
-use bellwether_full_stack::plan::{FIRST_WITH_WORKLOADS, FIRST_WITH_ZONES, Plan, WorkloadKind, WorkloadPlan};
+use bellwether_full_stack::plan::{
+    FIRST_WITH_ELECTIONS, FIRST_WITH_WORKLOADS, FIRST_WITH_ZONES, Plan, WorkloadKind, WorkloadPlan,
+};
 use bellwether_full_stack::simulation::simulate;
 use bellwether_full_stack::{clock, marker, seeds};
 use bellwether_message::planted::{Planted, plant};
@@ -24,6 +26,8 @@ const LOSES_IDLE_LANES_MS: Range<u128> = 5_300..6_100;
 const REACHES_ALL: u64 = 200;
 /// Number of seeds with workloads from which every marker of workloads must have been reached.
 const REACHES_ALL_OF_WORKLOADS: u64 = 40;
+/// The same for elections.
+const REACHES_ALL_OF_ELECTIONS: u64 = 6;
 
 /// Simulate whole meshes: real nodes, a simulated network and a simulated clock
 #[derive(Debug, Parser)]
@@ -31,7 +35,8 @@ struct Arguments {
     /// Number of seeds to run
     #[arg(long, default_value_t = REACHES_ALL, conflicts_with = "seed")]
     seeds: u64,
-    /// First seed; from 1000000 on, the nodes are in zones; from 2000000 on, they run buckets, queues and processes
+    /// First seed; from 1000000 on, the nodes are in zones; from 2000000 on, they run buckets, queues and processes; from
+    /// 3000000 on, they elect the homes of streams
     #[arg(long, default_value_t = 1, conflicts_with = "seed")]
     from: u64,
     /// Number of seeds to run at the same time
@@ -125,7 +130,8 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
         ..FIRST_WITH_ZONES => (&marker::OF_ONE_MESH[..], REACHES_ALL),
         // Runs with zones do not have all kinds of faults.
         FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => (&marker::OF_ONE_MESH[..], u64::MAX),
-        FIRST_WITH_WORKLOADS.. => (&marker::OF_WORKLOADS[..], REACHES_ALL_OF_WORKLOADS),
+        FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => (&marker::OF_WORKLOADS[..], REACHES_ALL_OF_WORKLOADS),
+        FIRST_WITH_ELECTIONS.. => (&marker::OF_ELECTIONS[..], REACHES_ALL_OF_ELECTIONS),
     };
     for marker in markers {
         let count = outcome.markers.count(marker);
@@ -191,7 +197,7 @@ fn find_planted(from: u64) -> Result<ExitCode> {
     let ranges = [
         (&of_one_mesh[..], from..FIRST_WITH_ZONES),
         (&Planted::ZONES, from.max(FIRST_WITH_ZONES)..FIRST_WITH_WORKLOADS),
-        (&Planted::SILENT, from.max(FIRST_WITH_WORKLOADS)..u64::MAX),
+        (&Planted::SILENT, from.max(FIRST_WITH_WORKLOADS)..FIRST_WITH_ELECTIONS),
     ];
     let ranges = ranges.iter().filter(|(_, seeds)| !seeds.is_empty());
     for (bug, seeds) in ranges.flat_map(|(bugs, seeds)| bugs.iter().map(|bug| (*bug, seeds.clone()))) {

@@ -69,6 +69,9 @@ pub const OF_WORKLOADS: [&str; 10] = [
     "work group rewound under load",
 ];
 
+/// The markers that runs with elections must reach.
+pub const OF_ELECTIONS: [&str; 2] = ["home of a stream elected", "voter started without its files"];
+
 /// How often each marker was reached.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Markers {
@@ -81,7 +84,8 @@ impl Markers {
     /// # Panics
     /// If there is no such marker.
     pub fn reached(&mut self, marker: &'static str) {
-        let is_known = OF_ONE_MESH.contains(&marker) || OF_WORKLOADS.contains(&marker);
+        let is_known =
+            OF_ONE_MESH.contains(&marker) || OF_WORKLOADS.contains(&marker) || OF_ELECTIONS.contains(&marker);
         assert!(is_known, "no marker is called `{marker}`");
         *self.counts.entry(marker.to_owned()).or_default() += 1;
     }

@@ -1,5 +1,6 @@
 //! Plans: everything that a seed determines before its run begins.
 
+mod elections;
 mod workloads;
 
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use bellwether::{Instance, InstanceSettings, NodeId};
 
 pub use self::workloads::{WorkloadKind, WorkloadPlan};
+use crate::elections::Round;
 use crate::fault::{Fault, FaultPlan, REPLACEMENT};
 use crate::net::Path;
 use crate::outage::Outage;
@@ -20,6 +22,8 @@ pub const PROBE_TOPIC: &str = "probe";
 pub const FIRST_WITH_ZONES: u64 = 1_000_000;
 /// The first seed with [workloads](crate::workloads). All later seeds have them, too.
 pub const FIRST_WITH_WORKLOADS: u64 = 2_000_000;
+/// The first seed with [elections](crate::elections). All later seeds have them, too.
+pub const FIRST_WITH_ELECTIONS: u64 = 3_000_000;
 /// In one of this many seeds with zones, a zone is behind NAT.
 const NAT_EVERY: u64 = 4;
 /// Sizes of their zones.
@@ -72,6 +76,8 @@ pub struct Plan {
     pub load: Duration,
     /// The faults. Without any, the run must be perfect.
     pub faults: Vec<FaultPlan>,
+    /// The faults of voters. If there are any, all nodes may vote.
+    pub elections: Vec<Round>,
     /// What fails after all other faults are over.
     pub outage: Option<Outage>,
     /// A stream with a home, if there is one.
@@ -171,7 +177,8 @@ impl Plan {
         match seed {
             ..FIRST_WITH_ZONES => Self::of_one_mesh(seed),
             FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => Self::with_zones(seed),
-            FIRST_WITH_WORKLOADS.. => Self::with_workloads(seed),
+            FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => Self::with_workloads(seed),
+            FIRST_WITH_ELECTIONS.. => Self::with_elections(seed),
         }
     }
 
@@ -276,6 +283,7 @@ impl Plan {
             behind_nat: Vec::new(),
             stream,
             workloads: None,
+            elections: Vec::new(),
             outage,
             nodes,
             on_disk,

@@ -301,6 +301,24 @@ impl Known {
         None
     }
 
+    /// Appends a message without a condition.
+    pub(crate) async fn append_any(&self, node: &Node) -> Result<(), AppendError> {
+        let text = format!("probe {}", self.0.lock().sent.len());
+        self.set(&text, Sent::Unknown);
+        let draft = Draft::new(Topic::new(TOPICS[0]).expect("a valid topic"), "kept").text(text.clone());
+        let appended = node.streams().append(&name(), Append::new(draft, Expect::Any)).await?;
+        let (number, version, expected) = (appended.last, appended.version, None);
+        self.set(
+            &text,
+            Sent::Appended {
+                number,
+                version,
+                expected,
+            },
+        );
+        Ok(())
+    }
+
     /// Checks that a job may be handed out beside the open ones.
     ///
     /// A worker cannot know whether the home has taken its job back. But the home hands out the lowest numbers first, so

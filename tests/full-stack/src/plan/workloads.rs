@@ -129,6 +129,7 @@ impl Plan {
             warm_up: WARM_UP,
             load: LOAD,
             faults: draw_restarts(rng, &established, home, newcomer, LOAD),
+            elections: Vec::new(),
             outage: None,
             stream: None,
             workloads: Some(WorkloadPlan {

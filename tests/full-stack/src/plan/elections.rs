@@ -1,0 +1,52 @@
+//! Draws the plans of runs with [elections](crate::elections): a stream and a bucket, each with three voters.
+
+use std::time::Duration;
+
+use bellwether::Instance;
+
+use super::{NodePlan, Plan, StreamPlan, WorkloadKind, WorkloadPlan};
+use crate::elections::Round;
+use crate::rng::Rng;
+
+/// Number of rounds of faults in a run.
+const ROUNDS: usize = 5;
+
+impl Plan {
+    /// Keeps the times and the network of the plan with workloads.
+    pub(super) fn with_elections(seed: u64) -> Self {
+        let rng = &mut Rng::of(seed, "elections");
+        let numbers = 1..=*rng.pick(&[3, 3, 4]);
+        let node = |number: usize| NodePlan {
+            number,
+            starts_after: Duration::ZERO,
+            seeds: numbers.clone().filter(|seed| *seed != number).collect(),
+            limits: Vec::new(),
+            publishers: Vec::new(),
+            subscriptions: Vec::new(),
+        };
+        Self {
+            nodes: numbers.clone().map(node).collect(),
+            zones: Vec::new(),
+            faults: Vec::new(),
+            elections: (0..ROUNDS).map(|_| Round::draw(rng)).collect(),
+            stream: Some(StreamPlan {
+                instance: Instance::Metrics,
+                copies: 2,
+                moves: false,
+                is_ordered: false,
+                max_unacknowledged: None,
+            }),
+            workloads: Some(WorkloadPlan {
+                kinds: vec![WorkloadKind::Registers],
+                home: *rng.pick(&[1, 1, 2]),
+                copies: 2,
+                workers: Vec::new(),
+                newcomer: None,
+                newcomer_is_named: false,
+                disk_delay_ms: *rng.pick(&[2, 10, 30]),
+                ends_with_crash: rng.in_thousand(500),
+            }),
+            ..Self::with_workloads(seed)
+        }
+    }
+}
