@@ -62,13 +62,14 @@ enum Action {
     /// Print stored messages, the oldest first, as JSON lines
     Export {
         /// Instance of the messages
-        #[arg(required_unless_present = "stream")]
+        #[arg(required = true, conflicts_with = "stream")]
         instance: Option<Instance>,
         /// Pattern of their topics [default: all]
         pattern: Option<Pattern>,
-        /// Print the messages of this stream, with their numbers and versions. A bucket is the stream `KV_BUCKET`
-        #[arg(long)]
-        stream: Option<StreamName>,
+        /// Instead, print the messages of this stream, or those on some of its topics, with their numbers and versions. A
+        /// bucket is the stream `KV_BUCKET`
+        #[arg(long, num_args = 1..=2, value_names = ["STREAM", "PATTERN"], action = clap::ArgAction::Set)]
+        stream: Vec<String>,
         #[command(flatten)]
         period: Period,
         #[command(flatten)]
@@ -157,11 +158,13 @@ impl Store {
                 place,
             } => {
                 period.check()?;
-                let (data_dir, pattern) = (place.data_dir()?, pattern.as_ref());
-                match stream {
-                    Some(name) => streams::export(&streams::find(&data_dir, &name, instance)?, pattern, &period),
-                    None => export(&open(&data_dir, instance)?, pattern, &period),
-                }
+                let Some(name) = stream.first() else {
+                    return export(&open(&place.data_dir()?, instance)?, pattern.as_ref(), &period);
+                };
+                let name = StreamName::new(name).map_err(Failure::usage)?;
+                let pattern = stream.get(1).map(|text| Pattern::new(text));
+                let pattern = pattern.transpose().map_err(Failure::usage)?;
+                streams::export(&streams::find(&place.data_dir()?, &name)?, pattern.as_ref(), &period)
             }
             Action::Prune {
                 instance,

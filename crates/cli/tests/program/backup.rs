@@ -218,8 +218,8 @@ fn the_files_of_streams_are_exported_and_removal_is_told_from_damage() {
         let orders = json!([[1, 1, "order-one"], [3, 2, "order-three"]]);
         assert_eq!(exported(data_dir, "--stream orders"), orders);
         assert_eq!(exported(data_dir, "--stream KV_settings"), json!([[2, 2, "dark"]]));
-        assert_eq!(exported(data_dir, "events orders:9 --stream orders"), json!([]));
-        store(data_dir, "export audit --stream orders").expect_failure(2, &["is in `events`"]);
+        assert_eq!(exported(data_dir, "--stream orders orders:9"), json!([]));
+        store(data_dir, "export audit --stream orders").expect_failure(2, &["cannot be used with"]);
         store(data_dir, "export --stream nosuch").expect_failure(1, &["no files of a stream `nosuch`"]);
 
         // The last message, which a crash could also have cut off.

@@ -8,7 +8,7 @@ use anyhow::Context;
 use bellwether::backup::StoredStream;
 use bellwether::messages::MessageJson;
 use bellwether::streams::{StreamMessage, StreamName};
-use bellwether_message::{Instance, Pattern};
+use bellwether_message::Pattern;
 use bellwether_store::{Disk, OsDisk, hex};
 
 use super::{DATA_DIR_HINT, VerifiedJson};
@@ -27,19 +27,15 @@ pub(super) fn open(data_dir: &Path) -> Result<Vec<StoredStream>, Failure> {
 }
 
 /// Finds a stream, which has to be in `instance` if that is given.
-pub(super) fn find(data_dir: &Path, name: &StreamName, instance: Option<Instance>) -> Result<StoredStream, Failure> {
+pub(super) fn find(data_dir: &Path, name: &StreamName) -> Result<StoredStream, Failure> {
     if !data_dir.is_dir() {
         return Err(Failure::new(format!("cannot find the folder {}", data_dir.display())).hint(DATA_DIR_HINT));
     }
     let named = open(data_dir)?.into_iter().filter(|stored| stored.name == *name);
-    let found = named.max_by_key(|stored| stored.is_home).ok_or_else(|| {
+    named.max_by_key(|stored| stored.is_home).ok_or_else(|| {
         Failure::new(format!("{} has no files of a stream `{name}`", data_dir.display()))
             .hint("`bellwether streams` names its home; a bucket is the stream `KV_BUCKET`")
-    })?;
-    match found.settings.instance {
-        own if instance.is_none_or(|given| given == own) => Ok(found),
-        own => Err(Failure::usage(anyhow::anyhow!("the stream `{name}` is in `{own}`"))),
-    }
+    })
 }
 
 pub(super) fn verify(stream: &StoredStream) -> VerifiedJson<'_> {
