@@ -234,6 +234,15 @@ groups:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} cannot be used: its home is away"
           runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamaway
 
+      - alert: BellwetherStreamNoMajority
+        expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="no_majority"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} cannot be used: most of its voters are away"
+          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnomajority
+
       - alert: BellwetherStreamDamaged
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="damaged"}) > 0
         labels:

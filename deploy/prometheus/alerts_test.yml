@@ -684,6 +684,34 @@ tests:
       - eval_time: 8m
         alertname: BellwetherStreamAway
         exp_alerts: []
+  - name: BellwetherStreamNoMajority fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="b",stream="KV_flags",kind="bucket",name="flags",home="a",problem="no_majority",level="critical"}'
+        values: "1x10"
+      - series: 'bellwether_stream_problem{job="bellwether",node="c",stream="KV_flags",kind="bucket",name="flags",home="a",problem="no_majority",level="critical"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamNoMajority
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              home: a
+              kind: bucket
+              name: flags
+            exp_annotations:
+              summary: 'the bucket flags on a cannot be used: most of its voters are away'
+              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnomajority
+  - name: BellwetherStreamNoMajority does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_stream_problem{job="bellwether",node="b",stream="KV_flags",kind="bucket",name="flags",home="a",problem="no_majority",level="critical"}'
+        values: "_x8 1 stale"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: BellwetherStreamNoMajority
+        exp_alerts: []
   - name: BellwetherStreamDamaged fires
     interval: 1m
     input_series:

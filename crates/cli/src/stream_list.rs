@@ -13,6 +13,9 @@ pub(crate) struct ListedStream {
     pub(crate) stream: String,
     pub(crate) bucket: Option<String>,
     pub(crate) home: String,
+    pub(crate) holders: Vec<String>,
+    /// `None` at a node of an earlier release.
+    pub(crate) failover: Option<Failover>,
     pub(crate) copies: u64,
     pub(crate) missing_copies: Option<u64>,
     pub(crate) messages: Option<u64>,
@@ -22,6 +25,27 @@ pub(crate) struct ListedStream {
     /// Why there are no figures.
     problem: Option<String>,
     problems: Vec<Problem>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Failover {
+    pub(crate) on: bool,
+    pub(crate) words: String,
+    pub(crate) term: u64,
+    pub(crate) voters: Vec<Voter>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Voter {
+    node: String,
+    state: String,
+}
+
+/// Such as `a home, b current, c away`.
+pub(crate) fn states(voters: &[Voter]) -> String {
+    let states = voters.iter().map(|Voter { node, state }| format!("{node} {state}"));
+    states.collect::<Vec<_>>().join(", ")
 }
 
 /// A problem of a stream. Later releases may have further kinds and levels.

@@ -43,6 +43,7 @@ impl Client {
             client: self.clone(),
             name: name.into(),
             max_age: None,
+            is_stale: false,
         }
     }
 }
@@ -53,6 +54,7 @@ pub struct BucketHandle {
     client: Client,
     name: String,
     max_age: Option<Duration>,
+    is_stale: bool,
 }
 
 /// A value of a bucket.
@@ -107,6 +109,14 @@ impl BucketHandle {
         self
     }
 
+    /// Lets [`get`](Self::get) and [`read`](Self::read) take what the home has, also without a majority of the bucket's
+    /// voters. Later values may exist then.
+    #[must_use]
+    pub fn stale(mut self) -> Self {
+        self.is_stale = true;
+        self
+    }
+
     /// The value of a key, if it has one.
     ///
     /// # Errors
@@ -140,6 +150,7 @@ impl BucketHandle {
         loop {
             let mut query = self.path().segment("keys").query();
             query.add("key", keys);
+            query.add_given("stale", self.is_stale.then_some("true"));
             query.add("after", &after.to_string());
             let request = hyper::Request::get(query.as_str());
             let answer = self.client.call(request, Bytes::new(), Duration::ZERO, Retry::Safe);

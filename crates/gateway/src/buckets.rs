@@ -9,7 +9,7 @@ use bellwether::audit;
 use bellwether::messages::MessageJson;
 use bellwether::streams::{
     Append, Appended, Bucket, BucketError, Expect, Keeps, KeyCondition, KeyOutcome, MAX_MESSAGES_PER_TOPIC, Protected,
-    Protections, ReadStream, StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings,
+    Protections, ReadStream, StreamError, StreamFigures, StreamInfo, StreamMessage, StreamSettings, Streams,
 };
 use bellwether::{ContentType, Draft, Pattern, Topic};
 use bellwether_delivery::{
@@ -64,7 +64,7 @@ list_routes! {
     /// The key-value buckets of the mesh
     /// 200 Bucket[] - all buckets, by name
     /// Bucket = {bucket home: text, created_at: time, history? max_age_ms? max_bytes? copies? values? bytes?: count,
-    ///   problem?: text, problems?: StreamProblem[], changed?: object}
+    ///   failover: Failover, problem?: text, problems?: StreamProblem[], changed?: object}
     GET "/v1/kv" buckets = list, errors BadQuery NotJoined;
 
     /// One bucket
@@ -73,6 +73,7 @@ list_routes! {
 
     /// Create a bucket, or replace its settings
     /// This node becomes its home, and all nodes can use it.
+    /// Without `copies`, a new bucket gets two if the zone of its home has three nodes that vote, and otherwise none.
     /// A bucket keeps its `history` and `copies` if they are left out. `changed` has each setting before and after.
     /// ?home text (host2) - the node that is to keep a new bucket, in place of this one
     /// body? {history?: 1..1000, max_age_ms?: count|text (30d)|null, max_bytes?: count|text (1GiB)|null, copies?: 0..4}
@@ -90,6 +91,7 @@ list_routes! {
     /// ?key text (ui.*) - only this key, or all below it; default: all
     /// ?after count (4711) - only values with a higher revision, for the next page
     /// ?max 1..1000 - maximum number of revisions in the page; default: 1,000
+    /// ?stale boolean - take what the home has, without a majority of the bucket's voters: later values may exist
     /// 200 {values: BucketValue[], through: count, end: boolean} - a page, by revision. The next one is `after` the
     ///   number in `through`, unless this is the `end`
     /// BucketValue = {key: text, revision: count, message: Message}
@@ -152,7 +154,7 @@ async fn find(api: &Api, name: &str) -> Result<Found, Refusal> {
     }
 }
 
-fn view(bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, StreamError>) -> Value {
+fn view(streams: &Streams, bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, StreamError>) -> Value {
     let (settings, problem) = (&info.settings, figures.as_ref().err().map(with_causes));
     let problems = info.problems(figures.as_ref());
     let figures = figures.ok();
@@ -169,6 +171,7 @@ fn view(bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, Strea
         ),
         ("max_bytes", settings.max_bytes.map(Value::from)),
         ("copies", (settings.copies > 0).then(|| settings.copies.into())),
+        ("failover", Some(json!(streams.failover(info, figures.as_ref())))),
         ("values", figures.map(|figures| figures.messages.into())),
         ("bytes", figures.map(|figures| figures.bytes.into())),
         ("problem", problem.map(Value::from)),
@@ -191,7 +194,7 @@ pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Ref
             let name = info.name.clone();
             Err(StreamError::Unknown { name })
         });
-        Some(view(&bucket, &info, figures))
+        Some(view(&streams, &bucket, &info, figures))
     });
     Ok(json(&buckets.collect::<Vec<_>>()))
 }
@@ -200,7 +203,7 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     client.may_look()?;
     let Found { bucket, info } = find(&api, &path_parameters(path)?).await?;
     let figures = api.node.streams().figures(&info.name).await;
-    Ok(json(&view(&bucket, &info, figures)))
+    Ok(json(&view(&api.node.streams(), &bucket, &info, figures)))
 }
 
 pub(crate) async fn put(
@@ -224,7 +227,7 @@ pub(crate) async fn put(
     );
     client.audit(change);
     let info = streams.find(bucket.stream()).await?;
-    let mut view = view(&bucket, &info, streams.figures(&info.name).await);
+    let mut view = view(&streams, &bucket, &info, streams.figures(&info.name).await);
     if !changed.is_empty() {
         view["changed"] = changed.into();
     }
@@ -258,6 +261,7 @@ fn parse_settings(bucket: &Bucket, mut fields: Map<String, Value>) -> Result<Str
         "bucket",
         "home",
         "created_at",
+        "failover",
         "values",
         "bytes",
         "problem",
@@ -310,6 +314,7 @@ pub(crate) struct ValuesQuery {
     #[serde(default)]
     after: u64,
     max: Option<usize>,
+    stale: Option<String>,
 }
 
 pub(crate) async fn values(Call { api, client, query }: Call<ValuesQuery>, path: InPath) -> Result<Response, Refusal> {
@@ -322,7 +327,8 @@ pub(crate) async fn values(Call { api, client, query }: Call<ValuesQuery>, path:
     let pattern = bucket.pattern(query.key.as_deref().unwrap_or("*"));
     let pattern = pattern.map_err(|err| bad_name(&err))?;
     may_receive_all(client.caller(), Bucket::INSTANCE, std::slice::from_ref(&pattern))?;
-    let read = ReadStream::new([pattern]).last_per_topic().after(query.after).max(max);
+    let mut read = ReadStream::new([pattern]).last_per_topic().after(query.after).max(max);
+    read.is_stale = query_flag("stale", query.stale.as_deref())?;
     let page = api.node.streams().read(&info.name, &read).await?;
     let values = page.messages.iter().filter(|message| has_value(message));
     let values = values.filter_map(|message| Some((bucket.key(message.envelope.topic())?, message)));

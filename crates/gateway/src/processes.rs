@@ -9,7 +9,7 @@ use bellwether::audit::{Change, changed_fields};
 use bellwether::processes::{
     Continuation, MAX_LISTED_RUNS, ProcessInfo, ProcessSettings, Processes, RunFigures, RunState, Step,
 };
-use bellwether::streams::{Keeps, StreamInfo, StreamName};
+use bellwether::streams::{Failover, Keeps, StreamInfo, StreamName};
 use bellwether::work::GroupName;
 use bellwether::{Node, NodeId, Topic};
 use bellwether_delivery::{Reason, Refusal, may_receive_all, may_receive_events_of};
@@ -40,7 +40,9 @@ const SETTINGS: [&str; 7] = ["stream", "start", "steps", "begin", "max_running",
 const STEP_SETTINGS: [&str; 6] = ["name", "undo", "within", "ack_wait", "max_deliveries", "retry_delays"];
 const COUNTS: [&str; 3] = ["max_running", "copies", "max_deliveries"];
 /// What `GET` and `PUT` return beside the settings and the figures.
-const STATE: [&str; 7] = ["process", "home", "version", "groups", "problem", "warning", "changed"];
+const STATE: [&str; 8] = [
+    "process", "home", "failover", "version", "groups", "problem", "warning", "changed",
+];
 
 const NAME: &str = " {process} text<32> (checkout) - letters, digits, `_` and `-`";
 const RUN: &str = " {run} text (4711) - the number of a run, or the topic of its event: then the newest run there";
@@ -50,7 +52,7 @@ list_routes! {
     /// 200 Process[] - all processes, by name
     /// Process = {process home stream start keep: text, version max_running copies: count, steps: Step[], groups: text[],
     ///   begin: 'now'|'earliest', running? stuck? done? undone? started_through? run_offset? missed?: count,
-    ///   oldest?: time|null, problem? warning?: text, changed?: object}
+    ///   oldest?: time|null, failover: Failover, problem? warning?: text, changed?: object}
     /// Step = {name: text (charge), undo?: boolean|'skip', within? ack_wait?: count|text (30s)|null,
     ///   max_deliveries?: count|null, retry_delays?: (count|text (1s))[]|null}
     GET "/v1/processes" processes = list, errors BadQuery;
@@ -62,6 +64,7 @@ list_routes! {
     /// Create a process, or replace its definition
     /// Each message of the `stream` with the event tag `start` starts a run. Runs that have begun keep their steps.
     /// What `GET` returns can be sent back: the state in it is ignored.
+    /// Without `copies`, a new process gets as many as its stream.
     /// `keep` and `copies` stay as they are if they are left out. `changed` has each setting before and after.
     /// body {stream: text (orders), start: text (order_placed), steps: Step[], begin?: 'now'|'earliest',
     ///   max_running?: 1..100000, keep?: count|text (30d), copies?: 0..4}
@@ -108,6 +111,7 @@ list_routes! {
 struct ProcessView {
     process: StreamName,
     home: NodeId,
+    failover: Failover,
     version: u64,
     #[serde(flatten)]
     settings: ProcessSettings,
@@ -126,15 +130,21 @@ struct ProcessView {
 }
 
 impl ProcessView {
-    async fn of(processes: Processes, info: ProcessInfo) -> Self {
-        let (figures, problem) = match processes.figures(&info.log.name).await {
+    async fn of(node: Node, info: ProcessInfo) -> Self {
+        let (figures, problem) = match node.processes().figures(&info.log.name).await {
             Ok(mut figures) => {
                 let problem = figures.problem.take();
                 (Some(figures), problem)
             }
             Err(err) => (None, Some(with_causes(err))),
         };
+        // A home that is away is not waited for twice.
+        let of_log = match figures {
+            Some(_) => node.streams().figures(&info.log.name).await.ok(),
+            None => None,
+        };
         Self {
+            failover: node.streams().failover(&info.log, of_log.as_ref()),
             groups: info.groups(),
             process: info.log.name,
             home: info.log.home,
@@ -168,7 +178,7 @@ pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Ref
     let views = processes
         .list()
         .into_iter()
-        .map(|info| ProcessView::of(processes.clone(), info));
+        .map(|info| ProcessView::of(api.node.clone(), info));
     let mut views = views.collect::<JoinSet<_>>().join_all().await;
     views.sort_unstable_by(|one, other| one.process.cmp(&other.process));
     Ok(json(&views))
@@ -178,7 +188,7 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     client.may_look()?;
     let processes = api.node.processes();
     let info = processes.find(&parse_name(&path_parameters(path)?)?).await?;
-    Ok(json(&ProcessView::of(processes, info).await))
+    Ok(json(&ProcessView::of(api.node.clone(), info).await))
 }
 
 pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body) -> Result<Response, Refusal> {
@@ -206,7 +216,7 @@ pub(crate) async fn put(Call { api, client, .. }: Call, path: InPath, body: Body
     };
     tracing::info!(process = %name, by = client.name(), is_new, "a client has set a process");
     client.audit(Change::between(PROCESS, name.as_str(), &before, &after));
-    let view = ProcessView::of(processes, info).await;
+    let view = ProcessView::of(api.node.clone(), info).await;
     let mut response = json(&ProcessView {
         warning,
         changed,

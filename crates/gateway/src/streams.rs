@@ -45,11 +45,12 @@ const SETTINGS: [&str; 9] = [
     "copies",
 ];
 /// What `GET` and `PUT` return beside the settings.
-const STATE: [&str; 17] = [
+const STATE: [&str; 18] = [
     "stream",
     "bucket",
     "home",
     "holders",
+    "failover",
     "rules",
     "created_at",
     "messages",
@@ -75,7 +76,9 @@ list_routes! {
     ///   max_age_ms? max_bytes? max_messages? max_messages_per_topic?: count, when_full: 'remove_oldest'|'refuse',
     ///   when_done?: 'keep'|'remove', copies?: count, holders? rules?: text[],
     ///   messages? bytes? first? last? file_bytes? missing_copies?: count, limit_used?: number,
-    ///   bucket? problem? warning?: text, problems?: StreamProblem[], changed?: object}
+    ///   failover: Failover, bucket? problem? warning?: text, problems?: StreamProblem[], changed?: object}
+    /// Failover = {on: boolean, words: text, term: count, voters: Voter[]}
+    /// Voter = {node: text, state: 'home'|'current'|'behind'|'away'|'unknown'}
     /// StreamProblem = {kind: text, level: 'warning'|'critical', words remedy: text}
     GET "/v1/streams" streams = list, errors BadQuery NotJoined;
 
@@ -85,6 +88,7 @@ list_routes! {
 
     /// Create a stream, or replace its settings
     /// This node becomes its home, and all nodes can use it.
+    /// Without `copies`, a new stream gets two if the zone of its home has three nodes that vote, and otherwise none.
     /// What `GET` returns can be sent back: the state in it is ignored.
     /// A stream keeps its `copies` and `when_full` if they are left out. `changed` has each setting before and after.
     /// ?home text (host2) - the node that is to keep a new stream, in place of this one
@@ -141,6 +145,7 @@ struct StreamView {
     /// The nodes that keep a copy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     holders: Vec<NodeId>,
+    failover: Value,
     /// What a JetStream client has forbidden.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     rules: Vec<String>,
@@ -182,10 +187,11 @@ struct State {
 impl StreamView {
     async fn of(streams: &Streams, info: StreamInfo) -> Self {
         let figures = streams.figures(&info.name).await;
-        Self::new(info, figures)
+        Self::new(streams, info, figures)
     }
 
-    fn new(mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
+    fn new(streams: &Streams, mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
+        let failover = json!(streams.failover(&info, figures.as_ref().ok()));
         let rules = Protections::of(&info.settings).names();
         let (bucket, problems) = (Bucket::of(&info.name, &info.settings), info.problems(figures.as_ref()));
         let limit_used = figures.as_ref().ok().and_then(|figures| info.limit_used(figures));
@@ -200,6 +206,7 @@ impl StreamView {
             problems,
             home: info.home,
             holders: info.holders,
+            failover,
             rules,
             created_at: info.created_at,
             settings: info.settings,
@@ -236,7 +243,7 @@ pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Ref
             })
         };
         let figures = figures.remove(&info.name).unwrap_or_else(unknown);
-        StreamView::new(info, figures)
+        StreamView::new(&streams, info, figures)
     });
     Ok(json(&views.collect::<Vec<_>>()))
 }
@@ -273,7 +280,7 @@ impl HomeQuery {
             return Err(Refusal::new(Reason::StreamConflict, words));
         }
         let mut options = SetOptions::default();
-        (options.home, options.keeps) = (home, keeps);
+        (options.home, options.keeps, options.has_default_copies) = (home, keeps, keeps.copies);
         Ok(streams.set_with(name, settings, options).await?)
     }
 }
@@ -528,6 +535,7 @@ mod tests {
             stream: StreamName::new("orders").unwrap(),
             home: NodeId::new("a").unwrap(),
             holders: vec![NodeId::new("b").unwrap()],
+            failover: json!({"on": false}),
             rules: vec!["sealed".to_owned()],
             created_at: Timestamp::from_millis(0),
             settings: settings.clone(),

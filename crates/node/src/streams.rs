@@ -43,7 +43,7 @@ pub use bellwether_streams::{
     Additions, Examination, KeyOutcome, Level, Protected, Protections, Republish, Views, overlap,
 };
 #[doc(inline)]
-pub use bellwether_streams::{ProblemKind, ProblemLevel, StreamProblem};
+pub use bellwether_streams::{Failover, ProblemKind, ProblemLevel, StreamProblem, VoterInfo, VoterState};
 #[doc(hidden)]
 pub use bellwether_work::rules::is_done_before;
 

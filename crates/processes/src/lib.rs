@@ -139,7 +139,7 @@ impl Processes {
     }
 
     /// Like [`set`](Self::set), but with [`Keeps::copies`], a process that exists keeps its copies: for a program that sets
-    /// its processes at each start.
+    /// its processes at each start. A new one without copies then gets as many as its stream, if there are enough nodes.
     ///
     /// # Errors
     /// [`ProcessError`]; the request can be repeated.
@@ -159,8 +159,11 @@ impl Processes {
             Err(StreamError::NotJoined { .. }) if source.home == *self.0.id() => None,
             Err(err) => return Err(err.into()),
         };
+        let inherits_copies = keeps.copies && before.is_none() && settings.copies == 0;
         if let Some(before) = before.as_ref().filter(|_| keeps.copies) {
             settings.copies = before.settings.copies;
+        } else if inherits_copies {
+            settings.copies = source.settings.copies;
         }
         let tasks = || (settings.steps.iter()).flat_map(|step| step.tasks().map(move |task| (task, step)));
         for (task, _) in tasks() {
@@ -169,13 +172,21 @@ impl Processes {
                 return Err(ProcessError::GroupTaken { group });
             }
         }
-        let mut log = StreamSettings::new(source.settings.instance, [all_topics(name)]);
-        let definition = self.next_definition(before, settings.clone()).await?;
-        (log.copies, log.process) = (settings.copies, serde_json::to_string(&definition).ok().map(Into::into));
+        let mut definition = self.next_definition(before, settings.clone()).await?;
         // Both sides of a partition ask the same node, so there are never two logs that start runs for one event.
         let mut options = SetOptions::default();
         (options.home, options.keeps) = (Some(source.home), keeps);
-        let is_new = streams.set_with(name, log, options).await?.is_new;
+        let is_new = loop {
+            let mut log = StreamSettings::new(source.settings.instance, [all_topics(name)]);
+            (log.copies, log.process) = (
+                definition.settings.copies,
+                serde_json::to_string(&definition).ok().map(Into::into),
+            );
+            match streams.set_with(name, log, options.clone()).await {
+                Err(SetStreamError::TooFewNodes { nodes, .. }) if inherits_copies => definition.settings.copies = nodes,
+                set => break set?.is_new,
+            }
+        };
         for (task, step) in tasks() {
             self.set_group(name, &task, Some(step))?;
         }

@@ -172,6 +172,7 @@ impl StreamTopics {
     /// Any error of the file system. Files that are left are ignored at the next start, or cover nothing that is read.
     pub fn clear(&self, next: u64) -> io::Result<()> {
         let (_writing, _merging) = (self.writing.lock(), self.merging.lock());
+        self.check_running()?;
         *self.recent.lock() = Recent::from_number(next);
         let files = std::mem::take(&mut *self.files.lock());
         // For readers that have begun with them, as in `replace`.

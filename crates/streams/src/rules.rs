@@ -11,7 +11,7 @@
 //! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
 //! - [`election`]: how the voters of a stream choose its next home, and how they are changed.
 //! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
-//! - [`StreamProblem`]: what operators are told about a stream.
+//! - [`StreamProblem`] and [`Failover`]: what operators are told about a stream.
 //!
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
 
@@ -22,6 +22,7 @@ pub(crate) mod changed_groups;
 mod definitions;
 pub mod election;
 mod expiring;
+mod failover;
 mod holders;
 mod keys;
 mod name;
@@ -45,6 +46,8 @@ pub use self::ages::{Ages, Marker, SteadyClock};
 pub use self::bucket::{Bucket, BucketError};
 pub use self::definitions::{Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
 pub use self::expiring::Expiring;
+pub(crate) use self::failover::COPIES_FOR_FAILOVER;
+pub use self::failover::{Failover, VoterInfo, VoterState};
 pub use self::holders::{Holders, LogOutline, Written, majority};
 pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_KEYS};
 pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};

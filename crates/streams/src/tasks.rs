@@ -66,7 +66,9 @@ use self::router::Former;
 pub use self::stored::{StoredFindings, StoredStream};
 pub use self::stub::is_stub;
 pub use self::watches::StreamWatch;
-use crate::rules::{Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings};
+use crate::rules::{
+    Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings, VoterState,
+};
 
 /// Maximum number of messages in one append.
 pub const MAX_APPENDED: usize = 1_000;
@@ -130,6 +132,9 @@ pub struct SetOptions {
     pub home: Option<NodeId>,
     /// The settings that a stream keeps if it exists. Default: none.
     pub keeps: Keeps,
+    /// Whether a new stream gets the [default copies](Streams::default_copies) of its home, in place of those in its
+    /// settings. Default: no.
+    pub has_default_copies: bool,
 }
 
 impl SetOptions {
@@ -177,9 +182,13 @@ pub struct StreamFigures {
     /// free. `None` if the home runs an earlier release.
     #[serde(default)]
     pub free_bytes: Option<u64>,
-    /// Size in bytes of the files of all streams of its home. `None` if the home runs an earlier release.
+    /// Size in bytes of the files of all streams of its home; of a stream with voters, each has an equal share. `None` if the
+    /// home runs an earlier release.
     #[serde(default)]
     pub home_file_bytes: Option<u64>,
+    /// A bit for each of the voters, in their order: whether it has caught up.
+    #[serde(default)]
+    current_voters: u8,
 }
 
 /// Messages to append, all or none.
@@ -398,8 +407,11 @@ impl Streams {
         name: &StreamName,
         settings: StreamSettings,
     ) -> Result<bool, SetStreamError> {
-        let (home, keeps) = (Some(home.clone()), Keeps::default());
-        Ok(self.set_with(name, settings, SetOptions { home, keeps }).await?.is_new)
+        let options = SetOptions {
+            home: Some(home.clone()),
+            ..SetOptions::default()
+        };
+        Ok(self.set_with(name, settings, options).await?.is_new)
     }
 
     /// Creates a stream, or changes those of its settings that are not [kept](SetOptions::keeps).
@@ -410,10 +422,18 @@ impl Streams {
         &self,
         name: &StreamName,
         settings: StreamSettings,
-        SetOptions { home, keeps }: SetOptions,
+        SetOptions {
+            home,
+            keeps,
+            has_default_copies,
+        }: SetOptions,
     ) -> Result<SetOutcome, SetStreamError> {
         let (settings, keeps) = (with_names(settings), Some(keeps));
-        let wanted = Wanted { settings, keeps };
+        let wanted = Wanted {
+            settings,
+            keeps,
+            has_default_copies,
+        };
         match home {
             Some(home) if home != *self.0.node.own() && self.get(name).is_none() => {
                 if !self.0.node.can_be_home(&home) {
@@ -442,6 +462,20 @@ impl Streams {
         self.0.router.move_to(name, home, Former::Runs).await
     }
 
+    /// Has another [voter](StreamInfo::voters) of a stream elected as its home, and returns that one.
+    ///
+    /// # Errors
+    /// [`MoveError`], also if no other voter has caught up.
+    pub async fn step_down(&self, name: &StreamName) -> Result<NodeId, MoveError> {
+        let figures = self.figures(name).await?;
+        let failover = self.failover(&self.find(name).await?, Some(&figures));
+        let next = failover.voters.iter().find(|voter| voter.state == VoterState::Current);
+        let next = next.ok_or_else(|| {
+            MoveError::Failed(format!("no other voter has caught up; failover is {}", failover.words))
+        })?;
+        self.move_to(name, &next.node).await.map(|()| next.node.clone())
+    }
+
     /// Makes another node the home of a stream whose home is lost for good. It continues from the
     /// [copies](StreamSettings::copies), with every append and purge that was answered; more than half of the
     /// [holders](StreamInfo::holders) must be running. Make sure that the old home is off: until it hears of the new one,
@@ -466,10 +500,7 @@ impl Streams {
     /// The number of copies with which a new stream of this node elects its homes: 2 if this node and two more of its zone
     /// may vote, and otherwise 0.
     pub fn default_copies(&self) -> usize {
-        match self.0.node.may_vote() && self.0.node.voting_candidates(StreamId(0)).len() >= 2 {
-            true => 2,
-            false => 0,
-        }
+        self.0.node.default_copies()
     }
 
     /// Number of elections that this node has won since its start.

@@ -1,6 +1,7 @@
 //! Streams with a home: whatever was answered is there after all nodes were killed, and after the home was lost,
 //! and the order of a client is kept.
 
+mod failover;
 mod files;
 mod ledger;
 mod load;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_client::{BucketChange, BucketValue, Path};
+use bellwether_client::{BucketChange, BucketHandle, BucketValue, Client, Path};
 use bellwether_message::NodeId;
 use bellwether_text::quantity::Unit;
 use bytes::Bytes;
@@ -24,7 +24,8 @@ use crate::table::Columns;
 const PATH: &str = "/v1/kv";
 const COLUMNS: Columns = Columns("BUCKET HISTORY VALUES BYTES HOME");
 /// The fields shown of one bucket, in this order.
-const SHOWN: &str = "bucket home created_at history max_age_ms max_bytes copies values bytes problem";
+const SHOWN: &str =
+    "bucket home created_at history max_age_ms max_bytes copies failover term voters values bytes problem";
 /// The settings that a node removes if a request leaves them out. Earlier releases do so with all four.
 const SETTINGS: [&str; 4] = ["history", "max_age_ms", "max_bytes", "copies"];
 
@@ -51,6 +52,9 @@ enum Action {
         bucket: String,
         /// The key, such as `ui.theme`
         key: String,
+        /// Take what the home has, also without a majority of the bucket's voters
+        #[arg(long)]
+        stale: bool,
     },
     /// Remove the value of a key
     Unset {
@@ -72,6 +76,9 @@ enum Action {
         /// Print only this key, or all below it, such as `ui.*`
         #[arg(default_value = "*", hide_default_value = true)]
         keys: String,
+        /// Take what the home has, also without a majority of the bucket's voters
+        #[arg(long)]
+        stale: bool,
     },
     /// Print all keys with their values, and then each change
     Watch {
@@ -101,7 +108,7 @@ struct Create {
     /// Maximum size of all values together, such as `1GiB`; `none`: no limit, the default
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, Unit::Bytes))]
     max_bytes: Option<Value>,
-    /// Number of other nodes that keep a copy, up to 4 [default: 0]
+    /// Number of other nodes that keep a copy, up to 4. A new bucket gets 2 if three nodes of its zone vote, and otherwise 0
     #[arg(long, value_name = "N", value_parser = copies)]
     copies: Option<Value>,
     /// Node that is to keep a new bucket [default: the node that is asked]
@@ -131,7 +138,7 @@ impl Kv {
             None | Some(Action::List) => print_with_problems(&self.ask(Method::Get, PATH, "")?, COLUMNS),
             Some(Action::Create(create)) => self.create(create),
             Some(Action::Set(set)) => self.set(set),
-            Some(Action::Get { bucket, key }) => self.get(bucket, key),
+            Some(Action::Get { bucket, key, stale }) => self.get(bucket, key, *stale),
             Some(Action::Unset {
                 bucket,
                 key,
@@ -149,9 +156,9 @@ impl Kv {
                     false => Err(no_value(bucket, key)),
                 }
             }
-            Some(Action::Read { bucket, keys }) => block_on(async {
+            Some(Action::Read { bucket, keys, stale }) => block_on(async {
                 let client = self.node.connect().await?;
-                let values = client.bucket(bucket).read(keys).await;
+                let values = reader(&client, bucket, *stale).read(keys).await;
                 let mut output = Output::stdout();
                 for value in values.map_err(|err| failure(err, &client))? {
                     self.line(&mut output, &BucketChange::Set(value))?;
@@ -237,10 +244,10 @@ impl Kv {
         }
     }
 
-    fn get(&self, bucket: &str, key: &str) -> Result<(), Failure> {
+    fn get(&self, bucket: &str, key: &str, is_stale: bool) -> Result<(), Failure> {
         let found = block_on(async {
             let client = self.node.connect().await?;
-            let found = client.bucket(bucket).get(key).await;
+            let found = reader(&client, bucket, is_stale).get(key).await;
             found.map_err(|err| failure(err, &client))
         })?;
         let value = found.ok_or_else(|| no_value(bucket, key))?;
@@ -309,6 +316,11 @@ impl Kv {
             _ => Ok(()),
         }
     }
+}
+
+fn reader(client: &Client, bucket: &str, is_stale: bool) -> BucketHandle {
+    let bucket = client.bucket(bucket);
+    if is_stale { bucket.stale() } else { bucket }
 }
 
 fn path_of(bucket: &str) -> Path {

@@ -22,7 +22,7 @@ use crate::table::Columns;
 const PATH: &str = "/v1/processes";
 const COLUMNS: Columns = Columns("PROCESS STREAM START RUNNING STUCK DONE UNDONE OLDEST HOME PROBLEM");
 /// The fields shown of one process, in this order.
-const SHOWN: &str = "process version stream start max_running keep copies home running stuck done undone oldest \
+const SHOWN: &str = "process version stream start max_running keep copies home failover term voters running stuck done undone oldest \
                      started_through run_offset missed problem";
 const STEPS: Columns = Columns("STEP=name WITHIN WORK_GROUP=group UNDO");
 const RUNS: Columns = Columns("RUN TOPIC STATE STEP STARTED=started_at REASON");

@@ -1,5 +1,7 @@
 //! `bellwether streams`: keeps events in streams, appends to them under a condition, and reads them.
 
+mod moving;
+
 use std::time::Duration;
 
 use bellwether::streams::{MAX_COPIES, StreamName};
@@ -7,8 +9,10 @@ use bellwether_client::{AppendError, CallError, Client, Expect, Path, Removal, S
 use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, NodeId, Pattern, Topic};
 use bellwether_text::quantity::{self, Unit};
 use clap::{Args, Subcommand};
+use serde::Deserialize;
 use serde_json::Value;
 
+use self::moving::Move;
 use crate::arguments::error;
 use crate::arguments::publishing::DraftOptions;
 use crate::arguments::values::id;
@@ -19,13 +23,13 @@ use crate::input::Input;
 use crate::message_line::Message;
 use crate::output::{self, Format, Output, printable};
 use crate::runtime::block_on;
-use crate::stream_list::{self, ListedStream};
+use crate::stream_list::{self, Failover, ListedStream};
 use crate::table::Columns;
 
 const PATH: &str = "/v1/streams";
 const COLUMNS: Columns = Columns("STREAM INSTANCE PATTERNS MESSAGES BYTES FIRST LAST HOME");
 /// The fields shown of one stream, in this order: its settings, then its state.
-const SHOWN: &str = "stream bucket home holders created_at instance patterns max_age_ms max_bytes max_messages \
+const SHOWN: &str = "stream bucket home holders failover term voters created_at instance patterns max_age_ms max_bytes max_messages \
                      max_messages_per_topic when_full when_done copies rules messages bytes first last file_bytes \
                      missing_copies problem";
 /// Longest wait for a stream to move, or to be adopted: one of 16 GiB takes some hours on a slow line.
@@ -90,21 +94,6 @@ struct Create {
 }
 
 #[derive(Debug, Args)]
-struct Move {
-    /// Name of the stream
-    stream: StreamName,
-    /// Node that is to keep it
-    #[arg(value_name = "NODE")]
-    to: NodeId,
-    /// Its home is lost for good: continue from the copies. First make sure that the old home is switched off
-    #[arg(long)]
-    lost: bool,
-    /// Go on from the copy on NODE even if it is the last one. Messages that were answered may be missing in it
-    #[arg(long, requires = "lost")]
-    accept_loss: bool,
-}
-
-#[derive(Debug, Args)]
 struct Set {
     /// Name of the stream
     stream: StreamName,
@@ -137,7 +126,8 @@ struct Limits {
     /// What happens to an event once a work group is done with it: a stream that removes it is a queue [default: keep]
     #[arg(long, value_name = "ACTION", value_parser = ["keep", "remove"])]
     when_done: Option<String>,
-    /// Number of other nodes that keep a copy, up to 4; an append waits for half of them, rounded up [default: 0]
+    /// Number of other nodes that keep a copy, up to 4; an append waits for half of them, rounded up. A new stream gets 2
+    /// if three nodes of its zone vote, and otherwise 0
     #[arg(long, value_name = "N", value_parser = copies)]
     copies: Option<Value>,
 }
@@ -229,6 +219,9 @@ struct Read {
     /// Print only the newest event of each topic
     #[arg(long)]
     last_per_topic: bool,
+    /// Take what the home has, also without a majority of the stream's voters
+    #[arg(long)]
+    stale: bool,
     /// Wait for new events, and print them
     #[arg(long)]
     follow: bool,
@@ -270,7 +263,7 @@ impl Streams {
             Some(Action::Append(append)) => self.append(append),
             Some(Action::Read(read)) => self.read(read),
             Some(Action::Purge(purge)) => self.purge(purge),
-            Some(Action::Move(moved)) => self.move_to(moved),
+            Some(Action::Move(moved)) => moved.run(&self.node),
             Some(Action::Adopt { stream }) => {
                 let path = path_of(stream).segment("adopt");
                 print_stream(&self.node.post_with_timeout(&path, MOVED_WITHIN)?)
@@ -327,14 +320,6 @@ impl Streams {
         print_stream(&answer.map_err(|err| failure(err, client))?)
     }
 
-    fn move_to(&self, moved: &Move) -> Result<(), Failure> {
-        let mut query = path_of(&moved.stream).segment("move").query();
-        query.add_given("to", Some(moved.to.as_str()));
-        query.add_given("lost", moved.lost.then_some("true"));
-        query.add_given("accept_loss", moved.accept_loss.then_some("true"));
-        print_stream(&self.node.post_with_timeout(&query, MOVED_WITHIN)?)
-    }
-
     fn append(&self, append: &Append) -> Result<(), Failure> {
         let event = append.event()?;
         let appended = block_on(async {
@@ -376,6 +361,9 @@ impl Streams {
             }
             if read.last_per_topic {
                 selected = selected.last_per_topic();
+            }
+            if read.stale {
+                selected = selected.stale();
             }
             if read.follow {
                 let mut reader = selected.follow().await.map_err(|err| failure(err, &client))?;
@@ -559,7 +547,17 @@ pub(super) fn print_settings(answer: &Value, shown: &str) -> Result<(), Failure>
         let line = format!("changed {setting} from {} to {}", text(&both[0]), text(&both[1]));
         print_stderr(printable(&line));
     }
-    print_fields(answer, shown)
+    let mut fields = answer.clone();
+    if let Some(failover) = answer.get("failover") {
+        let Failover {
+            words, term, voters, ..
+        } = Failover::deserialize(failover).unwrap_or_default();
+        (fields["failover"], fields["term"]) = (words.into(), term.into());
+        if !voters.is_empty() {
+            fields["voters"] = stream_list::states(&voters).into();
+        }
+    }
+    print_fields(&fields, shown)
 }
 
 /// The failure of a request about streams or buckets. A node of an earlier release has no such path.

@@ -33,6 +33,7 @@ pub struct ReadStream {
     /// As the node has sent it with the number `after`.
     lineage: Option<String>,
     last_per_topic: bool,
+    is_stale: bool,
     max: Option<u32>,
 }
 
@@ -109,6 +110,7 @@ impl ReadStream {
             after: 0,
             lineage: None,
             last_per_topic: false,
+            is_stale: false,
             max: None,
         }
     }
@@ -137,6 +139,12 @@ impl ReadStream {
     /// connection, only the newest that were missed on each topic.
     pub fn last_per_topic(mut self) -> Self {
         self.last_per_topic = true;
+        self
+    }
+
+    /// Takes what the home has, also without a majority of the stream's voters. Later messages may exist then.
+    pub fn stale(mut self) -> Self {
+        self.is_stale = true;
         self
     }
 
@@ -231,6 +239,7 @@ impl ReadStream {
         query.add("after", &self.after.to_string());
         query.add_given("lineage", self.lineage.as_deref());
         query.add_given("last_per_topic", self.last_per_topic.then_some("true"));
+        query.add_given("stale", self.is_stale.then_some("true"));
         query
     }
 }

@@ -8,6 +8,7 @@ import { getJson } from './node.js';
 /**
  * A stream as the node lists it. It has a `problem` in place of its figures if its home does not answer.
  * @typedef {{stream: string, home: string, instance: string, patterns: string[], copies?: number, holders?: string[],
+ *   failover?: {on: boolean, words: string, term: number, voters: {node: string, state: string}[]},
  *   messages?: number, bytes?: number, last?: number, bucket?: string, problem?: string,
  *   problems?: {kind: string, level: string, words: string, remedy: string}[]}} Stream
  */
@@ -62,6 +63,15 @@ function problemOf({ problem, problems }) {
   return problems?.map((found) => withRemedy(found)).join(' ') ?? problem ?? null;
 }
 
+/**
+ * @param {Stream} stream
+ * @returns {string}
+ */
+function copiesOf({ holders, failover }) {
+  if (!failover?.on) return `${holders ? `on ${list(holders)}` : 'none'}; no failover`;
+  return `failover, term ${failover.term}: ${list(failover.voters.map(({ node, state }) => `${node} ${state}`))}`;
+}
+
 function createStream() {
   const { element, cells } = tableRow(LABELS, NUMBERS);
   const [name, topics, home, copies, messages, size, last, problem] = cells;
@@ -74,7 +84,8 @@ function createStream() {
       setText(name, stream.bucket ?? stream.stream);
       setText(topics, stream.bucket === undefined ? `${stream.instance}: ${list(stream.patterns)}` : 'key-value bucket');
       setText(home, stream.home);
-      setText(copies, stream.holders ? `on ${list(stream.holders)}` : 'none');
+      setText(copies, copiesOf(stream));
+      setAttribute(copies, 'title', `Failover is ${stream.failover?.words ?? 'off'}`);
       setText(messages, isKnown ? count(stream.messages) : '–');
       setText(size, bytes(stream.bytes));
       setText(last, isKnown ? count(stream.last) : '–');

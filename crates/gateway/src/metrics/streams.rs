@@ -35,6 +35,13 @@ pub(super) fn write_streams(node: &Node, out: &mut Exposition) {
     let help = "Bytes by which the streams of this node can still grow, up to their limit or to the end of the disk.";
     out.family("bellwether_streams_free_bytes", help, free);
 
+    let help = "Elections that this node has won, each of which has made it the home of a stream.";
+    out.single(
+        "bellwether_stream_elections_total",
+        help,
+        node.streams().elections_won(),
+    );
+
     let problems = all.iter().flat_map(|stream| {
         stream.problems.iter().flatten().map(|problem| {
             let (names, home) = (names(&stream.info), &stream.info.home);

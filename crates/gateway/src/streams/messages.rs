@@ -45,6 +45,7 @@ list_routes! {
     /// ?after count (4711) - only after this number; default: from the first message on
     /// ?lineage text (00000000000000a7-19b76daa800) - as it came with that number; refuses one that was given again
     /// ?last_per_topic boolean - only the newest message of each topic
+    /// ?stale boolean - take what the home has, without a majority of the stream's voters: later messages may exist
     /// ?max 1..1000 - maximum number of messages in the page; default: 1,000
     /// ?format 'json'|'ndjson'|'sse' - default: by the Accept header, else json
     /// header last-event-id text - the `id:` of the last event received, its number; the stream continues after it
@@ -150,6 +151,7 @@ impl ReadRequest {
                 }
                 "lineage" => read.lineage = Some(value.parse().map_err(|words: &str| refused(words.to_owned()))?),
                 "last_per_topic" => read.last_per_topic = query_flag(name, Some(value))?,
+                "stale" => read.is_stale = query_flag(name, Some(value))?,
                 "max" => {
                     let messages = value.parse().ok().filter(|messages| (1..=MAX_PAGE).contains(messages));
                     let words = || refused(format!("`max` must be a number of messages, 1 to {MAX_PAGE}"));
@@ -158,7 +160,7 @@ impl ReadRequest {
                 "format" => format = Some(value.as_str()),
                 other => {
                     let words = format!(
-                        "unknown parameter `{}`; this path takes pattern, after, lineage, last_per_topic, max and format",
+                        "unknown parameter `{}`; this path takes pattern, after, lineage, last_per_topic, stale, max and format",
                         other.escape_debug()
                     );
                     return Err(refused(words));

@@ -174,6 +174,12 @@ impl Call {
                     "messages cannot be deleted: the nodes keep them for as long as their instance is configured",
                 )),
             },
+            Kind::StepDown => match self.stream()? {
+                Stream::Home(home) => self.step_down(&home.name).await,
+                Stream::View(_) => Err(ApiError::bad_request(
+                    "this stream has no leader: each node keeps its own messages",
+                )),
+            },
             Kind::ConsumerReset => self.reset_consumer().await,
             Kind::Next | Kind::DirectGet => Err(ApiError::bad_request("not supported")),
         }

@@ -68,6 +68,7 @@ kinds! {
     StreamNames "STREAM.NAMES" "stream_names_response"
     StreamList "STREAM.LIST" "stream_list_response"
     StreamPurge "STREAM.PURGE" "stream_purge_response"
+    StepDown "STREAM.LEADER.STEPDOWN" "stream_leader_stepdown_response"
     MessageGet "STREAM.MSG.GET" "stream_msg_get_response"
     MessageDelete "STREAM.MSG.DELETE" "stream_msg_delete_response"
     DirectGet "DIRECT.GET" ""

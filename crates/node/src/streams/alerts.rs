@@ -61,7 +61,7 @@ impl Watch {
         self.gone = counted(&self.gone, own.iter().filter(is_over));
         for (key, alert) in found {
             let due = match key.0 {
-                ProblemKind::Away => STEADY_AFTER + turn,
+                ProblemKind::Away | ProblemKind::NoMajority => STEADY_AFTER + turn,
                 ProblemKind::Lost | ProblemKind::Failed => STEADY_AFTER,
                 _ => 1,
             };

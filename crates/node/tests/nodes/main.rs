@@ -34,6 +34,7 @@ mod stream_damage;
 mod stream_elections;
 mod stream_files;
 mod stream_readers;
+mod stream_successors;
 mod streams;
 mod streams_of_the_mesh;
 mod subscription_health;

@@ -8,6 +8,8 @@ use bellwether::{Instance, Node};
 use bellwether_tests::deadline::{patiently, until};
 use bellwether_tests::embedded::*;
 
+use crate::stream_copies::with_copies;
+use crate::stream_elections::{settled, voter};
 use crate::streams_of_the_mesh::{append, orders, settings};
 
 async fn start(lab: &Lab, name: &str, seeds: &[&Node]) -> Node {
@@ -97,4 +99,30 @@ async fn the_alert_about_a_limit_gets_worse_when_the_stream_is_full_and_ends_aft
     assert!(full.title.contains("5 of 5 messages"), "{full:?}");
     a.streams().purge(&orders(), None, None).await.unwrap();
     no_alert(&a).await;
+}
+
+#[tokio::test]
+async fn a_node_that_is_no_voter_reports_a_missing_majority_until_a_home_is_elected() {
+    let lab = Lab::default();
+    let watching = start(&lab, "w", &[]).await;
+    let seeds = [&watching];
+    let (a, b, c) = tokio::join!(
+        voter(&lab, "a", &seeds),
+        voter(&lab, "b", &seeds),
+        voter(&lab, "c", &seeds)
+    );
+    wait_until_linked([&a, &b, &c, &watching]).await;
+    a.streams().set(&orders(), with_copies(2)).await.unwrap();
+    settled(&watching, "abc").await;
+    b.shutdown().await;
+    a.shutdown().await;
+    let alert = only_alert(&watching, "stream_no_majority:orders", Severity::Error).await;
+    let remedy = alert.context["remedy"].as_str().unwrap();
+    assert!(
+        remedy.contains("(a, b)") && remedy.contains("orders c --lost --accept-loss"),
+        "{alert:?}"
+    );
+
+    let _b = voter(&lab, "b", &seeds).await;
+    no_alert(&watching).await;
 }

@@ -189,6 +189,16 @@ impl Definition {
         }
     }
 
+    /// How much of the stream's `bytes` counts towards the limit of a node. Voters have equal shares, so that an election
+    /// makes none of them refuse appends.
+    pub fn share_of(&self, node: &NodeId, bytes: u64) -> u64 {
+        match self.has_elections() {
+            true if self.voter(node).is_some() => bytes / self.voters.len() as u64,
+            false if self.home == *node => bytes,
+            _ => 0,
+        }
+    }
+
     /// The term as operators see it: it begins with 1, and again when the stream gets voters.
     pub fn shown_term(&self) -> u64 {
         self.term % FIRST_TERM + u64::from(self.term >= FIRST_TERM)
@@ -273,6 +283,8 @@ pub struct Definitions {
     all: BTreeMap<StreamId, Definition>,
     /// The streams that are not deleted, by name.
     names: BTreeMap<StreamName, StreamId>,
+    /// Whether a stream is not in `names`, because an older one has its name.
+    has_unnamed: bool,
     owners: Owners,
 }
 
@@ -311,28 +323,41 @@ impl Definitions {
         Ok(())
     }
 
+    /// Whether a definition would be [learned](Self::learn).
+    pub fn is_new(&self, definition: &Definition) -> bool {
+        let known = self.all.get(&definition.id);
+        !definition.lacks_voters() && known.is_none_or(|known| definition.replaces(known))
+    }
+
     /// Adds definitions, in place of earlier ones of the same streams. Returns those that were new.
     pub fn learn(&mut self, definitions: impl IntoIterator<Item = Definition>) -> Vec<Definition> {
-        let is_new = |all: &BTreeMap<StreamId, Definition>, definition: &Definition| {
-            let known = all.get(&definition.id);
-            !definition.lacks_voters() && known.is_none_or(|known| definition.replaces(known))
-        };
-        let mut learned = Vec::new();
+        let (mut learned, mut needs_indexes) = (Vec::new(), false);
         for definition in definitions {
-            if is_new(&self.all, &definition) {
-                self.all.insert(definition.id, definition.clone());
+            if self.is_new(&definition) {
+                let before = self.all.insert(definition.id, definition.clone());
+                // An election changes none of these, and there may be a thousand at once.
+                needs_indexes |= before.is_none_or(|before| {
+                    (before.age(), before.is_branch, &before.name, &before.settings)
+                        != (
+                            definition.age(),
+                            definition.is_branch,
+                            &definition.name,
+                            &definition.settings,
+                        )
+                });
                 learned.push(definition);
             }
         }
-        if !learned.is_empty() {
+        if needs_indexes {
             self.forget_deleted();
             self.names.clear();
             self.owners = Owners::default();
             let mut present: Vec<&Definition> = self.all.values().filter(|known| known.settings.is_some()).collect();
             present.sort_unstable_by_key(|known| known.age());
-            for known in present {
+            for known in &present {
                 self.names.entry(known.name.clone()).or_insert(known.id);
             }
+            self.has_unnamed = self.names.len() < present.len();
         }
         learned
     }
@@ -352,6 +377,9 @@ impl Definitions {
     /// The streams of a node whose name belongs to an older one, because both were created while the mesh was divided.
     /// Each is returned with the name under which it goes on: that of its home is appended.
     pub fn renamed(&self, home: &NodeId) -> Vec<Definition> {
+        if !self.has_unnamed {
+            return Vec::new();
+        }
         let all = self
             .all
             .values()

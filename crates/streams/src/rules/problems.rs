@@ -20,6 +20,8 @@ named! {
         Failed = "failed",
         /// Its home does not answer.
         Away = "away",
+        /// Most of its voters are away, or have lost their copies.
+        NoMajority = "no_majority",
         /// Messages are damaged, and no copy has them.
         Damaged = "damaged",
         /// The streams of its home are near their common limit, or near the end of the disk.
@@ -61,6 +63,7 @@ pub(crate) struct Examined<'a> {
     pub(crate) name: &'a StreamName,
     pub(crate) home: &'a NodeId,
     pub(crate) holders: &'a [NodeId],
+    pub(crate) has_elections: bool,
     pub(crate) settings: &'a StreamSettings,
 }
 
@@ -115,19 +118,20 @@ impl Examined<'_> {
         found
     }
 
-    /// To its users, it is as if its home were away.
     fn no_majority(&self, missing: &[NodeId], left: Option<&NodeId>) -> StreamProblem {
-        let (kind, name) = self.known_as();
         let missing = missing.iter().map(NodeId::as_str).collect::<Vec<_>>().join(", ");
-        let last_copy = left.map(|node| {
-            let stream = self.name;
-            format!("; if their disks are lost, `bellwether streams move {stream} {node} --lost --accept-loss`")
-        });
-        StreamProblem {
-            words: format!("the {kind} {name} lacks most of its voters"),
-            remedy: format!("start the missing voters ({missing}){}", last_copy.unwrap_or_default()),
-            ..self.away()
-        }
+        let otherwise = match left {
+            Some(node) => {
+                let moving = command("streams move", "--lost --accept-loss", &format!("{} {node}", self.name));
+                format!("go on from the last copy with {moving}")
+            }
+            None => self.begin_again(),
+        };
+        critical(
+            ProblemKind::NoMajority,
+            format!("{} cannot be used: most of its voters are away", self.noun()),
+            format!("start the missing voters ({missing}). If their disks are lost, {otherwise}"),
+        )
     }
 
     /// Whether users know it as a `stream`, a `bucket` or a `process`, and by which name.
@@ -156,16 +160,13 @@ impl Examined<'_> {
     pub(crate) fn copies_missing(&self, missing: usize) -> StreamProblem {
         let copies = if missing == 1 { "copy is" } else { "copies are" };
         let (noun, home) = (self.noun(), self.home);
-        let fewer = match self.known_as() {
-            ("process", _) => "lower `copies` in its definition".to_owned(),
-            _ => format!("ask for fewer with {}", self.change("--copies N")),
-        };
+        let fewer = self.change_copies("N");
         StreamProblem {
             kind: ProblemKind::CopiesMissing,
             level: ProblemLevel::Warning,
             words: format!("{noun} on {home} is short of copies: {missing} {copies} missing or behind"),
             remedy: format!(
-                "unless they are still being filled, start the nodes that keep them, add a node, or {fewer}"
+                "unless they are still being filled, start the nodes that keep them, add a node, or ask for fewer: {fewer}"
             ),
         }
     }
@@ -173,9 +174,15 @@ impl Examined<'_> {
     fn away(&self) -> StreamProblem {
         let (noun, home) = (self.noun(), self.home);
         let otherwise = match self.holders.first() {
+            Some(_) if self.has_elections => {
+                "its voters elect another home once they reach each other: see their logs".to_owned()
+            }
             Some(holder) => {
                 let moving = command("streams move", "--lost", &format!("{} {holder}", self.name));
-                format!("make sure that it is off, and continue from the copies with {moving}")
+                let all = format!("`bellwether streams move --from={home} --lost`");
+                format!(
+                    "make sure that it is off, and continue from the copies with {moving}, or with {all} for all its streams"
+                )
             }
             // Until then, a deletion waits for the home.
             None => format!(
@@ -319,6 +326,14 @@ impl Examined<'_> {
         nearest.filter(|_| self.settings.when_full == WhenFull::Refuse)
     }
 
+    /// How to give it this number of copies.
+    pub(super) fn change_copies(&self, copies: &str) -> String {
+        match self.known_as() {
+            ("process", _) => format!("set `copies` in its definition to {copies}"),
+            _ => format!("run {}", self.change(&format!("--copies {copies}"))),
+        }
+    }
+
     /// The command that changes a setting.
     fn change(&self, flag: &str) -> String {
         match self.known_as() {
@@ -399,6 +414,7 @@ mod tests {
             name: &StreamName::new(name).unwrap(),
             home: &NodeId::new("a").unwrap(),
             holders: &holders,
+            has_elections: false,
             settings,
         };
         stream.problems(state)

@@ -24,7 +24,7 @@ use super::reading::Listings;
 use super::space::Space;
 use super::{StreamError, TooFewCopies};
 use crate::rules::election::is_majority;
-use crate::rules::{Definition, StreamId, StreamName};
+use crate::rules::{COPIES_FOR_FAILOVER, Definition, StreamId, StreamName};
 
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -89,7 +89,7 @@ pub(super) struct NodeContext {
     is_needed: Notify,
     /// Notified when a stream has another last message, or is deleted.
     pub(super) stored: watch::Sender<()>,
-    /// Size in bytes of the files of the streams whose home this is, a moment ago.
+    /// Size in bytes of the files that [count](Definition::share_of) at this node, a moment ago.
     stream_bytes: AtomicU64,
     pub(super) space: Space,
     /// For whole passes, and for erasures, which must not wait behind those.
@@ -250,6 +250,14 @@ impl NodeContext {
         let mut candidates = self.candidates(stream);
         candidates.retain(|node| self.has(node, Feature::StreamVotes));
         candidates
+    }
+
+    /// Two copies if that gives a new stream failover, and otherwise none.
+    pub(crate) fn default_copies(&self) -> usize {
+        match self.may_vote() && self.voting_candidates(StreamId(0)).len() >= COPIES_FOR_FAILOVER {
+            true => COPIES_FOR_FAILOVER,
+            false => 0,
+        }
     }
 
     /// Whether a node is known to have a feature.

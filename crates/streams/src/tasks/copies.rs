@@ -14,11 +14,13 @@
 //! With several voters, a node is the home only after an [election](electing). A [vote](voting) begins a session, too, in
 //! which the winner fetches what it lacks.
 
+mod best_log;
 mod confirming;
 mod electing;
 mod groups;
 mod held;
 mod holding;
+mod indexing;
 mod mending;
 mod moving;
 mod replicating;
@@ -49,6 +51,7 @@ use super::GroupStates;
 use super::bridge::Progress;
 use super::directory::Directory;
 use super::questions::{Asks, frame, questions, split_head};
+use super::removing::Snapshot;
 use crate::rules::election::Standing;
 use crate::rules::rewriting::Order;
 use crate::rules::{Cut, Definition, Erasures, LogOutline, Purge, StreamId};
@@ -180,6 +183,9 @@ pub(crate) struct CopyUpdate {
     first: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     purges: Vec<Purge>,
+    /// The state of the stream with these purges, for the [index](indexing) of the copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshot: Option<Snapshot>,
     /// With a later round of forgotten purges, `purges` replace all earlier ones.
     #[serde(skip_serializing_if = "Erasures::is_none")]
     erasures: Erasures,

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::living;
+use bellwether_mesh::{Feature, living};
 use bellwether_message::NodeId;
 use bellwether_text::with_causes;
 
 use super::directory::info;
 use super::homed::HOME_BYTES;
 use super::{StreamError, StreamFigures, StreamInfo, Streams};
-use crate::rules::{Examined, Measured, Outage, Space, StreamId, StreamProblem, Usage};
+use crate::rules::{
+    Examined, Failover, Measured, Outage, Space, StreamId, StreamProblem, Usage, VoterInfo, VoterState, majority,
+};
 
 /// Why the last attempts to open streams of this node have failed. Opening may take long, so checks do not try it.
 #[derive(Debug, Default)]
@@ -47,6 +49,29 @@ pub struct Examination {
 }
 
 impl Streams {
+    /// Whether a stream goes on by itself when its home is lost, with its voters as far as its [figures](Self::figures) tell.
+    pub fn failover(&self, info: &StreamInfo, figures: Option<&StreamFigures>) -> Failover {
+        let (node, running) = (&self.0.node, self.0.node.running());
+        let state = |(nth, voter): (u32, &NodeId)| match figures {
+            Some(_) if *voter == info.home => VoterState::Home,
+            _ if !running.contains(voter) => VoterState::Away,
+            Some(figures) if figures.current_voters.unbounded_shr(nth) & 1 == 1 => VoterState::Current,
+            Some(_) => VoterState::Behind,
+            None if *voter == info.home => VoterState::Home,
+            None => VoterState::Unknown,
+        };
+        let voters = (0..).zip(&info.voters).map(|voter| VoterInfo {
+            node: voter.1.clone(),
+            state: state(voter),
+        });
+        let lacks_vote = |other: &&NodeId| match *other == node.own() {
+            true => !node.may_vote(),
+            false => node.lacks(other, Feature::StreamVotes),
+        };
+        let without_votes = Vec::from_iter([&info.home].into_iter().chain(&info.holders).filter(lacks_vote));
+        info.examined().failover(info.term, voters.collect(), &without_votes)
+    }
+
     /// Examines all streams, without waiting for a disk or another node.
     #[doc(hidden)]
     pub fn examine(&self) -> Vec<Examination> {
@@ -79,8 +104,13 @@ impl Streams {
                     open => (open.map(|stream| stream.figures()), outages.remove(&id)),
                 },
                 false => {
-                    let is_running = is_running.get(&info.home).copied().unwrap_or(may_be_out_of_sight);
-                    (None, (!is_running).then_some(Outage::Away))
+                    let runs = |node: &NodeId| is_running.get(node).copied().unwrap_or(may_be_out_of_sight);
+                    let (left, missing): (Vec<NodeId>, _) = info.voters.iter().cloned().partition(runs);
+                    let outage = match !missing.is_empty() && left.len() < majority(info.voters.len()) {
+                        true => Outage::NoMajority(missing, left.into_iter().next()),
+                        false => Outage::Away,
+                    };
+                    (None, (!runs(&info.home)).then_some(outage))
                 }
             };
             let state = figures.map(|figures| Ok(figures.measured())).or(outage.map(Err));
@@ -120,6 +150,7 @@ impl StreamInfo {
             name: &self.name,
             home: &self.home,
             holders: &self.holders,
+            has_elections: !self.voters.is_empty(),
             settings: &self.settings,
         }
     }

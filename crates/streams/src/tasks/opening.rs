@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether_message::Envelope;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 
@@ -37,7 +38,7 @@ impl Homed {
         let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
         let instance = settings.instance;
         node.space.make_room();
-        let (journal, mut removed, after_purge) = StoredPurge::read_all(&node, id)?;
+        let (mut journal, mut removed, mut after_purge) = StoredPurge::read_all(&node, id)?;
         removed.add(Purge::all_through(settings.additions.begins_after));
 
         let folder = node.folder_of(id);
@@ -52,6 +53,14 @@ impl Homed {
         let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
         // If all messages were purged, there are no files.
         let last = last.max(removed.through());
+        if let Some(then) = after_purge
+            .as_mut()
+            .filter(|then| then.last > last && !then.is_incomplete)
+        {
+            // Otherwise it would count again once other messages have got these numbers.
+            *then = then.unknown_after();
+            StoredPurge::write(&mut journal, (*then, removed.erasures), |_| removed.purges().collect())?;
+        }
         let bridge = Bridge::open(&node, id, last)?;
         let folder = folder.join(TOPICS);
         node.disk.create_folder(&folder)?;
@@ -64,7 +73,7 @@ impl Homed {
         // What the end of the log had may be lost, with messages that count there.
         let mut known = newest
             .or(indexed)
-            .filter(|known| known.last <= last)
+            .filter(|known| known.last <= last || known.is_incomplete)
             .unwrap_or_default();
         let is_incomplete = known.is_incomplete || indexed.is_some_and(|indexed| indexed.is_incomplete);
         if is_incomplete {
@@ -107,8 +116,8 @@ impl Homed {
             state.last = last;
             state.settings.max_messages_per_topic.is_some()
         });
-        if has_gaps && has_limit {
-            // A message that is in the files may have been replaced by one that is not.
+        if (has_gaps || (rows_until < known.last && rewrites.through > known.last)) && has_limit {
+            // A message that is counted may have been replaced, although it or its successor is in no file.
             let usage = stream.moment().count_all()?;
             stream.with_state(|state| state.usage = usage);
         }
@@ -138,8 +147,9 @@ impl Stream {
         while let Some(part) = scan.next_part()? {
             note_blind();
             for (message, place) in part.messages {
-                // Only a message that was removed alone still gives its topic a version.
-                if is_stub(&message) && !self.with_state(|state| state.removed.single().contains(message.seq())) {
+                if !has_row(&message, |number| {
+                    self.with_state(|state| state.removed.single().contains(number))
+                }) {
                     continue;
                 }
                 added += u64::from(message.seq() > counted);
@@ -157,6 +167,11 @@ impl Stream {
         note_blind();
         Ok(added < (scan.next_number() - 1).saturating_sub(rows_until.max(counted)))
     }
+}
+
+/// Whether the index has a row for a message. Of stubs, only one that was removed alone still gives its topic a version.
+pub(super) fn has_row(message: &Envelope, was_removed_alone: impl FnOnce(u64) -> bool) -> bool {
+    !is_stub(message) || was_removed_alone(message.seq())
 }
 
 /// The idempotency keys of the last appends. They are remembered for two minutes from now on: how long the node was stopped

@@ -169,6 +169,9 @@ pub(crate) struct Wanted {
     /// Earlier releases neither send nor read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keeps: Option<Keeps>,
+    /// Whether a new stream gets the copies that its home chooses. Earlier releases choose none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_default_copies: bool,
 }
 
 /// Whether a stream is new, its definition, and its settings before. Earlier releases neither send nor accept the third

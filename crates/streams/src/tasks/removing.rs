@@ -42,9 +42,20 @@ pub(super) struct Snapshot {
     /// Number and size of the messages that are not removed.
     #[serde(flatten)]
     pub(super) usage: Usage,
-    /// Whether damaged messages are missing in the index and in the usage. The next start reads the whole log then.
+    /// Whether the usage is unknown, or damaged messages are missing in it and in the index. The next start reads the whole log then.
     #[serde(default, rename = "incomplete", skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_incomplete: bool,
+}
+
+impl Snapshot {
+    /// Stored after this one, it says that the messages have to be counted.
+    pub(super) fn unknown_after(self) -> Self {
+        Self {
+            purges: self.purges + 1,
+            is_incomplete: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// A purge on disk, in `streams/NODE/purges/ID-N.journal`.
@@ -80,7 +91,7 @@ impl StoredPurge {
         purges: impl FnOnce(bool) -> Vec<Purge>,
     ) -> io::Result<()> {
         let mut purges = purges(journal.wants_rewrite());
-        if purges.is_empty() && !erasures.is_none() {
+        if purges.is_empty() && (!erasures.is_none() || then.purges > 0) {
             purges.push(Purge::all_through(0));
         }
         let encode = |purge| serde_json::to_vec(&Self { purge, then, erasures }).ok();

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Feature, on_disk};
 use bellwether_message::NodeId;
-use bellwether_store::{Row, RowFilter, StreamRewriter};
+use bellwether_store::{Row, RowFilter, StreamRewriter, StreamTopics};
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
@@ -222,7 +222,8 @@ impl Stream {
             };
             let passed = pass.run()?;
             if is_whole {
-                this.compact_index(horizon, &issued.removed)?;
+                this.write_index()?;
+                compact_rows(&this.topics, horizon, &issued.removed)?;
             }
             pass.finish()?;
             if erases_all && issued.removed.has_many(sealed.usage.messages) {
@@ -242,21 +243,20 @@ impl Stream {
         self.bridge.published() < horizon.last || (is_listed && horizon.limit.is_some())
     }
 
-    /// Takes the rows of removed messages out of the index.
-    fn compact_index(&self, horizon: Horizon, removed: &Removed) -> io::Result<()> {
-        self.write_index()?;
-        let keeps = |topic: &str, row: &Row, is_last: bool| {
-            !removed.has(topic, row.number) || (is_last && keeps_version(removed, topic, row.number, row.version))
-        };
-        self.topics.compact(&RowFilter {
-            through: horizon.last,
-            limit: horizon.limit,
-            keeps: &keeps,
-        })
-    }
-
     /// The number from which the files have to keep idempotency keys.
     pub(super) fn keys_from(&self) -> u64 {
         self.keys_from.load(Ordering::Relaxed)
     }
+}
+
+/// Takes the rows of removed messages out of an index.
+pub(super) fn compact_rows(topics: &StreamTopics, horizon: Horizon, removed: &Removed) -> io::Result<()> {
+    let keeps = |topic: &str, row: &Row, is_last: bool| {
+        !removed.has(topic, row.number) || (is_last && keeps_version(removed, topic, row.number, row.version))
+    };
+    topics.compact(&RowFilter {
+        through: horizon.last,
+        limit: horizon.limit,
+        keeps: &keeps,
+    })
 }

@@ -31,7 +31,7 @@ use crate::rules::{
 /// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
 pub(super) const WRITTEN_ROWS: usize = 65_536;
 /// Maximum number of rows that may be in memory while others are being written. Then appending waits for that.
-const MAX_UNWRITTEN: usize = 262_144;
+pub(super) const MAX_UNWRITTEN: usize = 262_144;
 /// Size in bytes of the newest messages that are kept in memory for readers, until the stream is idle.
 const TAIL_BYTES: usize = 256 * 1024;
 
@@ -192,8 +192,14 @@ impl Stream {
 
     pub(super) fn figures(&self) -> StreamFigures {
         let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.with_rule(|rule, _| rule.missing()));
+        let current_voters = self.copying.with_rule(|rule, _| {
+            let voters = rule.definition().voters.iter().rev();
+            let is_current = voters.map(|voter| rule.current_holders().any(|node| *node == voter.node));
+            is_current.fold(0, |bits, is_current| bits << 1 | u8::from(is_current))
+        });
         let moment = self.moment();
         StreamFigures {
+            current_voters,
             messages: moment.usage.messages,
             bytes: moment.usage.bytes,
             first: moment.removed.through() + 1,

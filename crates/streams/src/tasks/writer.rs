@@ -710,7 +710,8 @@ impl Writer {
             tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be written; appending fails");
             return Err(StorageProblem::Unwritable);
         }
-        let places = self.log.append(&batch.sealed, batch.time, settings.max_bytes);
+        let append = || self.log.append(&batch.sealed, batch.time, settings.max_bytes);
+        let places = stream.copying.watch_write(append);
         let places = places.map_err(|err| self.on_error(stream, &err))?;
         stream.copying.on(Event::Synced(batch.numbering.last()));
         Ok(places)

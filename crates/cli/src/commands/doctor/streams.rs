@@ -9,7 +9,7 @@ pub(super) const CHECK: &str = "streams";
 
 pub(super) async fn check(client: &Client) -> Vec<Finding> {
     match stream_list::load(client).await {
-        Ok(Some(streams)) => evaluate(&streams),
+        Ok(Some(streams)) => evaluate(&streams).into_iter().chain(failover(&streams)).collect(),
         Ok(None) => Vec::new(),
         Err(err) => vec![
             Finding::unknown(CHECK, err.to_string())
@@ -37,6 +37,24 @@ fn evaluate(streams: &[ListedStream]) -> Vec<Finding> {
         findings.push(more);
     }
     findings
+}
+
+/// Which streams go on without their homes. One that was given no copies is no problem, and missing copies have a finding.
+fn failover(streams: &[ListedStream]) -> Option<Finding> {
+    let known = streams
+        .iter()
+        .filter_map(|stream| Some((stream, stream.failover.as_ref()?)));
+    let (on, off): (Vec<_>, Vec<_>) = known.partition(|(_, failover)| failover.on);
+    let mut found = format!("failover is on for {} of {}", on.len(), on.len() + off.len());
+    let is_short = |(stream, _): &&(&ListedStream, _)| stream.missing_copies != Some(0);
+    if let Some((stream, failover)) = on.iter().find(is_short).or(on.first()) {
+        let (name, voters) = (stream.known_as().1, stream_list::states(&failover.voters));
+        found += &format!("; {name} is in term {}: {voters}", failover.term);
+    }
+    if let Some((stream, failover)) = off.first() {
+        found += &format!("; for {} it is {}", stream.known_as().1, failover.words);
+    }
+    (on.len() + off.len() > 0).then(|| Finding::ok(CHECK, found))
 }
 
 fn finding(problem: &Problem) -> Finding {

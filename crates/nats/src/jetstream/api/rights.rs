@@ -68,10 +68,12 @@ impl Call {
     pub(super) fn check_rights(&self) -> Result<(), ApiError> {
         match self.request.kind {
             Kind::StreamCreate => self.may_request(),
-            Kind::StreamUpdate | Kind::StreamDelete | Kind::StreamPurge | Kind::MessageDelete => match self.stream() {
-                Ok(stream) => may_purge(&self.server, self.session.caller(), &self.subject, &stream),
-                Err(_) => self.may_request(),
-            },
+            Kind::StreamUpdate | Kind::StreamDelete | Kind::StreamPurge | Kind::MessageDelete | Kind::StepDown => {
+                match self.stream() {
+                    Ok(stream) => may_purge(&self.server, self.session.caller(), &self.subject, &stream),
+                    Err(_) => self.may_request(),
+                }
+            }
             Kind::ConsumerCreate | Kind::DurableCreate => self.may_set_consumer(),
             Kind::ConsumerDelete | Kind::ConsumerPause | Kind::ConsumerReset => {
                 self.may_change_consumer(self.request.consumer().unwrap_or_default())

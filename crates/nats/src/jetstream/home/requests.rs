@@ -1,10 +1,10 @@
 //! Requests about streams with a home and their messages.
 
-use bellwether::Pattern;
 use bellwether::audit::Change;
 use bellwether::streams::{
-    ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings,
+    MoveError, ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings,
 };
+use bellwether::{NodeId, Pattern};
 use bellwether_delivery::{may_receive_all, may_receive_stored};
 use serde_json::{Map, Value, json};
 
@@ -109,6 +109,34 @@ impl Call {
         self.audit_stream(name, &before, &Value::Null);
         self.delete_consumers(stream, &consumers);
         Ok(())
+    }
+
+    /// Gives a stream another of its voters as the home: the preferred one, or any that has caught up.
+    pub(in crate::jetstream) async fn step_down(&self, name: &StreamName) -> Result<Value, ApiError> {
+        let (streams, request) = (self.server.node.streams(), read(&self.payload)?);
+        let before = streams.find(name).await.map_err(ApiError::of_stream)?;
+        let placement = request.get("placement").and_then(Value::as_object);
+        let moved = match placement.and_then(|placement| text(placement, "preferred")) {
+            Some(preferred) => {
+                let is_meant = |voter: &&NodeId| voter.as_str() == preferred && **voter != before.home;
+                let why =
+                    "the preferred server must be a replica of a stream that has three or more, and not its leader";
+                let next = before
+                    .voters
+                    .iter()
+                    .find(is_meant)
+                    .ok_or_else(|| ApiError::bad_request(why))?;
+                streams.move_to(name, next).await.map(|()| next.clone())
+            }
+            None => streams.step_down(name).await,
+        };
+        let next = moved.map_err(|err| match err {
+            MoveError::Stream(err) => ApiError::of_stream(err),
+            err => ApiError::bad_request(err.to_string()),
+        })?;
+        let change = Change::new(STREAM, name.as_str(), "move");
+        self.audit(change.values(&json!({"home": before.home}), &json!({"home": next})));
+        Ok(json!({"success": true}))
     }
 
     /// Finds the message that a request names, with its subject.

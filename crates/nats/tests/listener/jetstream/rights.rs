@@ -31,10 +31,12 @@ const SAMPLES: &str = r#"
     clients   | STREAM.UPDATE           | .ORDERS         | {"name":"ORDERS","subjects":["orders.>"]}
     clients   | STREAM.PURGE            | .ORDERS         |
     clients   | STREAM.MSG.DELETE       | .ORDERS         | {"seq":1}
+    clients   | STREAM.LEADER.STEPDOWN  | .ORDERS         |
     clients   | STREAM.DELETE           | .ORDERS         |
     NATS      | STREAM.UPDATE           | .parcels        | {"name":"parcels","subjects":["events.parcels.>"],"retention":"workqueue"}
     NATS      | STREAM.PURGE            | .parcels        |
     NATS      | STREAM.MSG.DELETE       | .parcels        | {"seq":1}
+    NATS      | STREAM.LEADER.STEPDOWN  | .parcels        |
     NATS      | STREAM.DELETE           | .parcels        |
               | INFO                    |                 |
               | STREAM.NAMES            |                 |

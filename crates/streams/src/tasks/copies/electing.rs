@@ -1,7 +1,7 @@
 //! A node stands for election: when it starts as the home of a stream, when the home asks it to, and when the home is lost.
 //! The [rules](crate::election) make any election safe. What is here only keeps needless ones from happening.
 //!
-//! A candidate first polls the voters, which store nothing for that. Then it collects votes, fetches what it lacks, and
+//! A candidate first polls the voters, which store nothing for that. Then it collects votes, [fetches](super::best_log) what it lacks, and
 //! stores the definition of its term.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,20 +15,19 @@ use bellwether_message::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::restoring::Source;
-use super::{CopyError, Elect, Keep, Poll, Polled, Stand, Voted, changed};
-use crate::rules::election::{self, TERMS_AFTER_LOSS, Vote, is_majority, next_term};
-use crate::rules::{Cut, Definition, StreamId};
+use super::{CopyError, Elect, Keep, Poll, Polled, Stand, changed};
+use crate::rules::election::{is_majority, next_term};
+use crate::rules::{Definition, StreamId};
 use crate::tasks::context::random;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::ELECTED_WITHIN;
-use crate::tasks::{MoveError, StreamError, TooFewCopies};
+use crate::tasks::{StreamError, TooFewCopies};
 
 /// Longest wait for the other voters once a majority has answered. One of them may have what a damaged disk has lost.
 const ALL_WITHIN: Duration = Duration::from_secs(1);
 /// Longest wait for a majority. A voter may have to end the stream and open its files.
-const MAJORITY_WITHIN: Duration = Duration::from_secs(5);
-/// A node that has voted for another one does not stand for this long, unless that has won.
+pub(super) const MAJORITY_WITHIN: Duration = Duration::from_secs(5);
+/// A node that has voted for another one does not stand for this long, unless the home asks it to.
 const GIVES_WAY_FOR: Duration = Duration::from_millis(1_500);
 /// Mean pause before the second attempt. It grows with each one, up to [`MAX_PAUSES`] times this.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -94,13 +93,25 @@ impl Elections {
 }
 
 /// Until it is dropped, this node begins no other election for the stream.
-struct Candidacy<'a>(&'a Elections, StreamId);
+pub(super) struct Candidacy<'a>(&'a Elections, StreamId);
 
 impl<'a> Candidacy<'a> {
     fn begin(elections: &'a Elections, id: StreamId) -> Result<Self, Defeat> {
         match elections.state.lock().standing.insert(id) {
             true => Ok(Self(elections, id)),
             false => Err(CopyError::failed("it stands for election already").into()),
+        }
+    }
+}
+
+impl Elections {
+    /// Waits until this node does not stand for a stream, and keeps it from doing so.
+    pub(super) async fn hold(&self, id: StreamId) -> Candidacy<'_> {
+        loop {
+            match Candidacy::begin(self, id) {
+                Ok(candidacy) => return candidacy,
+                Err(_) => sleep(PAUSE).await,
+            }
         }
     }
 }
@@ -176,7 +187,7 @@ impl Homed {
     }
 
     /// Asks one voter after the other to stand, until one has won.
-    async fn ask_to_stand(self: &Arc<Self>, stream: &Definition, voters: &[NodeId]) {
+    pub(super) async fn ask_to_stand(self: &Arc<Self>, stream: &Definition, voters: &[NodeId]) {
         for voter in voters {
             let asked = self
                 .directory
@@ -396,126 +407,6 @@ impl Homed {
         Ok(())
     }
 
-    /// Gives the files of this node the best log among the votes, with the purges of all, and makes them those of the home
-    /// in `term`. Returns its last number and where it is from; `None` if the copy of this node cannot be continued by it.
-    async fn take_best_log(
-        self: &Arc<Self>,
-        stream: &Definition,
-        term: u64,
-        voted: Vec<(NodeId, Voted)>,
-    ) -> Result<Option<(u64, NodeId)>, CopyError> {
-        let (id, own) = (stream.id, self.node.own());
-        let voted = voted
-            .into_iter()
-            .map(|(node, vote)| (Source::new(node, vote.surveyed, vote.state), vote.has_own_groups));
-        let mut voted: Vec<(Source, bool)> = voted.collect();
-        // A copy from an old backup would bring back what forgotten purges have removed.
-        let forgotten = voted.iter().map(|(of, _)| of.offer.removed.erasures.forgotten).max();
-        voted.retain(|(of, _)| Some(of.surveyed.rewritten.erased) >= forgotten);
-        let of_node = |node: &NodeId| voted.iter().map(|(of, _)| of).find(|of| of.offer.node == *node);
-        let Some(mine) = of_node(own) else { return Ok(None) };
-        let votes = voted.iter().map(|(of, _)| Vote {
-            node: of.offer.node.clone(),
-            standing: of.surveyed.standing,
-            last: of.offer.log.last.max(of.offer.removed.through()),
-        });
-        let votes: Vec<Vote> = votes.collect();
-        let best = election::best(stream, own, &votes).and_then(|best| Some((of_node(&best.node)?, best.last)));
-        let (source, last) = best.ok_or_else(|| CopyError::failed("too few voters have voted for it"))?;
-
-        let mut removed = mine.offer.removed.clone();
-        for (other, _) in &voted {
-            if !removed.covers(&other.offer.removed) {
-                removed.extend(other.offer.removed.purges());
-            }
-            removed.erasures.raise(other.offer.removed.erasures);
-        }
-        let progress = voted.iter().filter_map(|(of, _)| of.state.progress.clone());
-        let progress = progress.max_by_key(|progress| progress.order());
-        // A former home that has not read its groups has older ones than its holders.
-        let mut by_groups: Vec<_> = voted.iter().collect();
-        by_groups.sort_by_key(|(of, has_own_groups)| {
-            (
-                of.surveyed.standing.copied_in,
-                *has_own_groups,
-                of.offer.node != stream.home,
-                of.state.groups_change,
-            )
-        });
-        let groups = by_groups.into_iter().filter_map(|(of, _)| of.state.groups.clone());
-        let groups = Some(self.inherit_groups(id, groups.collect()));
-        let session = (id, mine.surveyed.session);
-        // Otherwise it keeps its index.
-        if source.offer.node != *own || removed != mine.offer.removed {
-            let cut = Cut {
-                last: mine.offer.log.agreed_with(&source.offer.log),
-                empties: false,
-            };
-            // A copy that is begun again is no voter.
-            let lacks_beginning = mine.offer.log.lacks_beginning_of(&source.offer.log, removed.through());
-            if lacks_beginning || !mine.surveyed.fits(cut, last, removed.erasures) {
-                return Ok(None);
-            }
-            self.fetch(session, cut, source, (&removed, progress.clone(), None))
-                .await?;
-        }
-        let becoming = self.holdings.in_session(session, move |held, _, _| {
-            // A damaged part of the source is left out, and mended later. Its end must not be.
-            let has_all = held.last().max(held.removed.through()) >= last;
-            has_all.then(|| held.become_home(term, progress, groups)).transpose()
-        });
-        let has_all = becoming.await?.is_some();
-        Ok(has_all.then(|| (last.max(removed.through()), source.offer.node.clone())))
-    }
-
-    /// Makes this node the only voter and the home of a stream, with the copy that it has.
-    pub(crate) async fn go_on_alone(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
-        let (stream, own) = (self.directory.latest(id).await?, self.node.own());
-        let failed = |err: CopyError| MoveError::Failed(err.to_string());
-        let mine = self.poll(own, &stream).await.map_err(failed)?;
-        if !mine.serves && !mine.is_whole {
-            let why = format!("`{own}` has no complete copy of it: name one of the `holders` that is running");
-            return Err(MoveError::Failed(why));
-        }
-        let running = self.node.running();
-        let others = stream.holders.iter().chain([&stream.home]);
-        for node in others.filter(|node| *node != own && running.contains(*node)) {
-            let other = timeout(MAJORITY_WITHIN, self.poll(node, &stream)).await;
-            if other.is_ok_and(|other| {
-                other.is_ok_and(|other| (other.serves || other.is_whole) && other.rank() > mine.rank())
-            }) {
-                return Err(MoveError::Failed(format!(
-                    "`{node}` has a better copy than `{own}`: name that node"
-                )));
-            }
-        }
-        let (this, own) = (self.clone(), own.clone());
-        let going_on = async move {
-            // Otherwise this node may stand, and end the session.
-            let _candidacy = loop {
-                match Candidacy::begin(&this.elections, id) {
-                    Ok(candidacy) => break candidacy,
-                    Err(_) => sleep(PAUSE).await,
-                }
-            };
-            this.step_down(id).await?;
-            let groups = this.group_states(id, stream.term).filter(|_| stream.home == own);
-            let surveyed = this.holdings.begin_session(stream.clone()).await?;
-            let term = next_term(&stream, [surveyed.standing]) + TERMS_AFTER_LOSS;
-            let becoming = this.holdings.in_session((id, surveyed.session), move |held, _, _| {
-                held.become_home(term, None, groups)?;
-                Ok(held.last().max(held.removed.through()))
-            });
-            let alone = stream.moved(own, Vec::new(), becoming.await?).in_term(term);
-            if !this.directory.store(alone.clone()).await.map_err(CopyError::failed)? {
-                return Err(CopyError::failed("the stream was changed at the same time"));
-            }
-            tracing::error!(stream = %alone.name, "a stream goes on from its last copy: messages that were answered may be lost");
-            Ok(alone)
-        };
-        self.node.complete(async move { going_on.await.map_err(failed) }).await
-    }
-
     /// Has the running voters store that a stream is deleted, so that no election brings it back if this node is lost.
     pub(crate) async fn tell_voters(self: &Arc<Self>, id: StreamId) {
         let Some(deleted) = self.directory.by_id(id).filter(Definition::has_elections) else {
@@ -535,7 +426,7 @@ impl Homed {
 
 impl Polled {
     /// The higher one has the better log.
-    fn rank(&self) -> (bool, u64, u64) {
+    pub(super) fn rank(&self) -> (bool, u64, u64) {
         (self.serves, self.standing.copied_in, self.last)
     }
 }

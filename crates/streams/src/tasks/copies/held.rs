@@ -10,13 +10,13 @@ use bellwether_store::{Journal, Rewrites, StreamCopy, StreamLog, StreamRewriter,
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::indexing::CopyIndex;
 use super::rewriting::Begun;
 use super::{CopyUpdate, GroupStates, Rewritten, SENT_BYTES};
 use crate::rules::election::{FIRST_TERM, Standing, TERMS_AFTER_LOSS};
 use crate::rules::{Definition, LogOutline, Removed, StreamId};
 use crate::tasks::bridge::Progress;
 use crate::tasks::context::{NodeContext, random};
-use crate::tasks::opening::TOPICS;
 use crate::tasks::removing::{Snapshot, StoredPurge};
 
 /// What the files of a stream are to this node, in `streams/NODE/copies/ID-N.journal`. The node that has created the stream
@@ -140,6 +140,9 @@ pub(super) struct Held {
     log: StreamCopy,
     pub(super) removed: Arc<Removed>,
     purges: Journal,
+    /// What was stored with the last purge. This node numbers the purges itself: each home begins with a number of its own.
+    counted: Snapshot,
+    index: CopyIndex,
     progress: Option<Progress>,
     bridge: Journal,
     /// `None` if the files are those of the first home.
@@ -165,7 +168,7 @@ impl Held {
             };
             state.insert(empty).write(&mut states)?;
         }
-        let (purges, removed, _) = StoredPurge::read_all(node, id)?;
+        let (purges, removed, counted) = StoredPurge::read_all(node, id)?;
         let (bridge, progress) = Progress::read(node, id)?;
         Ok(Self {
             log: StreamCopy::open(node.disk.clone(), node.folder_of(id), id.writer(), random(id.0))?,
@@ -173,6 +176,8 @@ impl Held {
             id,
             removed: Arc::new(removed),
             purges,
+            counted: counted.unwrap_or_default(),
+            index: CopyIndex::open(node, id)?,
             progress,
             bridge,
             state,
@@ -185,6 +190,11 @@ impl Held {
 
     pub(super) fn log(&self) -> StreamLog {
         self.log.log()
+    }
+
+    /// The number of the last message, also if all are removed.
+    pub(super) fn end(&self) -> u64 {
+        self.last().max(self.removed.through())
     }
 
     pub(super) fn outline(&self) -> LogOutline {
@@ -278,15 +288,20 @@ impl Held {
         self.bridge.sync()?;
         let (rewriter, is_running) = (self.seal()?, self.is_rewritten.clone());
         is_running.store(true, Ordering::Release);
-        Ok(Begun { rewriter, is_running })
+        let rows = self.index.rows();
+        Ok(Begun {
+            rewriter,
+            rows,
+            is_running,
+        })
     }
 
-    /// Closes the file of the log, unless it was used since the last call. Returns whether it was.
+    /// Closes the files that were not used since the last call. Returns whether any are left open.
     pub(super) fn rest(&mut self) -> bool {
         if !self.is_used {
             self.log.close();
         }
-        std::mem::take(&mut self.is_used)
+        std::mem::take(&mut self.is_used) | self.index.rest()
     }
 
     /// Everything beside the log.
@@ -329,8 +344,8 @@ impl Held {
         }
         self.follow_rewrites(&update)?;
         let has_all_purges = update.cut.is_some() || update.erasures.forgotten > self.removed.erasures.forgotten;
+        let before = has_all_purges.then(|| std::mem::take(&mut self.removed));
         if has_all_purges {
-            self.removed = Arc::default();
             self.purges.want_rewrite();
         }
         if let Some(progress) = update.progress {
@@ -343,8 +358,17 @@ impl Held {
             let removed = Arc::make_mut(&mut self.removed);
             removed.extend(update.purges.iter().cloned());
             removed.erasures.raise(update.erasures);
-            // Without a snapshot, the next home counts the messages.
-            let then = (Snapshot::default(), removed.erasures);
+            let is_same = match before {
+                Some(before) => *before == *removed && update.cut.is_none_or(|last| self.counted.last <= last),
+                None => update.purges.is_empty(),
+            };
+            let purges = self.counted.purges + 1;
+            self.counted = match update.snapshot {
+                Some(snapshot) => Snapshot { purges, ..snapshot },
+                None if is_same => self.counted,
+                None => self.counted.unknown_after(),
+            };
+            let then = (self.counted, removed.erasures);
             let written = StoredPurge::write(&mut self.purges, then, |is_all| match is_all {
                 true => removed.purges().collect(),
                 false => update.purges,
@@ -362,7 +386,14 @@ impl Held {
             self.is_used = true;
             self.node.wake_keeper();
         }
+        let (bytes, purges) = (batches.len() as u64, self.counted.purges);
         self.log.append(batches, max_bytes)?;
+        let snapshot = update.snapshot.map(|snapshot| Snapshot { purges, ..snapshot });
+        // A first index that is begun during a pass could keep the rows of what the pass removes.
+        if self.index.rows().is_some() || !self.is_rewritten.load(Ordering::Acquire) {
+            self.index
+                .on_update((self.log.log(), self.log.last()), &self.removed, snapshot, bytes);
+        }
         if !update.changed_groups.is_empty() {
             let state = self.state.get_or_insert_default();
             state.write_groups(update.changed_groups, update.groups_change, &mut self.states)?;
@@ -411,9 +442,10 @@ impl Held {
     /// Makes the files a copy that ends at the number `last`, or earlier.
     pub(super) fn cut(&mut self, last: u64) -> io::Result<()> {
         self.change_state(|state| state.home_in = None)?;
-        // An index would not follow the changes. The next home makes one.
-        self.node.remove_folder(&self.node.folder_of(self.id).join(TOPICS))?;
-        self.log.cut(last)
+        self.index.cut(last)?;
+        self.log.cut(last)?;
+        // It takes whole groups, so the log may end earlier.
+        self.index.cut(self.end())
     }
 
     /// Deletes the log, the newest file first: a crash leaves a copy that can be continued.
@@ -422,6 +454,7 @@ impl Held {
             (state.home_in, state.is_whole) = (None, false);
             (state.standing.copy, state.standing.copied_in) = (0, 0);
         })?;
+        self.index.cut(0)?;
         self.log.cut(0)
     }
 

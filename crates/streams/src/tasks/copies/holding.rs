@@ -68,8 +68,8 @@ impl Drop for Served {
 /// What the keeper has found of the copies that are open.
 #[derive(Debug, Default)]
 pub(crate) struct Tidied {
-    /// Size of their files in bytes.
-    pub(crate) bytes: u64,
+    /// Size of the files of each one, in bytes.
+    pub(crate) bytes: Vec<(StreamId, u64)>,
     pub(crate) has_open_files: bool,
     pub(crate) damaged: Vec<StreamId>,
 }
@@ -178,7 +178,7 @@ impl Holdings {
         for (id, slot) in slots {
             if let Some(held) = &mut slot.lock().held {
                 let log = held.log();
-                tidied.bytes += log.bytes();
+                tidied.bytes.push((id, log.bytes()));
                 tidied.has_open_files |= held.rest();
                 let is_damaged = !held.removed.others_among(log.damaged()).is_empty();
                 tidied.damaged.extend(is_damaged.then_some(id));
@@ -263,7 +263,7 @@ impl Holdings {
             }
             let polled = slot.held.as_ref().map(|held| Polled {
                 standing: held.standing(),
-                last: held.last().max(held.removed.through()),
+                last: held.end(),
                 is_whole: held.is_whole(),
                 ..Polled::default()
             });
@@ -395,16 +395,16 @@ impl Holdings {
         let applied = self.in_session((id, session), move |held, _, stream| {
             // The session may have begun with a definition in which this node was no voter, so that its vote did not matter.
             if update.copied_in.is_some() && !held.standing().may_follow(&own, stream) {
-                return Err(io::Error::other("it has voted in a later term"));
+                return Ok(Err(CopyError::Promised(held.standing().promised)));
             }
             let (max_bytes, before) = (
                 stream.settings.as_ref().and_then(|settings| settings.max_bytes),
                 held.last(),
             );
             held.apply(update, batches, max_bytes)?;
-            Ok((held.last(), held.last() > before, held.standing().copy))
+            Ok(Ok((held.last(), held.last() > before, held.standing().copy)))
         });
-        let (last, has_grown, copy) = applied.await?;
+        let (last, has_grown, copy) = applied.await??;
         self.fills
             .lock()
             .on_update(id, is_whole.then_some(copy), has_grown, self.node.uptime());

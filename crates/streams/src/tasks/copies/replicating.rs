@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::changed;
+use super::sending::at;
 use crate::rules::changed_groups::ChangedGroups;
 use crate::rules::replication::{Event, Replication, Step};
 use crate::rules::{Definition, StreamProblem, Written};
@@ -22,6 +23,9 @@ use crate::tasks::stream::Stream;
 
 /// Type of the alert about missing copies.
 const MISSING: &str = "stream_copies_missing";
+
+/// A write that takes this long counts as a failure of the disk.
+const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 /// What the tasks that copy a stream share with the stream.
 #[derive(Debug)]
@@ -35,8 +39,7 @@ pub(crate) struct Copying {
     pub(super) confirmed: watch::Sender<Confirmed>,
     /// Whether the task that takes the steps is started.
     pub(crate) is_started: AtomicBool,
-    /// Set when the disk has failed for good, until another voter is asked to take the stream.
-    has_disk_failed: AtomicBool,
+    disk: Mutex<DiskWatch>,
     /// Notified when the bridge or a work group has made progress.
     pub(crate) progressed: watch::Sender<()>,
     pub(super) changed_groups: watch::Sender<ChangedGroups>,
@@ -47,6 +50,29 @@ pub(crate) struct Copying {
     /// The rule counts time from here.
     opened_at: Instant,
     state: Mutex<State>,
+}
+
+/// Finds out when the stream has to go to another voter, because its disk fails or hangs.
+#[derive(Debug, Default)]
+struct DiskWatch {
+    /// When the present write has begun.
+    writes_since: Option<Instant>,
+    /// When to look at that. `None` once no write is found, so that an idle stream has no timer.
+    look_at: Option<Instant>,
+    has_failed: bool,
+}
+
+impl DiskWatch {
+    /// Whether the stream is to be given away now.
+    fn is_broken(&mut self, now: Instant) -> bool {
+        if self.look_at.is_none_or(|at| now < at) {
+            return false;
+        }
+        let hangs_at = self.writes_since.map(|since| since + HANGS_AFTER);
+        let is_broken = self.has_failed || hangs_at.is_some_and(|at| at <= now);
+        self.look_at = if is_broken { Some(now + HANGS_AFTER) } else { hangs_at };
+        is_broken
+    }
 }
 
 /// What the voters of a stream have confirmed.
@@ -76,7 +102,7 @@ impl Copying {
             round: watch::Sender::new(0),
             confirmed: watch::Sender::default(),
             is_started: AtomicBool::new(false),
-            has_disk_failed: AtomicBool::new(false),
+            disk: Mutex::default(),
             progressed: watch::Sender::new(()),
             changed_groups: watch::Sender::default(),
             wake: Notify::new(),
@@ -147,8 +173,28 @@ impl Copying {
 
     /// Nothing more can be written here, so the stream is to go to another voter.
     pub(crate) fn on_disk_failure(&self) {
-        self.has_disk_failed.store(true, Ordering::Relaxed);
-        self.wake.notify_one();
+        let mut disk = self.disk.lock();
+        if !std::mem::replace(&mut disk.has_failed, true) {
+            disk.look_at = Some(Instant::now());
+            self.wake.notify_one();
+        }
+    }
+
+    /// Writes to the disk. If that hangs, the stream goes to another voter.
+    pub(crate) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
+        if !self.has_elections() {
+            return write();
+        }
+        let (mut disk, now) = (self.disk.lock(), Instant::now());
+        disk.writes_since = Some(now);
+        if disk.look_at.is_none() {
+            disk.look_at = Some(now + HANGS_AFTER);
+            self.wake.notify_one();
+        }
+        drop(disk);
+        let written = write();
+        self.disk.lock().writes_since = None;
+        written
     }
 
     /// Whether answers wait for copies.
@@ -203,15 +249,16 @@ impl Homed {
                     }
                 }
             }
-            if copying.has_elections() && copying.has_disk_failed.swap(false, Ordering::Relaxed) {
-                let (this, stream) = (self.clone(), stream.clone());
-                let giving = async move { _ = this.hand_to_any_voter(&stream).await };
-                self.node.supervisor.spawn("hand-over of a stream", giving);
+            if copying.disk.lock().is_broken(Instant::now()) && copying.has_elections() {
+                let leaving = self.clone().leave_broken_disk(stream.clone());
+                self.node.supervisor.spawn("hand-over of a stream", leaving);
             }
+            let look_at = copying.disk.lock().look_at;
             let due = copying.state.lock().due;
             let has_copies = definition.borrow().copies() > 0;
             tokio::select! {
                 () = copying.wake.notified() => {}
+                () = at(look_at) => {}
                 _ = definition.changed() => self.rank_candidates(&stream),
                 () = changed(&mut members), if has_copies => self.rank_candidates(&stream),
                 () = sleep_until(copying.opened_at + due.unwrap_or_default()), if due.is_some() => copying.on(Event::Tick),
@@ -222,15 +269,23 @@ impl Homed {
         }
     }
 
+    /// Has a holder elected. This needs no disk here: the other voters are a majority, and have all that was answered.
+    async fn leave_broken_disk(self: Arc<Self>, stream: Arc<Stream>) {
+        let Ok(known) = self.directory.own_definition(stream.id) else {
+            return;
+        };
+        tracing::error!(stream = %known.name, "the disk fails or hangs: another voter is asked to take the stream");
+        let current = |rule: &Replication, _| Vec::from_iter(rule.current_holders().cloned());
+        self.ask_to_stand(&known, &stream.copying.with_rule(current)).await;
+    }
+
     /// A stream without copies has no candidates, since it does not follow the members.
     fn rank_candidates(&self, stream: &Stream) {
         let known = stream.copying.definition.borrow().clone();
-        let mut candidates = Vec::from_iter(
-            (known.copies() > 0)
-                .then(|| self.node.candidates(stream.id))
-                .into_iter()
-                .flatten(),
-        );
+        let mut candidates = match known.copies() {
+            0 => Vec::new(),
+            _ => self.node.candidates(stream.id),
+        };
         if !known.voters.is_empty() {
             candidates.retain(|node| !self.node.lacks(node, Feature::StreamElections));
         }

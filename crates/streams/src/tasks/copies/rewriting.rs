@@ -9,6 +9,7 @@ use bellwether_mesh::on_disk;
 use bellwether_store::StreamRewriter;
 use tokio::time::Instant;
 
+use super::indexing::Rows;
 use super::{CopyError, Holdings, Rewritten};
 use crate::rules::rewriting::Order;
 use crate::rules::{Definition, Purge, Removed, StreamId};
@@ -73,6 +74,8 @@ impl Rewritten {
 #[derive(Debug)]
 pub(super) struct Begun {
     pub(super) rewriter: StreamRewriter,
+    /// The index, if the copy has one.
+    pub(super) rows: Option<Arc<Rows>>,
     pub(super) is_running: Arc<AtomicBool>,
 }
 
@@ -122,7 +125,11 @@ impl Holdings {
                 is_short: node.space.make_room(),
                 now: node.broker.timestamp(),
             };
-            pass.run().and_then(|_| pass.finish())
+            pass.run()?;
+            if let Some(rows) = begun.rows.as_ref().filter(|_| order.is_whole) {
+                rows.compact(order.horizon, &removed)?;
+            }
+            pass.finish()
         })
         .await;
         if let Some(err) = passed.err().filter(|err| err.kind() != ErrorKind::Interrupted) {

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::indexing::is_worth_indexing;
 use super::rewriting::Orders;
 use super::{CopyError, CopyUpdate, Rewrite, SENT_BYTES, Survey, Update};
 use crate::rules::replication::{Event, Sender};
@@ -164,6 +165,8 @@ pub(super) struct Session<'a> {
     progress: Option<Progress>,
     /// The same for the round of forgotten purges.
     forgotten: u64,
+    /// The last number in the snapshot that was sent last, and the bytes that were sent since.
+    counted: (u64, u64),
     /// The last change of the work groups that was sent; `None` before all were, and without elections.
     groups: Option<u64>,
     are_groups_due: bool,
@@ -244,6 +247,7 @@ impl<'a> Session<'a> {
             purges: None,
             progress: None,
             forgotten: 0,
+            counted: (0, 0),
             groups: None,
             are_groups_due: false,
             orders: rewrites.then(Orders::default),
@@ -313,12 +317,22 @@ impl<'a> Session<'a> {
             stream.node.hurry_keeper();
             return Err(CopyError::failed(bellwether_text::with_causes(stream.damaged(hole))));
         }
-        let ((purges, count), erasures, rewritten) = stream.with_state(|state| {
+        let ((purges, count), erasures, rewritten, snapshot) = stream.with_state(|state| {
             let known = self
                 .purges
                 .filter(|_| state.removed.erasures.forgotten == self.forgotten);
-            (state.purges_since(known), state.removed.erasures, state.rewritten)
+            (
+                state.purges_since(known),
+                state.removed.erasures,
+                state.rewritten,
+                state.snapshot(),
+            )
         });
+        self.counted.1 += batches.len() as u64;
+        let has_changed = self.purges != Some(count) || self.forgotten != erasures.forgotten;
+        let has_grown = is_worth_indexing(snapshot.last.saturating_sub(self.counted.0), self.counted.1);
+        let snapshot = (has_changed || has_grown).then_some(snapshot);
+        self.counted = snapshot.map_or(self.counted, |sent| (sent.last, 0));
         let rewritten = (from <= rewritten).then_some(rewritten);
         let progress = stream.bridge.progress();
         // Purged messages no longer show how far the topics were read.
@@ -342,6 +356,7 @@ impl<'a> Session<'a> {
             empties: self.cut.take().is_some_and(|cut| cut.empties),
             first: stream.log.first_in_files().unwrap_or(u64::MAX),
             purges,
+            snapshot,
             erasures,
             rewritten,
             progress: is_due.then(|| self.progress.insert(progress).clone()),
@@ -379,7 +394,7 @@ impl Stream {
 }
 
 /// Waits until a time; forever without one.
-async fn at(time: Option<Instant>) {
+pub(super) async fn at(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,
         None => std::future::pending().await,

@@ -80,7 +80,7 @@ impl Homed {
         }
         self.step_down(id).await?;
         self.start_keeper();
-        let groups = self.group_states(id, known.term).filter(|_| known.home == own);
+        let groups = (known.home == own).then(|| self.group_states(id, known.term)).flatten();
         let has_own_groups = groups.is_some();
         let this = self.clone();
         let voting = self.holdings.begin_session_if(stream, move |held, stream, known| {

@@ -40,26 +40,19 @@ impl DefinitionFile {
     /// # Errors
     /// Any error of the file system. The changes may be there after a restart.
     pub(super) fn store(&mut self, definitions: impl IntoIterator<Item = Definition>) -> io::Result<()> {
-        let mut definitions = definitions.into_iter().peekable();
-        while definitions
-            .next_if(|next| self.all.by_id(next.id) == Some(next))
-            .is_some()
-        {}
-        if definitions.peek().is_none() && !self.journal.wants_rewrite() {
-            return Ok(());
-        }
-        let before = self.all.clone();
-        let changed = self.all.learn(definitions);
-        self.write(&changed).inspect_err(|_| self.all = before)
-    }
-
-    fn write(&mut self, changed: &[Definition]) -> io::Result<()> {
+        let changed = definitions.into_iter().filter(|next| self.all.is_new(next));
+        let changed: Vec<Definition> = changed.collect();
         let encode = |definition: &Definition| serde_json::to_vec(definition).ok();
-        let definitions: Vec<&Definition> = match self.journal.wants_rewrite() {
+        if self.journal.wants_rewrite() {
+            let mut next = self.all.clone();
+            next.learn(changed);
             // One damaged record would otherwise hide a whole stream, so all are there twice.
-            true => self.all.all().chain(self.all.all()).collect(),
-            false => changed.iter().collect(),
-        };
-        self.journal.store(definitions.into_iter().filter_map(encode))
+            self.journal.store(next.all().chain(next.all()).filter_map(encode))?;
+            self.all = next;
+        } else if !changed.is_empty() {
+            self.journal.store(changed.iter().filter_map(encode))?;
+            self.all.learn(changed);
+        }
+        Ok(())
     }
 }

@@ -43,7 +43,7 @@ impl Homed {
             let before = known.as_ref().and_then(|known| known.settings.clone());
             let settings = match &before {
                 Some(before) => self.next_settings(name, wanted, before)?,
-                None => wanted.settings.clone(),
+                None => self.first_settings(wanted),
             };
             let candidates = match known.as_ref().is_some_and(Definition::has_elections) {
                 true => self.node.voting_candidates(StreamId(0)),
@@ -69,6 +69,14 @@ impl Homed {
                 });
             }
         }
+    }
+
+    fn first_settings(&self, wanted: &Wanted) -> StreamSettings {
+        let mut settings = wanted.settings.clone();
+        if wanted.has_default_copies {
+            settings.copies = self.node.default_copies();
+        }
+        settings
     }
 
     /// The settings that a stream has after a request, with all that stays as it was `before`.

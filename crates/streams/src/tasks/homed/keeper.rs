@@ -54,9 +54,14 @@ fn idle_among(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> Ve
 /// Returns whether files are left open, and the copies that are damaged.
 fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, Vec<StreamId>) {
     let (node, copies) = (&homed.node, homed.holdings.tidy());
-    let bytes = || streams.iter().map(|stream| stream.log.bytes()).sum::<u64>();
-    let has_any = !streams.is_empty() || copies.bytes > 0;
-    if has_any && let Err(err) = node.space.keep_spare(bytes() + copies.bytes) {
+    let sizes = || {
+        let own = streams.iter().map(|stream| (stream.id, stream.log.bytes()));
+        own.chain(copies.bytes.iter().copied())
+    };
+    let bytes = sizes().map(|(_, bytes)| bytes).sum();
+    if (!streams.is_empty() || bytes > 0)
+        && let Err(err) = node.space.keep_spare(bytes)
+    {
         tracing::debug!(%err, "cannot keep spare space for streams");
     }
     for stream in idle {
@@ -73,6 +78,10 @@ fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, 
         }
         has_open_files |= stream.log.close_unused() | stream.topics.close_unused();
     }
-    node.set_stream_bytes(bytes());
+    let sizes: Vec<(StreamId, u64)> = sizes().collect();
+    node.set_stream_bytes(homed.directory.with_table(|table| {
+        let share = |(id, bytes)| Some(table.definitions.by_id(id)?.share_of(node.own(), bytes));
+        sizes.into_iter().filter_map(share).sum()
+    }));
     (has_open_files, copies.damaged)
 }

@@ -1,0 +1,168 @@
+//! `bellwether streams move`: gives one stream another home, or all streams of a node.
+
+use std::collections::BTreeMap;
+
+use bellwether::streams::StreamName;
+use bellwether_message::NodeId;
+use clap::Args;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{MOVED_WITHIN, PATH, failure, print_stream};
+use crate::ask::{Answer, Method, NodeOptions};
+use crate::failure::{Failure, print_stderr};
+use crate::output::{self, Format, printable};
+use crate::stream_list::ListedStream;
+
+#[derive(Debug, Args)]
+#[command(override_usage = "bellwether streams move [OPTIONS] <STREAM> <NODE>
+       bellwether streams move [OPTIONS] --from <NODE> [--to <NODE>]")]
+pub(super) struct Move {
+    /// Name of the stream
+    #[arg(required = true, conflicts_with = "from")]
+    stream: Option<StreamName>,
+    /// Node that is to keep it
+    #[arg(required = true, conflicts_with = "from", id = "next", value_name = "NODE")]
+    node: Option<NodeId>,
+    /// Move all streams, buckets and processes whose home is this node
+    #[arg(long, value_name = "NODE")]
+    from: Option<NodeId>,
+    /// With `--from`: the node that is to keep them [default: for each, a node with a copy, or else one of the same zone]
+    #[arg(long, value_name = "NODE", requires = "from", conflicts_with = "stream")]
+    to: Option<NodeId>,
+    /// Its home is lost for good: continue from the copies. First make sure that the old home is switched off
+    #[arg(long)]
+    lost: bool,
+    /// Go on from the copy on NODE even if it is the last one. Messages that were answered may be missing in it
+    #[arg(long, requires = "lost")]
+    accept_loss: bool,
+}
+
+#[derive(Debug, Deserialize)]
+struct Member {
+    node: String,
+    state: String,
+    zone: Option<String>,
+}
+
+impl Move {
+    pub(super) fn run(&self, node: &NodeOptions) -> Result<(), Failure> {
+        match (&self.from, &self.stream, &self.node) {
+            (Some(from), ..) => self.move_all(node, from.as_str()),
+            (None, Some(stream), Some(to)) => print_stream(&self.move_one(node, stream.as_str(), to.as_str())?),
+            _ => Err(Failure::usage(anyhow::anyhow!(
+                "name a stream and a node, or add `--from NODE`"
+            ))),
+        }
+    }
+
+    fn move_one(&self, node: &NodeOptions, stream: &str, to: &str) -> Result<Answer, Failure> {
+        let mut query = bellwether_client::Path::new(PATH)
+            .segment(stream)
+            .segment("move")
+            .query();
+        query.add("to", to);
+        query.add_given("lost", self.lost.then_some("true"));
+        query.add_given("accept_loss", self.accept_loss.then_some("true"));
+        node.post_with_timeout(&query, MOVED_WITHIN)
+    }
+
+    /// Goes on after a stream that cannot be moved, and fails at the end.
+    fn move_all(&self, node: &NodeOptions, from: &str) -> Result<(), Failure> {
+        if self.to.as_ref().is_some_and(|to| to.as_str() == from) {
+            return Err(Failure::usage(anyhow::anyhow!(
+                "`--to` must name another node than `--from`"
+            )));
+        }
+        let mut streams: Vec<ListedStream> = node.ask_with(Method::Get, PATH, "", failure)?.parse()?;
+        let members: Vec<Member> = node.ask(Method::Get, "/v1/members", "")?.parse()?;
+        let mut homes: BTreeMap<String, usize> = BTreeMap::new();
+        for stream in &streams {
+            *homes.entry(stream.home.clone()).or_default() += 1;
+        }
+        let is_known = members.iter().any(|member| member.node == from)
+            || streams
+                .iter()
+                .any(|stream| stream.holders.iter().any(|holder| holder == from));
+        streams.retain(|stream| stream.home == from);
+        if streams.is_empty() && !is_known {
+            let words = format!("`{from}` is no member of the mesh, and keeps no stream");
+            return Err(Failure::new(words).hint("`bellwether streams` shows the home of each stream"));
+        }
+        let (mut moved, is_text) = (Vec::<Value>::new(), node.format() == Format::Text);
+        for stream in &streams {
+            let (kind, name) = stream.known_as();
+            match self.move_to_any(node, stream, &self.successors(stream, &members, &homes)) {
+                Ok((to, answer)) => {
+                    if is_text {
+                        output::print(printable(&format!("moved the {kind} {name} to {to}")).to_string())?;
+                    }
+                    *homes.entry(to).or_default() += 1;
+                    moved.push(answer.parse()?);
+                }
+                Err(err) => print_stderr(printable(&format!(
+                    "cannot move the {kind} {name}: {:#}",
+                    err.into_error()
+                ))),
+            }
+        }
+        match is_text {
+            true if streams.is_empty() => output::print(format!("{from} is the home of no stream"))?,
+            true => {}
+            false => output::print_json(&moved)?,
+        }
+        match streams.len() - moved.len() {
+            0 => Ok(()),
+            left => Err(
+                Failure::new(format!("{left} of {} streams are still at {from}", streams.len()))
+                    .hint("remove the causes above, and run the command again"),
+            ),
+        }
+    }
+
+    /// Returns the node that has taken the stream; otherwise why the first one has not.
+    fn move_to_any(
+        &self,
+        node: &NodeOptions,
+        stream: &ListedStream,
+        nodes: &[&str],
+    ) -> Result<(String, Answer), Failure> {
+        let mut failure = None;
+        for to in nodes {
+            match self.move_one(node, &stream.stream, to) {
+                Ok(answer) => return Ok(((*to).to_owned(), answer)),
+                Err(err) => failure = failure.or(Some(err)),
+            }
+        }
+        Err(failure.unwrap_or_else(|| match self.lost {
+            true => Failure::new("no running node has a copy of it"),
+            false => Failure::new("no other node of its zone is running: name one with `--to`"),
+        }))
+    }
+
+    /// The nodes to try for a stream: those with a copy, or else one other. Nodes that are the home of fewer come first.
+    fn successors<'a>(
+        &'a self,
+        stream: &ListedStream,
+        members: &'a [Member],
+        homes: &BTreeMap<String, usize>,
+    ) -> Vec<&'a str> {
+        if let Some(to) = &self.to {
+            return vec![to.as_str()];
+        }
+        let home = members.iter().find(|member| member.node == stream.home);
+        let others = members
+            .iter()
+            .filter(|member| member.node != stream.home && member.state != "down");
+        let mut others: Vec<&Member> = others.collect();
+        others.sort_by_key(|member| homes.get(&member.node));
+        let has_copy = |member: &&Member| stream.holders.contains(&member.node);
+        if self.lost || others.iter().any(has_copy) {
+            others.retain(has_copy);
+        } else {
+            others.retain(|member| home.is_some_and(|home| home.zone == member.zone));
+            others.truncate(1);
+        }
+        others.into_iter().map(|member| member.node.as_str()).collect()
+    }
+}
