@@ -637,7 +637,13 @@ impl Streams {
             Err(err) => {
                 let refused = Refused::from(err);
                 let failed = names.iter().map(|name| {
-                    let err = refused.clone().of_stream(name, home);
+                    let err = match (
+                        refused.clone().of_stream(name, home),
+                        self.0.directory.find_by_name(name),
+                    ) {
+                        (StreamError::HomeAway { home }, Some((id, _))) => self.0.directory.away(id, home),
+                        (err, _) => err,
+                    };
                     ((*name).clone(), Err(err))
                 });
                 failed.collect()

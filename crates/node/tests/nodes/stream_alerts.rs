@@ -123,6 +123,13 @@ async fn a_node_that_is_no_voter_reports_a_missing_majority_until_a_home_is_elec
         "{alert:?}"
     );
 
+    let (streams, mut all) = (watching.streams(), watching.streams().all_figures().await);
+    let listed = streams
+        .get(&orders())
+        .unwrap()
+        .problems(all.remove(&orders()).unwrap().as_ref());
+    assert_eq!(listed[0].remedy, remedy, "lists have the same remedy");
+
     let _b = voter(&lab, "b", &seeds).await;
     no_alert(&watching).await;
 }

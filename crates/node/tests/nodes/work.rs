@@ -289,7 +289,8 @@ async fn jobs_without_an_answer_are_handed_out_again_and_then_become_dead_letter
     let lab = Lab::default();
     let node = lab.start("a", &[]).await;
     let mut set = settings("orders:*");
-    (set.ack_wait, set.max_deliveries) = (Duration::from_millis(20), 2);
+    // Long enough to take each job from the worker before it is handed out again, also on a busy machine.
+    (set.ack_wait, set.max_deliveries) = (Duration::from_millis(500), 2);
     let group = create(&[&node], "slow", set).await;
     let mut worker = node.work(&group).unwrap();
     worker.set_capacity(2);

@@ -3,6 +3,7 @@
 use bellwether_message::{NodeId, named};
 use serde::Serialize;
 
+use crate::rules::majority;
 use crate::rules::problems::Examined;
 
 /// The fewest copies with which the others are a majority when the home fails.
@@ -41,7 +42,7 @@ pub struct VoterInfo {
 pub struct Failover {
     /// Whether the stream has enough voters to elect another home.
     pub on: bool,
-    /// `on`, or `off` with the reason and the remedy.
+    /// `on` or `off`, with what limits it and the remedy.
     pub words: String,
     /// Rises with each election and move.
     pub term: u64,
@@ -53,7 +54,13 @@ impl Examined<'_> {
     /// `without_votes` are those of the home and the holders that may not vote.
     pub(crate) fn failover(&self, term: u64, voters: Vec<VoterInfo>, without_votes: &[&NodeId]) -> Failover {
         let on = voters.len() > COPIES_FOR_FAILOVER;
-        let words = if on {
+        let is_missing = |voter: &&VoterInfo| matches!(voter.state, VoterState::Away | VoterState::Behind);
+        let left = voters.len() - voters.iter().filter(is_missing).count();
+        let words = if on && left < majority(voters.len()) {
+            "on, but most voters are missing".to_owned()
+        } else if on && left == majority(voters.len()) {
+            "on, but no further voter may fail: start those that are missing, or add a node".to_owned()
+        } else if on {
             "on".to_owned()
         } else if self.settings.copies < COPIES_FOR_FAILOVER {
             let remedy = self.change_copies(&COPIES_FOR_FAILOVER.to_string());

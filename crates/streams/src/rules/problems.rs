@@ -186,7 +186,7 @@ impl Examined<'_> {
             }
             // Until then, a deletion waits for the home.
             None => format!(
-                "there is no copy: once `bellwether members` no longer lists {home}, {}",
+                "there is no copy: once `bellwether members` no longer lists {home}, which takes five minutes, {}",
                 self.begin_again()
             ),
         };

@@ -45,6 +45,8 @@ pub(crate) struct Table {
     reserved: BTreeMap<StreamName, (StreamId, NodeId, Instant)>,
     /// The open streams. Each gets its next definition when that is stored.
     followers: BTreeMap<StreamId, Weak<Copying>>,
+    /// The streams for whose next definition somebody waits. Dropping an entry wakes them.
+    awaited: BTreeMap<StreamId, watch::Sender<()>>,
     is_stopping: bool,
 }
 
@@ -219,7 +221,7 @@ impl Directory {
             .and_then(|file| file.store([definition.clone()]))
             .map_err(|source| StreamError::Storage { name, source })?;
         let mut table = self.table.lock();
-        table.definitions.learn([definition.clone()]);
+        table.learn([definition.clone()]);
         // Under the lock: an open stream with another definition than the table is opened again.
         if let Some(stream) = table.followers.get(&definition.id).and_then(Weak::upgrade) {
             stream.on_definition(&definition);
@@ -273,11 +275,20 @@ impl Directory {
 
     /// Waits until another node than `home` is elected. The link to a home that has failed stays up for some time.
     pub(crate) async fn elected_instead(&self, id: StreamId, home: &NodeId) {
-        let mut changes = self.changed.subscribe();
         let is_other = |known: &Definition| known.has_elections() && known.home != *home;
-        while !self.with_table(|table| table.definitions.by_id(id).is_some_and(is_other)) {
-            // It has the sender.
-            let _ = changes.changed().await;
+        self.until_definition(id, is_other).await;
+    }
+
+    /// Waits until the definition of a stream meets a condition. Changes of other streams do not wake it: after the loss of a
+    /// home, requests may wait for each of a thousand.
+    pub(crate) async fn until_definition(&self, id: StreamId, is_met: impl Fn(&Definition) -> bool) {
+        let next_change = |table: &mut Table| match table.definitions.by_id(id) {
+            Some(known) if is_met(known) => None,
+            Some(_) => Some(table.awaited.entry(id).or_default().subscribe()),
+            None => Some(self.changed.subscribe()),
+        };
+        while let Some(mut change) = self.with_table(next_change) {
+            let _ = change.changed().await;
         }
     }
 
@@ -294,6 +305,15 @@ impl Directory {
 }
 
 impl Table {
+    /// Adds definitions. Returns those that were new.
+    fn learn(&mut self, definitions: impl IntoIterator<Item = Definition>) -> Vec<Definition> {
+        let learned = self.definitions.learn(definitions);
+        for known in &learned {
+            self.awaited.remove(&known.id);
+        }
+        learned
+    }
+
     pub(super) fn check_running(&self) -> Result<(), StreamError> {
         match self.is_stopping {
             true => Err(StreamError::Stopping),

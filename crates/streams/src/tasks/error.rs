@@ -42,7 +42,9 @@ pub enum StreamError {
         agreed: u64,
     },
     /// The node that keeps the stream does not answer. Nothing was changed.
-    #[error("the node `{home}`, which keeps the stream, is away: try again once it is back")]
+    #[error(
+        "the node `{home}`, which keeps the stream, is away: try again once it is back, or see `bellwether doctor`"
+    )]
     HomeAway {
         /// The node.
         home: NodeId,

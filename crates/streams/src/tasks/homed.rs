@@ -256,7 +256,10 @@ impl Homed {
         let own = self.own_streams();
         let mut all = Vec::with_capacity(own.len());
         for id in own {
-            let figures = self.open_own(id).await.map(|stream| stream.figures());
+            let figures = self
+                .open_own(id)
+                .await
+                .and_then(|stream| stream.figures_unless_cut_off());
             all.push((id, figures.map_err(Refused::from)));
         }
         all

@@ -101,7 +101,12 @@ async fn streams_buckets_and_processes_outlive_their_home_by_default() {
         client.metric(name).await + nodes[2].client().await.metric(name).await >= 3
     })
     .await;
-    prints(&nodes[1], "streams show orders", &["a away"]).await;
+    prints(
+        &nodes[1],
+        "streams show orders",
+        &["a away", "no further voter may fail"],
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -134,8 +139,17 @@ async fn without_a_majority_stale_reads_work_and_an_operator_can_accept_a_loss()
         "no_majority"
     );
 
+    let doctor = a.run("doctor").await;
+    assert!(
+        doctor.code == Some(2) && doctor.stdout.contains("start the missing voters (b, c)"),
+        "{doctor:?}"
+    );
+    a.run("streams").await.expect(0, &[remedy]);
+
     a.run(remedy).await.expect(0, &[]);
     prints(&a, "kv get flags dark", &["on"]).await;
+    a.run("kv create flags --copies 0").await.expect(0, &[]);
+    a.run("kv set flags dark off").await.expect(0, &[]);
 }
 
 #[tokio::test]
@@ -190,6 +204,7 @@ async fn one_command_moves_all_streams_of_a_node_and_names_those_that_stay() {
         },
     )
     .await;
+    a.run("streams move --from b").await.expect(1, &["add `--lost`"]);
     let lost = a.run("streams move --from b --lost").await;
     lost.expect(
         1,

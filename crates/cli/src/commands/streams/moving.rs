@@ -89,6 +89,13 @@ impl Move {
             let words = format!("`{from}` is no member of the mesh, and keeps no stream");
             return Err(Failure::new(words).hint("`bellwether streams` shows the home of each stream"));
         }
+        let is_running = members
+            .iter()
+            .any(|member| member.node == from && member.state != "down");
+        if !streams.is_empty() && !is_running && !self.lost {
+            let hint = "start it; if it is lost for good, make sure that it is off, and add `--lost`";
+            return Err(Failure::new(format!("`{from}` is not running")).hint(hint));
+        }
         let (mut moved, is_text) = (Vec::<Value>::new(), node.format() == Format::Text);
         for stream in &streams {
             let (kind, name) = stream.known_as();

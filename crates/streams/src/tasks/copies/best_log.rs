@@ -92,7 +92,10 @@ impl Homed {
         let failed = |err: CopyError| MoveError::Failed(err.to_string());
         let mine = self.poll(own, &stream).await.map_err(failed)?;
         if !mine.serves && !mine.is_whole {
-            let why = format!("`{own}` has no complete copy of it: name one of the `holders` that is running");
+            let why = match stream.holders.is_empty() {
+                true => "it has no copies: start its home, or delete the stream and restore a backup".to_owned(),
+                false => format!("`{own}` has no complete copy of it: name one of the `holders` that is running"),
+            };
             return Err(MoveError::Failed(why));
         }
         let running = self.node.running();

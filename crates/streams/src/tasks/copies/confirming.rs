@@ -55,6 +55,15 @@ impl Stream {
         }
     }
 
+    /// The figures without a round, for a list of all streams. Fails if most voters are known to be missing.
+    pub(crate) fn figures_unless_cut_off(&self) -> Result<StreamFigures, StreamError> {
+        let lacks_majority = self.copying.confirmed.borrow().lacks_majority;
+        match lacks_majority {
+            true => Err(self.too_few_copies(false).into()),
+            false => Ok(self.figures()),
+        }
+    }
+
     pub(crate) async fn confirmed_figures(&self) -> Result<StreamFigures, StreamError> {
         let figures = self.figures();
         self.confirm().await.map(|()| figures)

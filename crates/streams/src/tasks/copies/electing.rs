@@ -159,7 +159,7 @@ fn pause_after(attempts: u32) -> Duration {
 impl Homed {
     /// Has this node, which a stream names as its home, win a term. Returns the definition of that term.
     pub(super) async fn be_elected(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
-        let (began, mut changes) = (Instant::now(), self.directory.changes());
+        let began = Instant::now();
         for attempt in 1.. {
             let stream = self.directory.own_definition(id)?;
             if self.elections.state.lock().to_serve.remove(&id) == Some(stream.term) {
@@ -178,10 +178,8 @@ impl Homed {
                 Err(Defeat::Unfit(voters)) => self.ask_to_stand(&stream, &voters).await,
                 Err(defeat) => tracing::debug!(stream = %stream.name, ?defeat, "this node was not elected"),
             }
-            let _ = timeout(pause_after(attempt.min(3)), async {
-                while self.directory.term_here(id) == Some(stream.term) && changes.changed().await.is_ok() {}
-            })
-            .await;
+            let is_elected = self.directory.until_definition(id, |known| !known.has_term_of(&stream));
+            let _ = timeout(pause_after(attempt.min(3)), is_elected).await;
         }
         Err(self.directory.away(id, self.node.own().clone()))
     }

@@ -76,7 +76,7 @@ impl Directory {
     pub(crate) fn learn(self: &Arc<Self>, definitions: impl IntoIterator<Item = Definition>) {
         let own = self.node.own();
         let (learned, renamed) = self.with_table(|table| {
-            let learned = table.definitions.learn(definitions);
+            let learned = table.learn(definitions);
             let created = &table.definitions;
             table.reserved.retain(|name, _| created.get(name).is_none());
             (learned, table.definitions.renamed(own))

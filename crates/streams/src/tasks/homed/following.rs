@@ -20,6 +20,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from
 const STANDS_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// Number of streams that are restored or given up at once.
 const AT_ONCE: usize = 8;
+/// With this many streams, each adds to a pause between two rounds. A request opens its stream without waiting for that.
+const MANY_STREAMS: usize = 100;
+const PAUSE_PER_STREAM: Duration = Duration::from_micros(50);
 
 impl Homed {
     /// Makes what this node has agree with the definitions, forever: opens the streams that it has become the home of, ends
@@ -52,6 +55,11 @@ impl Homed {
                     Err(_) => {}
                     Ok(_) => drop(logged.remove(&stream.id)),
                 }
+            }
+            // A round looks at all streams, and each of their elections asks for one.
+            let streams = self.holdings.all().len();
+            if streams >= MANY_STREAMS {
+                sleep(PAUSE_PER_STREAM * streams as u32).await;
             }
             pause = tokio::select! {
                 _ = changes.changed() => PAUSES.0,
