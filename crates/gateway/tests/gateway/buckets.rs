@@ -203,7 +203,9 @@ async fn what_a_request_leaves_out_costs_no_data_or_copies_and_changes_are_named
         ("processes/checkout", steps, json!({"keep": "365d", "copies": 1})),
     ] {
         let request = format!("PUT /v1/{path} {{{given}}}");
-        assert_eq!(program.call(&request).await.status, 201);
+        // A new process would get the copy of its stream.
+        let without_copies = format!(r#"PUT /v1/{path} {{{given},"copies":0}}"#);
+        assert_eq!(program.call(&without_copies).await.status, 201);
         let all = format!("PUT /v1/{path} {{{given},{}", &more.to_string()[1..]);
         let mut audit = subscribe(&a.node, Instance::Audit, "data_changes").await;
         let changed = operator.call(&all).await.json()["changed"].clone();

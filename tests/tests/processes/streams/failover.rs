@@ -231,7 +231,13 @@ async fn a_nats_client_has_the_leader_step_down() {
     let refused = step_down("ONE", "").await;
     assert!(refused["error"].to_string().contains("two copies"), "{refused}");
     settled(&nodes[0], "THREE").await;
+    let mut audit = nodes[0].client().await.subscribe(&["audit/data_changes"]).await;
     assert_eq!(step_down("THREE", "").await["success"], true);
+    let record = audit.message().await.payload;
+    assert_eq!(
+        (&record["action"], &record["changes"]["home"][0]),
+        (&json!("move"), &json!("a"))
+    );
     assert_ne!(settled(&nodes[0], "THREE").await["home"], "a");
     let preferring = |node: &str| json!({"placement": {"preferred": node}}).to_string();
     assert_eq!(step_down("THREE", &preferring("d")).await["error"]["code"], 400);

@@ -29,6 +29,8 @@ const CHANGES: &str = r#"
 /// The requests that only read, or take jobs.
 const READING: &str = "INFO STREAM.INFO STREAM.NAMES STREAM.LIST STREAM.MSG.GET DIRECT.GET CONSUMER.INFO CONSUMER.NAMES \
     CONSUMER.LIST CONSUMER.MSG.NEXT";
+/// Needs three nodes: `tests/tests/processes/streams/failover.rs` checks its record.
+const OF_VOTERS: &str = "STREAM.LEADER.STEPDOWN";
 
 #[tokio::test]
 async fn no_request_that_changes_something_lacks_a_record() {
@@ -61,6 +63,9 @@ async fn no_request_that_changes_something_lacks_a_record() {
     assert!(subjects.contains(&"CONSUMER.PAUSE"), "{subjects:?}");
     for subject in subjects {
         let is_known = CHANGES.contains(&format!(" {subject}.")) || READING.split(' ').any(|known| known == subject);
-        assert!(is_known, "record {subject} on `audit`, and add it to CHANGES");
+        assert!(
+            is_known || subject == OF_VOTERS,
+            "record {subject} on `audit`, and add it to CHANGES"
+        );
     }
 }
