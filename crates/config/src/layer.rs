@@ -121,6 +121,12 @@ layer! {
         at_restart: true,
     };
 
+    /// Whether every NATS subject is the user's own, as with a NATS server, true or false. The instances then lie below
+    /// `$BW`, as in `$BW.alerts.>`, and messages get no added headers. Give all nodes the same value.
+    nats_own_subjects: bool = false => nats_own_subjects {
+        at_restart: true,
+    };
+
     /// Path of a Unix socket for HTTP clients on this host, or "off". Its directory must exist. Clients are identified
     /// by their user and group: see `uid` and `gid` below.
     socket: PathBuf = "off" => socket {

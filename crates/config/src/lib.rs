@@ -132,6 +132,8 @@ pub struct Config {
     pub insecure_doors: bool,
     /// Whether NATS clients get the headers `Bellwether-*`, which name the origin of a message. Default true.
     pub nats_origin_headers: bool,
+    /// Whether every NATS subject is the user's own, and the instances lie below `$BW`. Default false.
+    pub nats_own_subjects: bool,
     /// Host names that HTTP clients may use for this node in addition to its addresses and `localhost`. Default none.
     pub http_hosts: Vec<String>,
     /// Origins of web pages that may use this node, such as `http://localhost:5173`. Default none.
@@ -194,6 +196,7 @@ impl Config {
             socket: None,
             tls: None,
             nats_origin_headers: true,
+            nats_own_subjects: false,
             insecure_doors: false,
             http_hosts: Vec::new(),
             http_origins: Vec::new(),

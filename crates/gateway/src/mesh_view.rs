@@ -47,7 +47,7 @@ list_routes! {
     /// Snapshot = {node version at: text, epoch uptime_ms open_alerts: count, ready signed: boolean,
     ///   address: text|null, former_names problems missing_nodes: text[],
     ///   foreign_nodes: {node founder: text, since: time}[], members: Member[], links: Link[],
-    ///   zone?: text, other_zones?: OtherZone[], without_zone?: text[],
+    ///   zone?: text, other_zones?: OtherZone[], without_zone?: text[], nats_own_subjects?: boolean,
     ///   instances: InstanceSnapshot[],
     ///   process: {cpu_ms: count, resident_bytes open_files: count|null}, groups: {*: GroupFigures}}
     /// Link = {peer: text, round_trip_us: count, lanes: {lane: 'urgent'|'events'|'bulk',

@@ -8,7 +8,9 @@ pub const EXPIRES_AT: &str = "expires-at";
 /// whether the first attempt succeeded.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Name of the same header among NATS clients.
-const NATS_MESSAGE_ID: &str = "nats-msg-id";
+pub const NATS_MESSAGE_ID: &str = "nats-msg-id";
+/// Header with the NATS subject of a message whose topic is a shortened form of it.
+pub const LONG_SUBJECT: &str = "bellwether-subject";
 
 impl<'a> HeadersView<'a> {
     /// The time after which the message is of no use to workers, if the publisher has named one that can be read.

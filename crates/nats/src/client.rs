@@ -11,6 +11,7 @@ mod jetstream;
 mod pongs;
 mod publishing;
 mod subscribing;
+mod traces;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -134,13 +135,13 @@ impl Client {
             pings: VecDeque::new(),
             hold: None,
             capacity: CapacityCheck::default(),
-            drafts: DraftBuilder::new()?,
+            drafts: DraftBuilder::new(server.naming)?,
             own_messages: OwnMessages::default(),
             jetstream: None,
             last_checked: None,
             verdict: Checked::default(),
             definitions_seen: 0,
-            encoder: MessageEncoder::default(),
+            encoder: MessageEncoder::new(server.naming),
             output: OutputBuffer::default(),
             own_pings: Pings::new(server.settings.ping_interval, now),
             opened_at: now,

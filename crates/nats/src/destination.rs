@@ -3,7 +3,7 @@
 use bellwether::{Envelope, Instance, Topic};
 use bellwether_access::Caller;
 
-use crate::subject::{is_under, write_subject};
+use crate::subject::is_under;
 use crate::subject_pattern::SubjectPattern;
 
 /// Data that all messages on one topic share. Kept while messages on that topic follow.
@@ -37,18 +37,18 @@ impl Destination {
             self.policy = policy;
             self.is_checked_each = Caller::must_check_each(instance, topic) || caller.has_denials(instance);
             let is_permitted = self.is_checked_each || caller.may_receive(instance, topic);
-            self.is_delivered = is_permitted && self.write_line(pattern, sid);
+            self.is_delivered = is_permitted && self.write_line(envelope, pattern, sid);
         }
         self.is_delivered && (!self.is_checked_each || caller.may_receive_message(envelope))
     }
 
     /// Writes the beginning of the `MSG` line. Returns false if the topic has no subject, or none that matches the
     /// pattern.
-    fn write_line(&mut self, pattern: &SubjectPattern, sid: &[u8]) -> bool {
-        let Some(instance) = self.instance else { return false };
-        self.names_instance = instance != Instance::Events || !is_under(&self.topic, Topic::NATS);
+    fn write_line(&mut self, envelope: &Envelope, pattern: &SubjectPattern, sid: &[u8]) -> bool {
+        self.names_instance = envelope.instance() != Instance::Events || !is_under(&self.topic, Topic::NATS);
         let mut subject = Vec::with_capacity(self.topic.len());
-        if !write_subject(instance, &self.topic, &mut subject) || !pattern.admits(&self.topic, &subject) {
+        let has_subject = pattern.naming().write_subject_of(envelope, &self.topic, &mut subject);
+        if !has_subject || !pattern.admits(&self.topic, &subject) {
             return false;
         }
         self.line.clear();

@@ -10,11 +10,13 @@ use bellwether::messages::EXPIRES_AT;
 use bellwether::publishing::Attempt;
 use bellwether::streams::APPENDED_AS;
 use bellwether::{ContentType, DEFAULT_EVENT, Draft, Headers, Instance, Node, NodeId, Timestamp, Topic};
+use bellwether_message::LONG_SUBJECT;
 use bellwether_text::quantity;
 
 use crate::headers::{self, CONTENT_TYPE, Line, STATUS, TTL};
+use crate::long_subject::MAX_SUBJECT_BYTES;
 use crate::operation::Publish;
-use crate::subject::{SubjectError, place_of};
+use crate::subject::{Naming, SubjectError};
 
 /// Subjects whose topics are cached per client. When full, the cache is cleared.
 const MAX_CACHED_TOPICS: usize = 1024;
@@ -36,16 +38,21 @@ pub(crate) struct DraftBuilder {
     /// Version of the policy that permits to publish on the last subject; 0: not checked yet.
     pub(crate) permitted_by: u64,
     is_plain: bool,
+    /// Whether the last subject is [too long for a topic](crate::long_subject).
+    pub(crate) is_long: bool,
+    naming: Naming,
 }
 
 impl DraftBuilder {
-    pub(crate) fn new() -> Option<Self> {
+    pub(crate) fn new(naming: Naming) -> Option<Self> {
         Some(Self {
             draft: Draft::new(Topic::new("$nats").ok()?, DEFAULT_EVENT),
             topics: HashMap::default(),
             last: (Vec::new(), None),
             permitted_by: 0,
             is_plain: false,
+            is_long: false,
+            naming,
         })
     }
 
@@ -59,9 +66,15 @@ impl DraftBuilder {
             self.reset();
         }
         self.draft.schema_version = NEWEST;
-        self.is_plain = message.reply.is_none() && message.headers.is_none();
+        self.is_plain = message.reply.is_none() && message.headers.is_none() && !self.is_long;
+        if self.is_long {
+            self.add_header(LONG_SUBJECT, &String::from_utf8_lossy(message.subject))?;
+        }
         if let Some(reply) = message.reply {
-            let (instance, topic) = place_of(reply).map_err(|err| format!("reply subject: {err}"))?;
+            let (instance, topic) = self
+                .naming
+                .place_of(reply)
+                .map_err(|err| format!("reply subject: {err}"))?;
             self.draft.reply_to = Some(format!("{instance}/{topic}"));
         }
         // Some clients send a block of no bytes for headers that are empty.
@@ -127,17 +140,22 @@ impl DraftBuilder {
         {
             return Ok(*instance);
         }
-        let (instance, topic) = match self.topics.get(subject) {
-            Some(cached) => cached.clone(),
-            None => {
-                let parsed = place_of(subject)?;
+        let place = match self.topics.get(subject) {
+            Some(cached) => Ok(cached.clone()),
+            None => self.naming.place_of(subject).inspect(|parsed| {
                 if self.topics.len() >= MAX_CACHED_TOPICS {
                     self.topics.clear();
                 }
                 self.topics.insert(subject.into(), parsed.clone());
-                parsed
-            }
+            }),
         };
+        let is_long = place.is_err();
+        let (instance, topic) = match place {
+            Err(SubjectError::TooLong) if subject.len() > MAX_SUBJECT_BYTES => Err(SubjectError::TooLongForStream),
+            Err(err @ SubjectError::TooLong) => Ok((Instance::Events, self.naming.long_topic(subject).ok_or(err)?)),
+            place => place,
+        }?;
+        self.is_long = is_long;
         self.draft.topic = topic;
         self.permitted_by = 0;
         self.last.0.clear();
@@ -241,7 +259,7 @@ mod tests {
 
     #[test]
     fn known_headers_set_draft_fields_and_others_are_kept() {
-        let mut drafts = DraftBuilder::new().unwrap();
+        let mut drafts = DraftBuilder::new(Naming::Instances).unwrap();
         let block = "NATS/1.0 503\r\nBellwether-Event: critical_alert\r\nbellwether-originating-node: b\r\nContent-Type: \
                      text/plain\r\nBellwether-Correlation-Id: c1\r\nBellwether-Reporting-Node: forged\r\nX: 1\r\nX: 2\r\n\r\n";
         let instance = drafts
@@ -262,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_draft_keeps_nothing_of_the_previous_message() {
-        let mut drafts = DraftBuilder::new().unwrap();
+        let mut drafts = DraftBuilder::new(Naming::Instances).unwrap();
         let block = "NATS/1.0\r\nBellwether-Event: e\r\nContent-Type: a/b\r\nX: 1\r\n\r\n";
         drafts.prepare(&message("a", Some("r"), Some(block))).unwrap();
         drafts.complete(b"first");
@@ -282,7 +300,7 @@ mod tests {
 
     #[test]
     fn invalid_subjects_and_headers_are_refused_with_a_reason() {
-        let mut drafts = DraftBuilder::new().unwrap();
+        let mut drafts = DraftBuilder::new(Naming::Instances).unwrap();
         let long = format!("NATS/1.0\r\nX: {}\r\n\r\n", "x".repeat(4100));
         for (subject, headers, reason) in [
             ("a.*", None, "Invalid Publish Subject"),
@@ -306,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_time_to_live_sets_when_the_message_expires() {
-        let mut drafts = DraftBuilder::new().unwrap();
+        let mut drafts = DraftBuilder::new(Naming::Instances).unwrap();
         for (ttl, ms) in [("90", Some(90_000)), ("1m30s", Some(90_000)), ("never", None)] {
             let before = Timestamp::now().as_millis();
             let block = format!("NATS/1.0\r\nNats-Msg-Id: 7\r\nNats-TTL: {ttl}\r\n\r\n");
@@ -324,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_content_type_is_kept_as_it_was_sent() {
-        let mut drafts = DraftBuilder::new().unwrap();
+        let mut drafts = DraftBuilder::new(Naming::Instances).unwrap();
         for (sent, kind, carried) in [
             ("Content-Type: text/csv", "text/csv", ""),
             ("content-type: text/plain", "text/plain", "content-type: text/plain\r\n"),
@@ -351,7 +369,7 @@ mod tests {
 
     #[test]
     fn more_subjects_than_the_cache_holds_still_work() {
-        let mut drafts = DraftBuilder::new().unwrap();
+        let mut drafts = DraftBuilder::new(Naming::Instances).unwrap();
         for _ in 0..2 {
             for number in 0..MAX_CACHED_TOPICS + 10 {
                 let subject = format!("s.{number}");

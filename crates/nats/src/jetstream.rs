@@ -2,7 +2,7 @@
 //!
 //! A [stream] has a [home], or is a [view] of an instance. Clients that create a stream normally get a home for it.
 //!
-//! A [consumer] that acknowledges is a work group; one that only reads is a reader of the stream, or a subscription with a
+//! A [consumer] is a work group, or one of the [readers] of a node: these follow a stream, or are subscriptions with a
 //! replay. [`api`] carries out the requests of clients.
 
 pub(crate) mod subjects;
@@ -20,7 +20,8 @@ pub(crate) mod push;
 pub(crate) mod home;
 pub(crate) mod view;
 
-mod advisories;
+pub(crate) mod advisories;
 pub(crate) mod api;
 pub(crate) mod consumer;
+pub(crate) mod readers;
 pub(crate) mod source;

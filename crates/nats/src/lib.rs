@@ -14,6 +14,7 @@
 mod operation;
 mod parser;
 
+mod long_subject;
 mod subject;
 mod subject_pattern;
 mod token;

@@ -53,6 +53,9 @@ pub struct NatsSettings {
     /// Whether messages have the headers `Bellwether-*`, which describe their origin, for clients that accept headers.
     /// Without them, a message has the headers of its publisher only. Default: true.
     pub origin_headers: bool,
+    /// Whether every subject is the user's own, as with a NATS server. Then the instances lie below `$BW`, there are no
+    /// views, messages get no added headers, and only streams remove duplicates. Default: false.
+    pub own_subjects: bool,
     /// Connections whose clients have sent nothing yet; beyond them, further clients get `Maximum Connections
     /// Exceeded`. Connections with a session are limited by the access policy. Default: [`DEFAULT_IDLE_CONNECTIONS`].
     pub max_idle: usize,
@@ -76,6 +79,7 @@ impl NatsSettings {
             tls: None,
             tls_required: true,
             origin_headers: true,
+            own_subjects: false,
             max_idle: DEFAULT_IDLE_CONNECTIONS,
             ping_interval: Duration::from_secs(120),
             write_deadline: Duration::from_secs(10),

@@ -9,15 +9,16 @@
 
 use std::io::Write;
 
-use bellwether::messages::IDEMPOTENCY_KEY;
-use bellwether::streams::{APPENDED_AS, ORIGIN, STREAM_VERSION, is_of_stream};
+use bellwether::messages::{EXPIRES_AT, IDEMPOTENCY_KEY};
+use bellwether::streams::{APPENDED_AS, ORIGIN, STREAM_VERSION, UNCHECKED, is_of_stream};
 use bellwether::{ContentType, DEFAULT_EVENT, Envelope, Head, Instance, Timestamp};
+use bellwether_message::LONG_SUBJECT;
 use bellwether_message::copy::COPIED_FROM;
 
 use crate::destination::Destination;
-use crate::headers::{self, CONTENT_TYPE, STATUS};
+use crate::headers::{self, CONTENT_TYPE, STATUS, TTL};
 use crate::jetstream::frames::Message;
-use crate::subject::write_subject;
+use crate::subject::Naming;
 
 /// Bytes of a line besides subject and sid: `MSG`, a size and the line ends.
 const LINE_BYTES: usize = 32;
@@ -25,6 +26,7 @@ const LINE_BYTES: usize = 32;
 /// Writes the messages of one client, reusing its buffers.
 #[derive(Debug, Default)]
 pub(crate) struct MessageEncoder {
+    naming: Naming,
     block: Vec<u8>,
     reply: Vec<u8>,
     /// The last timestamp that was written, and its text.
@@ -64,7 +66,7 @@ fn has_headers(head: &Head<'_>, choice: HeaderChoice, needs_origin: bool) -> boo
     match choice {
         HeaderChoice::None => false,
         HeaderChoice::OfPublisher => {
-            visible_headers(head).next().is_some() || head.content_type() != ContentType::Bytes
+            visible_headers(head, choice).next().is_some() || head.content_type() != ContentType::Bytes
         }
         HeaderChoice::WithOrigin => needs_origin || !has_only_payload(head),
     }
@@ -76,22 +78,45 @@ fn has_only_payload(head: &Head<'_>) -> bool {
     let originating_node = head.originating_node.filter(|_| head.headers().get(ORIGIN).is_none());
     head.event == DEFAULT_EVENT
         && head.schema_version <= 1
-        && visible_headers(head).next().is_none()
+        && visible_headers(head, HeaderChoice::WithOrigin).next().is_none()
         && [originating_node, head.correlation_id, head.causation_id] == [None; 3]
         && head.content_type() == ContentType::Bytes
 }
 
-/// The headers of a message without those that streams with a home add.
-fn visible_headers<'a>(head: &Head<'a>) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+/// The headers of a message without those that streams with a home add. For [`HeaderChoice::OfPublisher`], also without
+/// those that a listener adds.
+fn visible_headers<'a>(head: &Head<'a>, choice: HeaderChoice) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let headers = head.headers();
     let is_stored = !headers.is_empty() && headers.get(STREAM_VERSION).is_some();
-    let is_added = move |name: &str| is_stored && [STREAM_VERSION, ORIGIN, IDEMPOTENCY_KEY].contains(&name);
-    headers
-        .iter()
-        .filter(move |(name, _)| !is_added(name) && ![APPENDED_AS, COPIED_FROM].contains(name))
+    let is_added = move |name: &str| match name {
+        STREAM_VERSION | ORIGIN | IDEMPOTENCY_KEY => is_stored,
+        APPENDED_AS | COPIED_FROM | LONG_SUBJECT => true,
+        UNCHECKED => choice == HeaderChoice::OfPublisher,
+        EXPIRES_AT => choice == HeaderChoice::OfPublisher && headers.values(TTL).next().is_some(),
+        _ => false,
+    };
+    headers.iter().filter(move |(name, _)| !is_added(name))
+}
+
+/// Which headers a consumer delivers with a message of a stream, and whether there are any.
+fn stream_headers(message: &Envelope, names_instance: bool, choice: HeaderChoice) -> (HeaderChoice, bool) {
+    let choice = match choice {
+        // The stream has written the message, and programs that use JetStream expect their own headers only.
+        HeaderChoice::WithOrigin if is_of_stream(message) && !names_instance => HeaderChoice::OfPublisher,
+        choice => choice,
+    };
+    let needs_origin = choice == HeaderChoice::WithOrigin && names_instance;
+    (choice, has_headers(&message.head(), choice, needs_origin))
 }
 
 impl MessageEncoder {
+    pub(crate) fn new(naming: Naming) -> Self {
+        Self {
+            naming,
+            ..Self::default()
+        }
+    }
+
     /// Writes a message as `HMSG` if it has headers for the client, else as `MSG`.
     pub(crate) fn write(
         &mut self,
@@ -117,7 +142,7 @@ impl MessageEncoder {
         let reply = head.reply_to().and_then(|reply| reply.split_once('/'));
         let has_reply = reply.is_some_and(|(instance, topic)| {
             let instance = instance.parse::<Instance>();
-            instance.is_ok_and(|instance| write_subject(instance, topic, &mut self.reply))
+            instance.is_ok_and(|instance| self.naming.write_subject(instance, topic, &mut self.reply))
         });
         let has_headers = has_headers(&head, choice, needs_origin);
         out.extend_from_slice(if has_headers { b"HMSG" } else { b"MSG" });
@@ -132,15 +157,7 @@ impl MessageEncoder {
     /// Writes a message that a consumer of a stream delivers, with the subject for the answer.
     pub(crate) fn write_of_stream(&mut self, message: &Message, sid: &[u8], choice: HeaderChoice, out: &mut Vec<u8>) {
         let head = message.envelope.head();
-        let choice = match choice {
-            // The stream has written the message, and programs that use JetStream expect their own headers only.
-            HeaderChoice::WithOrigin if is_of_stream(&message.envelope) && !message.names_instance => {
-                HeaderChoice::OfPublisher
-            }
-            choice => choice,
-        };
-        let needs_origin = choice == HeaderChoice::WithOrigin && message.names_instance;
-        let has_headers = has_headers(&head, choice, needs_origin);
+        let (choice, has_headers) = stream_headers(&message.envelope, message.names_instance, choice);
         let has_size = !message.has_payload && choice != HeaderChoice::None;
         out.extend_from_slice(if has_headers || has_size { b"HMSG " } else { b"MSG " });
         for part in [&*message.subject, b" ", sid, b" ", message.reply.as_bytes()] {
@@ -152,8 +169,27 @@ impl MessageEncoder {
         self.write_body(&message.envelope, &head, has_headers.then_some(choice), out);
     }
 
-    /// Writes the headers of a message, with one that has the size of the payload in its place.
-    fn write_size(&mut self, envelope: &Envelope, head: &Head<'_>, choice: HeaderChoice, out: &mut Vec<u8>) {
+    /// Size in bytes of the headers and the payload that [`write_of_stream`](Self::write_of_stream) writes.
+    pub(crate) fn size_in_stream(
+        &mut self,
+        envelope: &Envelope,
+        (names_instance, has_payload): (bool, bool),
+        choice: HeaderChoice,
+    ) -> usize {
+        let (choice, has_headers) = stream_headers(envelope, names_instance, choice);
+        self.block.clear();
+        if !has_payload {
+            self.write_block_with_size(envelope, &envelope.head(), choice);
+            return self.block.len();
+        }
+        if has_headers {
+            self.write_block(envelope, &envelope.head(), choice);
+        }
+        self.block.len() + envelope.payload().len()
+    }
+
+    /// Writes the headers of a message to `self.block`, with one that has the size of the payload.
+    fn write_block_with_size(&mut self, envelope: &Envelope, head: &Head<'_>, choice: HeaderChoice) {
         self.block.clear();
         if choice != HeaderChoice::None {
             self.write_block(envelope, head, choice);
@@ -161,6 +197,13 @@ impl MessageEncoder {
             self.block.truncate(self.block.len() - b"\r\n".len());
             headers::write("Nats-Msg-Size", &envelope.payload().len().to_string(), &mut self.block);
             headers::end(&mut self.block);
+        }
+    }
+
+    /// Writes the headers of a message, with one that has the size of the payload in its place.
+    fn write_size(&mut self, envelope: &Envelope, head: &Head<'_>, choice: HeaderChoice, out: &mut Vec<u8>) {
+        self.write_block_with_size(envelope, head, choice);
+        if choice != HeaderChoice::None {
             write_number(self.block.len(), out);
         }
         write_number(self.block.len(), out);
@@ -277,7 +320,7 @@ impl MessageEncoder {
             _ if has_type => {}
             kind => headers::write(CONTENT_TYPE, kind.name(), block),
         }
-        for (name, value) in visible_headers(head) {
+        for (name, value) in visible_headers(head, choice) {
             // A client of another protocol may have sent headers with our names; the true ones are written above.
             if name != STATUS && headers::own_name(name).is_none() {
                 headers::write(name, value, block);

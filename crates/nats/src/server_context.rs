@@ -15,11 +15,14 @@ use bellwether_store::states::StateFolder;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use crate::jetstream::advisories::DeliveriesWatched;
 use crate::jetstream::definitions::Definitions;
 use crate::jetstream::home::HomeCache;
+use crate::jetstream::readers::Readers;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::reader::Positions;
 use crate::listener::NatsSettings;
+use crate::subject::Naming;
 
 /// Type of a consumer on `audit`.
 pub(crate) const WORK_GROUP: &str = "work_group";
@@ -32,6 +35,7 @@ pub(crate) struct ServerContext {
     pub(crate) node: Node,
     pub(crate) access: Access,
     pub(crate) settings: NatsSettings,
+    pub(crate) naming: Naming,
     pub(crate) local: SocketAddr,
     pub(crate) urls: watch::Receiver<Urls>,
     pub(crate) lost_messages: LogThrottle,
@@ -40,6 +44,8 @@ pub(crate) struct ServerContext {
     names: AtomicU64,
     random: RandomState,
     pub(crate) definitions: Arc<StoredRegister<Definitions>>,
+    pub(crate) readers: Readers,
+    pub(crate) deliveries_watched: DeliveriesWatched,
     /// The positions at which readers of views have ended.
     pub(crate) positions: Positions,
     pub(crate) home_cache: HomeCache,
@@ -58,6 +64,12 @@ impl ServerContext {
             names: AtomicU64::new(0),
             random: RandomState::default(),
             definitions: StoredRegister::new(Definitions::new(node.id().clone()), node.disk().clone(), folder),
+            naming: match settings.own_subjects {
+                true => Naming::Own,
+                false => Naming::Instances,
+            },
+            readers: Readers::default(),
+            deliveries_watched: DeliveriesWatched::default(),
             positions: Positions::default(),
             home_cache: HomeCache::default(),
             node,

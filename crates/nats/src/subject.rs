@@ -10,13 +10,138 @@
 //! token follows. Every other subject lies under `$nats` in `events`. Each subject has at most one topic, and each
 //! topic at most one subject, which has no prefix. Nothing can be published to a subject without a topic, and messages
 //! on a topic without a subject reach no NATS client.
+//!
+//! That is the default [`Naming`], and what the functions here do by themselves.
 
-use bellwether::{Instance, Topic};
+use bellwether::{Envelope, Instance, Topic};
 
+use crate::long_subject::{self, MAX_SUBJECT_BYTES};
 use crate::token::{is_token, level, nats_level, write_nats_token, write_token};
 
 /// First level of the topics on which nodes exchange messages among themselves.
 pub(crate) const MESH_ROOT: &str = "$bw";
+
+/// With [`Naming::Own`], the beginning of the subjects that name an instance.
+pub(crate) const INSTANCES_ROOT: &str = "$BW.";
+
+/// Which subjects of a listener name an instance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Naming {
+    /// Those that begin with its name: `alerts.disk`.
+    #[default]
+    Instances,
+    /// Only those below [`INSTANCES_ROOT`]: `$BW.alerts.disk`. All others are the user's own, and lie under `$nats`.
+    Own,
+}
+
+impl Naming {
+    /// The instance and topic of a subject.
+    pub(crate) fn place_of(self, subject: &[u8]) -> Result<(Instance, Topic), SubjectError> {
+        let subject = std::str::from_utf8(subject).map_err(|_| SubjectError::Invalid)?;
+        match self.instance_in(subject) {
+            Some((instance, tokens)) => place_in(Some(instance), tokens),
+            None if self == Self::Own && subject.starts_with(INSTANCES_ROOT) => Err(SubjectError::NoInstance),
+            None => place_in(None, subject),
+        }
+    }
+
+    /// The instance that a subject names, and the tokens after its name.
+    pub(crate) fn instance_in(self, subject: &str) -> Option<(Instance, &str)> {
+        let named = match self {
+            Self::Instances => subject,
+            Self::Own => subject
+                .strip_prefix(INSTANCES_ROOT)
+                .filter(|named| prefix_len(named) == 0)?,
+        };
+        let (first, rest) = named.split_once('.').filter(|(_, rest)| !rest.is_empty())?;
+        Some((instance_of(first)?, rest))
+    }
+
+    /// Whether a subject cannot stand for a topic under `$nats`.
+    pub(crate) fn is_reserved(self, subject: &str) -> bool {
+        match self {
+            Self::Instances => self.instance_in(subject).is_some(),
+            Self::Own => subject.starts_with(INSTANCES_ROOT),
+        }
+    }
+
+    /// The [shortened](long_subject) topic of a subject for which [`place_of`](Self::place_of) has returned `TooLong`.
+    pub(crate) fn long_topic(self, subject: &[u8]) -> Option<Topic> {
+        let subject = std::str::from_utf8(subject).ok();
+        long_subject::topic_of(subject.filter(|subject| !self.is_reserved(subject))?)
+    }
+
+    /// What stands in front of the name of an instance.
+    pub(crate) fn root(self) -> &'static str {
+        match self {
+            Self::Instances => "",
+            Self::Own => INSTANCES_ROOT,
+        }
+    }
+
+    /// Writes the subject of a topic. Returns false if the topic has none; part of it may have been written then.
+    #[must_use]
+    pub(crate) fn write_subject(self, instance: Instance, topic: &str, out: &mut Vec<u8>) -> bool {
+        let begin = out.len();
+        let Some(below_nats) = below_nats_root(topic).filter(|_| instance == Instance::Events) else {
+            out.extend_from_slice(self.root().as_bytes());
+            out.extend_from_slice(instance.name().as_bytes());
+            for level in topic.split(':') {
+                out.push(b'.');
+                write_token(level, out);
+            }
+            return instance != Instance::Events || topic != Topic::NATS;
+        };
+        for level in below_nats.split(':') {
+            if out.len() > begin {
+                out.push(b'.');
+            }
+            if !write_nats_token(level, out) {
+                return false;
+            }
+        }
+        self.is_free(out.get(begin..))
+    }
+
+    /// Like [`write_subject`](Self::write_subject), for a message that was first published on `topic`, which may stand for
+    /// a long subject.
+    #[must_use]
+    pub(crate) fn write_subject_of(self, message: &Envelope, topic: &str, out: &mut Vec<u8>) -> bool {
+        let (begin, instance) = (out.len(), message.instance());
+        if self.write_subject(instance, topic, out) {
+            return true;
+        }
+        out.truncate(begin);
+        let is_long = instance == Instance::Events && long_subject::is_shortened(topic);
+        is_long && long_subject::write_subject(message, topic, out) && self.is_free(out.get(begin..))
+    }
+
+    /// The subject of a message, if it has one.
+    pub(crate) fn subject_of_message(self, message: &Envelope) -> Option<String> {
+        let mut subject = Vec::new();
+        let has_subject = self.write_subject_of(message, message.topic(), &mut subject);
+        String::from_utf8(subject).ok().filter(|_| has_subject)
+    }
+
+    /// Whether a subject that was written for a topic under `$nats` would be read as that topic.
+    fn is_free(self, subject: Option<&[u8]>) -> bool {
+        std::str::from_utf8(subject.unwrap_or_default()).is_ok_and(|subject| !self.is_reserved(subject))
+    }
+
+    /// Length of the prefix `ex_esdb_` of a subject that names an instance with it; otherwise 0.
+    pub(crate) fn prefix_len(self, subject: &str) -> usize {
+        match self {
+            Self::Instances => prefix_len(subject),
+            Self::Own => 0,
+        }
+    }
+
+    /// The subject without such a prefix.
+    pub(crate) fn without_prefix(self, subject: &[u8]) -> &[u8] {
+        let prefix = std::str::from_utf8(subject).map_or(0, |subject| self.prefix_len(subject));
+        subject.get(prefix..).unwrap_or(subject)
+    }
+}
 
 /// Why nothing can be published to a subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +154,10 @@ pub(crate) enum SubjectError {
     InInstance(Instance),
     #[error("the subject stands for a topic, which has at most 240 bytes and 16 levels")]
     TooLong,
+    #[error("the subject has more than {MAX_SUBJECT_BYTES} bytes")]
+    TooLongForStream,
+    #[error("below `$BW`, a subject has the name of an instance and a topic, as in `$BW.alerts.disk`")]
+    NoInstance,
     #[error("the subject is reserved for the mesh")]
     Reserved,
 }
@@ -36,21 +165,16 @@ pub(crate) enum SubjectError {
 /// The instance and topic of a subject. `None` if the subject is invalid (an empty token, a wildcard), has too many
 /// tokens or bytes, or names an instance but is not encoded as [`write_subject`] does it.
 pub fn parse_subject(subject: &[u8]) -> Option<(Instance, Topic)> {
-    place_of(subject).ok()
+    Naming::Instances.place_of(subject).ok()
 }
 
-/// Like [`parse_subject`], with the reason.
-pub(crate) fn place_of(subject: &[u8]) -> Result<(Instance, Topic), SubjectError> {
-    let subject = std::str::from_utf8(subject).map_err(|_| SubjectError::Invalid)?;
-    let (first, rest) = subject.split_once('.').unwrap_or((subject, ""));
-    let mut topic = String::with_capacity(Topic::NATS.len() + 1 + subject.len());
-    let (instance, tokens) = match instance_of(first).filter(|_| !rest.is_empty()) {
-        Some(instance) => (instance, rest),
-        None => {
-            topic.push_str(Topic::NATS);
-            (Instance::Events, subject)
-        }
-    };
+/// The topic of the tokens after the name of an instance. Without an instance, they are a whole subject.
+fn place_in(named: Option<Instance>, tokens: &str) -> Result<(Instance, Topic), SubjectError> {
+    let mut topic = String::with_capacity(Topic::NATS.len() + 1 + tokens.len());
+    let instance = named.unwrap_or_else(|| {
+        topic.push_str(Topic::NATS);
+        Instance::Events
+    });
     let is_below_nats = !topic.is_empty();
     for token in tokens.split('.') {
         let level = level_of(token, is_below_nats).ok_or_else(|| match is_token(token) {
@@ -80,34 +204,7 @@ pub(crate) fn topic_of_request(subject: &str) -> String {
 /// Writes the subject of a topic. Returns false if the topic has none; part of it may have been written then.
 #[must_use]
 pub fn write_subject(instance: Instance, topic: &str, out: &mut Vec<u8>) -> bool {
-    let below_nats = match instance {
-        Instance::Events => below_nats_root(topic),
-        _ => None,
-    };
-    let begin = out.len();
-    let Some(below_nats) = below_nats else {
-        if instance == Instance::Events && topic == Topic::NATS {
-            return false;
-        }
-        out.extend_from_slice(instance.name().as_bytes());
-        for level in topic.split(':') {
-            out.push(b'.');
-            write_token(level, out);
-        }
-        return true;
-    };
-    for level in below_nats.split(':') {
-        if out.len() > begin {
-            out.push(b'.');
-        }
-        if !write_nats_token(level, out) {
-            return false;
-        }
-    }
-    // A subject that begins with an instance and has more tokens means that instance.
-    let has_more = below_nats.contains(':');
-    let first = below_nats.split(':').next().unwrap_or_default();
-    !(has_more && instance_of(first).is_some())
+    Naming::Instances.write_subject(instance, topic, out)
 }
 
 /// Whether `first` is the first level of a topic.
@@ -123,16 +220,9 @@ pub(crate) fn instance_of(token: &str) -> Option<Instance> {
     Instance::ALL.into_iter().find(is_named)
 }
 
-/// Length of the prefix `ex_esdb_` of a subject that names an instance with it; otherwise 0.
-pub(crate) fn prefix_len(subject: &str) -> usize {
+fn prefix_len(subject: &str) -> usize {
     let first = subject.split_once('.').map_or("", |(first, _)| first);
     instance_of(first).map_or(0, |instance| first.len() - instance.name().len())
-}
-
-/// The subject without such a prefix.
-pub(crate) fn without_prefix(subject: &[u8]) -> &[u8] {
-    let prefix = std::str::from_utf8(subject).map_or(0, prefix_len);
-    subject.get(prefix..).unwrap_or(subject)
 }
 
 /// The topic level of a token; `None` if the token is invalid or a wildcard.
@@ -310,5 +400,24 @@ mod tests {
             prop_assume!(fits(&"x".repeat(topic_bytes + 6)));
             prop_assert!(parse_subject(subject.as_bytes()).is_some(), "{subject:?}");
         }
+    }
+
+    #[test]
+    fn own_subjects_name_an_instance_only_below_their_root() {
+        for (subject, instance, topic) in [
+            ("metrics.cpu", Instance::Events, "$nats:metrics:cpu"),
+            ("ex_esdb_audit.login", Instance::Events, "$nats:ex_esdb_audit:login"),
+            ("$BW", Instance::Events, "$nats:$BW"),
+            ("$BW.metrics.cpu", Instance::Metrics, "cpu"),
+        ] {
+            let (place, mut back) = (Naming::Own.place_of(subject.as_bytes()).unwrap(), Vec::new());
+            assert_eq!((place.0, place.1.as_str()), (instance, topic));
+            assert!(Naming::Own.write_subject(instance, topic, &mut back));
+            assert_eq!(back, subject.as_bytes());
+        }
+        for subject in ["$BW.metrics", "$BW.orders.new", "$BW.ex_esdb_audit.login"] {
+            assert_eq!(Naming::Own.place_of(subject.as_bytes()), Err(SubjectError::NoInstance));
+        }
+        assert!(!Naming::Own.write_subject(Instance::Events, "$nats:$BW:metrics:cpu", &mut Vec::new()));
     }
 }

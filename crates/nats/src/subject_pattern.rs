@@ -1,11 +1,11 @@
 //! The subjects that NATS clients subscribe to, whose tokens may be wildcards.
 //!
-//! A wildcard as first token covers all ten instances and everything under `$nats`. Messages between nodes (`$bw`)
-//! are delivered only to subscriptions that name that level.
+//! A wildcard as first token covers everything under `$nats`, and with [`Naming::Instances`] all ten instances. Messages
+//! between nodes (`$bw`) are delivered only to subscriptions that name that level.
 
 use bellwether::{Instance, Pattern, Topic};
 
-use crate::subject::{MESH_ROOT, SubjectError, instance_of, is_under, level_of, place_of, prefix_len};
+use crate::subject::{MESH_ROOT, Naming, SubjectError, is_under, level_of};
 use crate::token::{nats_level, write_nats_token, write_token};
 
 /// The subject of a subscription: `*` matches one token, `>` at the end one or more.
@@ -14,6 +14,7 @@ pub(crate) struct SubjectPattern {
     text: Box<str>,
     /// Length of the prefix `ex_esdb_` at its beginning. The client gets its messages with the same prefix.
     prefix: usize,
+    naming: Naming,
 }
 
 /// The patterns that a subscription needs in one instance.
@@ -27,7 +28,7 @@ pub(crate) struct InstancePatterns {
 impl SubjectPattern {
     /// # Errors
     /// [`SubjectError`] if the subject is invalid, or nothing can be published to a subject that it matches.
-    pub(crate) fn parse(text: &[u8]) -> Result<Self, SubjectError> {
+    pub(crate) fn parse(text: &[u8], naming: Naming) -> Result<Self, SubjectError> {
         let text = std::str::from_utf8(text).map_err(|_| SubjectError::Invalid)?;
         // A `>` is valid only as the last token.
         let body = text.strip_suffix(".>").unwrap_or(text);
@@ -37,7 +38,8 @@ impl SubjectPattern {
         }
         let this = Self {
             text: text.into(),
-            prefix: prefix_len(text),
+            prefix: naming.prefix_len(text),
+            naming,
         };
         if this.instance_patterns().is_empty() {
             // A subject that it would match shows why.
@@ -46,7 +48,7 @@ impl SubjectPattern {
                 token => token,
             });
             let example: Vec<&str> = tokens.collect();
-            let error = place_of(example.join(".").as_bytes()).err();
+            let error = naming.place_of(example.join(".").as_bytes()).err();
             return Err(error.unwrap_or(SubjectError::Reserved));
         }
         Ok(this)
@@ -55,6 +57,10 @@ impl SubjectPattern {
     /// The subject as the client has given it.
     pub(crate) fn as_str(&self) -> &str {
         &self.text
+    }
+
+    pub(crate) fn naming(&self) -> Naming {
+        self.naming
     }
 
     /// The prefix that the client has put in front of the name of an instance.
@@ -66,12 +72,21 @@ impl SubjectPattern {
         self.text.get(self.prefix..).unwrap_or_default()
     }
 
+    /// The subject from the token on that may be the name of an instance; `None` if it cannot name any.
+    fn instance_part(&self) -> Option<&str> {
+        self.without_prefix().strip_prefix(self.naming.root())
+    }
+
+    fn spans_instances(&self) -> bool {
+        matches!(self.tokens().next(), Some("*" | ">"))
+    }
+
     /// The patterns that the subscription needs in each instance.
     pub(crate) fn instance_patterns(&self) -> Vec<InstancePatterns> {
-        let text = self.without_prefix();
-        let (first, rest) = text.split_once('.').unwrap_or((text, ""));
-        let spans_instances = matches!(first, "*" | ">");
-        let named = instance_of(first).filter(|_| !rest.is_empty());
+        let (subject, text) = (self.without_prefix(), self.instance_part().unwrap_or_default());
+        let rest = text.split_once('.').map_or("", |(_, rest)| rest);
+        let spans_instances = self.spans_instances();
+        let named = self.naming.instance_in(subject).map(|(instance, _)| instance);
         let rest = if text == ">" { text } else { rest };
         // Topics under `$nats` have another subject.
         let below_instance = levels(rest, false)
@@ -84,8 +99,8 @@ impl SubjectPattern {
             if spans_instances || named == Some(instance) {
                 patterns.extend(below_instance.clone());
             }
-            if instance == Instance::Events && named.is_none() && !is_all {
-                let levels = levels(text, true);
+            if instance == Instance::Events && !self.naming.is_reserved(subject) && !is_all {
+                let levels = levels(subject, true);
                 patterns.extend(levels.and_then(|levels| pattern(&format!("{}:{levels}", Topic::NATS))));
             }
             if !patterns.is_empty() {
@@ -100,9 +115,8 @@ impl SubjectPattern {
     pub(crate) fn queue_patterns(&self, queue: &str) -> Option<Vec<InstancePatterns>> {
         // `>` and `events.>` are different groups, though both need all of `events`. An encoded name never contains
         // `%3E`.
-        let spans_instances = matches!(self.tokens().next(), Some("*" | ">"));
         let mut name = nats_level(queue).into_owned();
-        if spans_instances {
+        if self.spans_instances() {
             name.push_str("%3E");
         }
         let mut groups = Vec::new();
@@ -135,8 +149,9 @@ impl SubjectPattern {
         self.matches(subject)
     }
 
+    /// The tokens of its [`instance_part`](Self::instance_part).
     fn tokens(&self) -> impl Iterator<Item = &str> {
-        self.without_prefix().split('.')
+        self.instance_part().into_iter().flat_map(|part| part.split('.'))
     }
 }
 
@@ -167,7 +182,7 @@ pub(crate) fn overlap(one: &str, other: &str) -> bool {
 }
 
 /// The subject that stands for a pattern of topics; `None` if there is none.
-pub(crate) fn subject_of(instance: Instance, pattern: &Pattern) -> Option<String> {
+pub(crate) fn subject_of(instance: Instance, pattern: &Pattern, naming: Naming) -> Option<String> {
     let below_nats = pattern
         .as_str()
         .strip_prefix(Topic::NATS)
@@ -178,7 +193,7 @@ pub(crate) fn subject_of(instance: Instance, pattern: &Pattern) -> Option<String
     };
     let mut subject = match is_below_nats {
         true => Vec::new(),
-        false => instance.name().into(),
+        false => [naming.root(), instance.name()].concat().into(),
     };
     for level in levels.split(':') {
         if !subject.is_empty() {
@@ -191,7 +206,8 @@ pub(crate) fn subject_of(instance: Instance, pattern: &Pattern) -> Option<String
             level => write_token(level, &mut subject),
         }
     }
-    String::from_utf8(subject).ok()
+    let subject = String::from_utf8(subject).ok();
+    subject.filter(|subject| !(is_below_nats && naming.is_reserved(subject)))
 }
 
 /// Translates tokens to the levels of a topic pattern; `None` if one of them cannot be a level.
@@ -223,7 +239,7 @@ mod tests {
     use crate::subject::{parse_subject, write_subject};
 
     fn parse(text: &str) -> SubjectPattern {
-        SubjectPattern::parse(text.as_bytes()).unwrap_or_else(|err| panic!("{text}: {err}"))
+        SubjectPattern::parse(text.as_bytes(), Naming::Instances).unwrap_or_else(|err| panic!("{text}: {err}"))
     }
 
     fn patterns_of(text: &str) -> Vec<String> {
@@ -299,9 +315,12 @@ mod tests {
             "events.%2a",
             "events.$queue.w.a",
         ] {
-            assert!(SubjectPattern::parse(text.as_bytes()).is_err(), "{text:?}");
+            assert!(
+                SubjectPattern::parse(text.as_bytes(), Naming::Instances).is_err(),
+                "{text:?}"
+            );
         }
-        let error = |text: &[u8]| SubjectPattern::parse(text).unwrap_err();
+        let error = |text: &[u8]| SubjectPattern::parse(text, Naming::Instances).unwrap_err();
         assert_eq!(error(&[0xff]), SubjectError::Invalid);
         assert_eq!(error(b"a..b"), SubjectError::Invalid);
         assert_eq!(error(b"events.a:b.>"), SubjectError::InInstance(Instance::Events));
@@ -369,7 +388,7 @@ mod tests {
         ) {
             let (wanted, given) = (wanted.join("."), given.join("."));
             if let (Some(pattern), Some((instance, topic))) =
-                (SubjectPattern::parse(wanted.as_bytes()).ok(), parse_subject(given.as_bytes()))
+                (SubjectPattern::parse(wanted.as_bytes(), Naming::Instances).ok(), parse_subject(given.as_bytes()))
             {
                 prop_assume!(!is_under(topic.as_str(), MESH_ROOT));
                 let brought = pattern.instance_patterns().iter().any(|part| {

@@ -52,6 +52,8 @@ struct Inner {
     lock: Mutex<Option<DirectoryLock>>,
     /// Names for which something is stored there that this node does not serve.
     former_names: Vec<NodeId>,
+    /// For snapshots. `None` if the node serves no NATS clients.
+    nats_own_subjects: Option<bool>,
     /// `None` if the node remembers no members.
     members_file: Option<Arc<MembersFile>>,
     /// In milliseconds; changes when a new configuration is [applied](Node::take_over).
@@ -161,6 +163,10 @@ impl Node {
     /// serve them.
     pub fn former_names(&self) -> &[NodeId] {
         &self.inner.former_names
+    }
+
+    pub(crate) fn nats_own_subjects(&self) -> Option<bool> {
+        self.inner.nats_own_subjects
     }
 
     /// The node's part of the mesh, for listeners that share records with listeners of other nodes.

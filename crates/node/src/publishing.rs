@@ -87,14 +87,23 @@ impl Node {
         draft: &Draft,
         attempt: Attempt<'_>,
     ) -> Result<u64, Box<NotPublished>> {
-        self.publish_by(instance, draft, attempt, Check::Now, |draft| {
+        self.publish_by(instance, draft, Some(attempt), Check::Now, |draft| {
             self.broker().publish_once(instance, draft, attempt)
         })
     }
 
+    /// Like [`publish`](Self::publish), also if a message with the same idempotency key was published before.
+    #[doc(hidden)]
+    pub fn publish_always(&self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
+        let published = self.publish_by(instance, draft, None, Check::Now, |draft| {
+            Ok(self.broker().publish(instance, draft)?.seq)
+        });
+        self.published_once(instance, published)
+    }
+
     /// Publishes a message that was accepted earlier, whatever has happened to its event type since.
     pub(crate) fn publish_accepted(&self, instance: Instance, draft: &Draft) -> Result<PublishedOnce, PublishError> {
-        let published = self.publish_by(instance, draft, Attempt::default(), Check::Done, |draft| {
+        let published = self.publish_by(instance, draft, Some(Attempt::default()), Check::Done, |draft| {
             self.broker().publish_once(instance, draft, Attempt::default())
         });
         self.published_once(instance, published)
@@ -132,23 +141,26 @@ impl Node {
     }
 
     /// Publishes a message by `publish`, with the steps before and after that are common to all ways of publishing.
+    /// Without an `attempt`, earlier messages with its key do not count.
     fn publish_by(
         &self,
         instance: Instance,
         draft: &Draft,
-        attempt: Attempt<'_>,
+        attempt: Option<Attempt<'_>>,
         check: Check,
         publish: impl Fn(&Draft) -> Result<u64, Box<NotPublished>>,
     ) -> Result<u64, Box<NotPublished>> {
         let mut draft = canonical_draft(instance, draft);
         // Before the event types and the log filters: a published message must not be reported as refused.
-        if let Some(id) = self.published_before(instance, &draft, attempt)? {
+        if let Some(attempt) = attempt
+            && let Some(id) = self.published_before(instance, &draft, attempt)?
+        {
             return Err(Box::new(NotPublished::Before(id)));
         }
         if check == Check::Now {
             self.event_types().admit(instance, &mut draft)?;
         }
-        if let Some(key) = attempt.key
+        if let Some(key) = attempt.and_then(|attempt| attempt.key)
             && draft.headers.view().idempotency_key().is_none()
             && self.is_on_disk(instance)
         {
@@ -226,7 +238,7 @@ impl Node {
         draft: &Draft,
         newest_seen: u64,
     ) -> Result<PublishedOnce, PublishError> {
-        let published = self.publish_by(instance, draft, Attempt::default(), Check::Now, |draft| {
+        let published = self.publish_by(instance, draft, Some(Attempt::default()), Check::Now, |draft| {
             self.broker().publish_after(instance, draft, newest_seen)
         });
         self.published_once(instance, published)

@@ -81,6 +81,7 @@ impl Node {
             zone: self.zone_of(self.id()),
             other_zones: self.other_zones(),
             without_zone: self.mesh().map(Mesh::members_without_zone).unwrap_or_default(),
+            nats_own_subjects: self.nats_own_subjects(),
             links: self.links().into_iter().map(link_row).collect(),
             instances: self
                 .instances()

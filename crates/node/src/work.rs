@@ -29,12 +29,10 @@ use std::time::Duration;
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
 use bellwether_processes::Inboxes;
-use bellwether_streams::Home;
+use bellwether_streams::{Home, StreamName};
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
 
-#[doc(hidden)]
-pub use bellwether_work::rules::DoneBefore;
 pub use bellwether_work::rules::definitions::MAX_GROUPS;
 #[doc(inline)]
 pub use bellwether_work::rules::dispatcher::{MAX_KNOWN_DEAD, MessageOutcome};
@@ -44,6 +42,8 @@ pub use bellwether_work::rules::{
     GroupNameError, GroupSettings, JOB_BUCKETS_MS, JobId, JobIdError, JobTimes, MAX_ACK_WAIT, MAX_GROUP_NAME_BYTES,
     MAX_GROUP_PATTERNS, MAX_RETRY_DELAYS, MAX_UNACKNOWLEDGED, OrderKey, OrderKeyError, OutcomeError, SettingsError,
 };
+#[doc(hidden)]
+pub use bellwether_work::rules::{DoneBefore, failed_deliveries};
 #[doc(inline)]
 pub use bellwether_work::{Job, SendAgainError, Worker};
 
@@ -159,6 +159,18 @@ impl Node {
         within: Duration,
     ) -> Result<MessageOutcome, OutcomeError> {
         self.groups_state().outcome(name, (1, number), within).await
+    }
+
+    /// Whether a message of a group's stream needs no more work, as certainly as after a confirmed answer.
+    #[doc(hidden)]
+    pub async fn confirm_done(&self, name: &GroupName, number: u64) -> bool {
+        self.groups_state().confirm_done(name, number).await
+    }
+
+    /// Removes the messages that no group needs from a stream with the retention `interest`, at once.
+    #[doc(hidden)]
+    pub async fn remove_unneeded(&self, stream: &StreamName) {
+        self.groups_state().remove_unneeded(stream).await;
     }
 
     /// What a group has done with the messages of each member, or a member that does not answer.

@@ -49,7 +49,7 @@ pub use self::expiring::Expiring;
 pub(crate) use self::failover::COPIES_FOR_FAILOVER;
 pub use self::failover::{Failover, VoterInfo, VoterState};
 pub use self::holders::{Holders, LogOutline, Written, majority};
-pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_KEYS};
+pub use self::keys::{Appended, AppendedKeys, KEY_WINDOW, KeysIncomplete, MAX_IDS, MAX_KEYS, MessageIds};
 pub use self::name::{MAX_STREAM_NAME_BYTES, StreamName, StreamNameError};
 pub use self::numbering::{Expect, Newest, Numbering, WrongVersion};
 pub use self::overlap::overlap;

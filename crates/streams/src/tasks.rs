@@ -40,7 +40,9 @@ use std::time::Duration;
 
 use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
 use bellwether_mesh::{Feature, living};
-use bellwether_message::{Draft, Envelope, Instance, MessageId, NodeId, Pattern, Place, Timestamp, Topic};
+use bellwether_message::{
+    Draft, Envelope, HeadersView, Instance, MessageId, NATS_MESSAGE_ID, NodeId, Pattern, Place, Timestamp, Topic,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -249,10 +251,22 @@ impl Append {
         self
     }
 
+    /// Its key, if that is the `Nats-Msg-Id` of its first message.
+    fn message_id(&self) -> Option<&str> {
+        let ((first, _), key) = self.messages.first().zip(self.key.as_deref())?;
+        message_id(first.headers.view()).filter(|id| *id == key)
+    }
+
     fn request_key(&self) -> Option<String> {
         let (first, _) = self.messages.first()?;
         Some(request_key(first.topic.as_str(), self.key.as_ref()?))
     }
+}
+
+/// The `Nats-Msg-Id` of a message, unless it has another idempotency key.
+fn message_id(headers: HeadersView<'_>) -> Option<&str> {
+    let key = headers.idempotency_key()?;
+    headers.values(NATS_MESSAGE_ID).find(|id| *id == key)
 }
 
 /// What identifies a request: its key counts for the topic of its first message, as for a publish.

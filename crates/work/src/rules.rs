@@ -33,7 +33,7 @@ mod ring_map;
 mod selection;
 mod settings;
 
-pub use self::dead_letter::{dead_letter, original_topic};
+pub use self::dead_letter::{dead_letter, failed_deliveries, original_topic};
 pub use self::done_before::{DoneBefore, is_done_before};
 pub use self::error::{AnswerError, GroupError, OutcomeError};
 pub use self::job::{Answer, JobId, JobIdError, place_of};

@@ -5,6 +5,7 @@ mod done;
 mod feed;
 mod group;
 mod groups;
+mod interest;
 mod kept;
 mod letters;
 mod origins;
@@ -25,7 +26,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub use self::groups::{Groups, Messages, Steps};
 use self::origins::Request;
 pub use self::worker::{Job, Worker};
-use crate::rules::dispatcher::JobRef;
+use crate::rules::dispatcher::{JobRef, MessageOutcome};
 use crate::rules::frame::Refusal;
 use crate::rules::{Answer, AnswerError, GroupError, GroupFigures, GroupName, GroupSettings, JobId, JobTimes};
 
@@ -78,10 +79,15 @@ impl Groups {
         if home.as_ref() != Some(&self.broker().source().node) {
             sum.add(&group.metrics());
         }
+        // The other nodes report an empty one.
+        let mut progress = None;
         if let Some(home) = home {
             let figures = self.figures_at_home(&group, &home);
             match timeout_at(deadline, figures).await {
-                Ok(Some(figures)) => sum.add(&figures),
+                Ok(Some(figures)) => {
+                    sum.add(&figures);
+                    progress = figures.progress;
+                }
                 _ => silent.push(home),
             }
         }
@@ -93,6 +99,7 @@ impl Groups {
                 _ => silent.push(node),
             }
         }
+        sum.progress = progress;
         Ok((sum, silent))
     }
 
@@ -149,6 +156,17 @@ impl Groups {
             .confirm(Vec::from_iter(confirms.then_some(number)))
             .await
             .of(number)
+    }
+
+    /// Whether a message of a group's stream needs no more work, as certainly as after a confirmed answer.
+    pub async fn confirm_done(&self, name: &GroupName, number: u64) -> bool {
+        let outcome = self.outcome(name, (number, number), Duration::ZERO).await;
+        match (outcome, self.get(name)) {
+            (Ok(MessageOutcome::Done | MessageOutcome::Dead), Ok(group)) => {
+                group.confirm(vec![number]).await.of(number).is_ok()
+            }
+            _ => false,
+        }
     }
 
     /// Gives no more jobs to the worker of this node that has `job`.

@@ -163,7 +163,7 @@ impl Client {
     }
 
     pub(super) fn header_choice(&self) -> HeaderChoice {
-        match self.server.settings.origin_headers {
+        match self.server.settings.origin_headers && !self.server.settings.own_subjects {
             _ if !self.options.headers => HeaderChoice::None,
             true => HeaderChoice::WithOrigin,
             false => HeaderChoice::OfPublisher,

@@ -6,22 +6,22 @@ mod answers;
 mod appending;
 mod consumers;
 mod publishing;
+mod readers;
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bellwether_delivery::ReadySet;
-use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
 use self::answers::Answered;
 use self::appending::OpenBatch;
-use self::consumers::{OwnReader, Running};
+use self::consumers::Running;
 pub(super) use self::publishing::has_condition;
 use super::{Client, Hold, Outcome};
-use crate::fault::Fault;
-use crate::jetstream::api::{Call, NewConsumer, StreamConsumer, refusal, response};
+use crate::fault::{Fault, Quoted};
+use crate::jetstream::api::{Call, NewConsumer, refusal};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Command, Frame, MAX_FRAMES, Message, Response, Target};
 use crate::jetstream::home::atomic::AtomicBatches;
@@ -29,7 +29,6 @@ use crate::jetstream::pull::Status;
 use crate::jetstream::source::UnsentJob;
 use crate::jetstream::subjects::{Kind, Published, Request};
 use crate::operation::Publish;
-use crate::subject::{place_of, without_prefix};
 
 /// Requests and answers of a client that are not finished. When there are this many, no further input is read.
 const MAX_CALLS: usize = 256;
@@ -43,7 +42,6 @@ pub(super) struct ClientJetStream {
     /// Number of tasks that are not consumers.
     calls: usize,
     consumers: Vec<Running>,
-    readers: Vec<OwnReader>,
     /// Notified when a stream with a home has changed. `None` before the first request.
     streams_changed: Option<watch::Receiver<()>>,
     atomic: AtomicBatches,
@@ -81,7 +79,6 @@ impl Default for ClientJetStream {
             tasks: ReadySet::default(),
             calls: 0,
             consumers: Vec::new(),
-            readers: Vec::new(),
             streams_changed: None,
             atomic: AtomicBatches::default(),
             fast: Vec::new(),
@@ -129,14 +126,16 @@ impl ClientJetStream {
 impl Client {
     /// Handles a message on a subject of JetStream. `None`: nothing answers there.
     pub(super) fn on_jetstream(&mut self, message: &Publish<'_>) -> Option<Outcome> {
-        let published = Published::parse(std::str::from_utf8(message.subject).ok()?)?;
+        let Some(published) = Published::parse(std::str::from_utf8(message.subject).ok()?) else {
+            return self.refuse_unknown(message);
+        };
         if !self.jetstream().may_call() {
             return Some(Outcome::Retry(Hold::Calls));
         }
         let reply = message.reply.and_then(|reply| std::str::from_utf8(reply).ok());
         match published {
             Published::Ack(ack) => match self.on_answer(&ack, message.payload, reply) {
-                Ok(true) => {}
+                Ok(true) => self.show(message, true),
                 // As with a NATS server, there is no responder to confirm it.
                 Ok(false) => {
                     if let (Some(reply), true) = (message.reply, self.options.no_responders) {
@@ -159,8 +158,8 @@ impl Client {
                     return Some(Outcome::Retry(Hold::Until(waiting)));
                 }
                 self.end_consumers_of_deleted();
-                if !matches!(request.kind, Kind::Next | Kind::DirectGet | Kind::MessageGet) {
-                    self.show_request(message);
+                if !matches!(request.kind, Kind::DirectGet | Kind::MessageGet) {
+                    self.show(message, request.kind == Kind::Next);
                 }
                 // A request without a subject for the response has no effect.
                 if let Some(reply) = reply
@@ -178,19 +177,26 @@ impl Client {
         self.jetstream.get_or_insert_default()
     }
 
-    /// Publishes a request for the subscribers of its subject, if the client may publish there and is within its limits.
-    fn show_request(&mut self, message: &Publish<'_>) {
-        let is_watched = place_of(message.subject).is_ok_and(|(_, topic)| self.server.is_watched(&topic));
-        if is_watched
-            && matches!(self.check_limits(message), Ok(None))
-            && let Ok(instance) = self.prepare_draft(message)
-        {
-            // The request is carried out in any case.
-            let _ = self
-                .server
-                .node
-                .publish(instance, self.drafts.complete(message.payload));
+    /// Answers a request that is not supported, unless a program has subscribed to it.
+    fn refuse_unknown(&mut self, message: &Publish<'_>) -> Option<Outcome> {
+        let request = message.subject.strip_prefix(b"$JS.API.")?;
+        let reply = message.reply.filter(|_| !self.is_watched(message.subject))?;
+        let why = format!("the request `{}` is not supported", Quoted::new(request));
+        let answer = serde_json::json!({"error": ApiError::bad_request(why)}).to_string();
+        self.respond(&String::from_utf8_lossy(reply), "", answer.as_bytes());
+        Some(self.acknowledge())
+    }
+
+    /// Publishes a request or an answer for those who have subscribed to its subject.
+    fn show(&mut self, message: &Publish<'_>, is_of_delivery: bool) {
+        if (!is_of_delivery || self.server.are_deliveries_watched(self.input_at)) && self.is_watched(message.subject) {
+            self.publish_quietly(message);
         }
+    }
+
+    fn is_watched(&self, subject: &[u8]) -> bool {
+        let place = self.server.naming.place_of(subject);
+        place.is_ok_and(|(_, topic)| self.server.is_watched(&topic))
     }
 
     /// Returns false if there is no consumer that could answer.
@@ -224,45 +230,17 @@ impl Client {
             let why = format!("the request has more than {MAX_REQUEST_BYTES} bytes");
             return Err(ApiError::bad_request(why));
         }
-        let (kind, stream, name) = (request.kind, request.stream(), request.consumer().unwrap_or_default());
-        let mut new = None;
-        match kind {
-            Kind::ConsumerCreate | Kind::DurableCreate => {
-                let wanted = NewConsumer::read(&self.server, request, payload)?;
-                if wanted.consumer.config.only_reads() {
-                    let consumer = self.add_reader(wanted.consumer)?;
-                    self.describe(kind, consumer, reply);
-                    return Ok(());
-                }
-                new = Some(wanted);
-            }
-            Kind::ConsumerInfo => {
-                if let Some(consumer) = self.jetstream().reader(stream, name) {
-                    self.describe(kind, consumer, reply);
-                    return Ok(());
-                }
-            }
-            Kind::ConsumerDelete if self.jetstream().reader(stream, name).is_some() => {
-                self.jetstream().delete(|consumer| consumer.has_names(stream, name));
-                self.respond(reply, "", &response(kind, Ok(json!({"success": true}))));
-                return Ok(());
-            }
-            _ => {}
+        let new = match request.kind {
+            Kind::ConsumerCreate | Kind::DurableCreate => Some(NewConsumer::read(&self.server, request, payload)?),
+            _ => None,
+        };
+        if self.carry_out_for_reader((request, subject), new.as_ref(), reply)? {
+            return Ok(());
         }
         let call = Call::new(self.server.clone(), session, (request, subject), payload, new);
         let answer = call.answer(reply.to_owned(), self.jetstream().sender.clone());
         self.jetstream().call(reply, answer);
         Ok(())
-    }
-
-    /// Answers with the state of a consumer that only reads.
-    fn describe(&mut self, kind: Kind, consumer: Arc<StreamConsumer>, reply: &str) {
-        let server = self.server.clone();
-        let is_bound = self.jetstream().pushes(&consumer);
-        self.jetstream().call(reply, async move {
-            let described = consumer.describe_reader(&server, is_bound).await;
-            Some((String::new(), response(kind, described)))
-        });
     }
 
     /// Polls requests and consumers, and passes their output to the client. Returns whether there was any.
@@ -333,7 +311,9 @@ impl Client {
         if let Some(number) = last.filter(|number| self.subscriptions.is_open(*number)) {
             return Some(number);
         }
-        let number = self.subscriptions.matching(without_prefix(subject.as_bytes()))?;
+        let number = self
+            .subscriptions
+            .matching(self.server.naming.without_prefix(subject.as_bytes()))?;
         self.jetstream().last_target = Some((subject.clone(), number));
         Some(number)
     }

@@ -14,6 +14,7 @@ use bellwether_delivery::{check_json_depth, check_not_of_process};
 use bellwether_message::copy::is_of_processes;
 
 use super::jetstream::has_condition;
+use super::traces::Trace;
 use super::{Client, Hold, Outcome, Storing};
 use crate::fault::{Fault, Quoted};
 use crate::jetstream::error::ApiError;
@@ -21,7 +22,7 @@ use crate::jetstream::view::View;
 use crate::jetstream::view::publishing::expected_last;
 use crate::operation::Publish;
 use crate::parser::parse_publish_to;
-use crate::subject::without_prefix;
+use crate::subject::{Naming, SubjectError};
 
 /// A message that is held back by the rate limit is tried again after this time at the latest: the limit may have
 /// changed.
@@ -37,6 +38,33 @@ impl Client {
         if message.headers.is_some() && !self.options.headers {
             return Err(Fault::HeadersNotSupported);
         }
+        let Some(trace) = Trace::of(message) else {
+            return self.on_message(message);
+        };
+        let outcome = match trace.is_only {
+            true => self.prepare_draft(message).map(|_| self.acknowledge())?,
+            false => self.on_message(message)?,
+        };
+        if matches!(outcome, Outcome::Done) {
+            self.report_trace(message, &trace);
+        }
+        Ok(outcome)
+    }
+
+    /// Publishes a message for the client, if that may publish it and is within its limits. It learns of no refusal.
+    pub(super) fn publish_quietly(&mut self, message: &Publish<'_>) {
+        if matches!(self.check_limits(message), Ok(None))
+            && let Ok(instance) = self.prepare_draft(message)
+            && !self.drafts.is_long
+        {
+            let _ = self
+                .server
+                .node
+                .publish(instance, self.drafts.complete(message.payload));
+        }
+    }
+
+    fn on_message(&mut self, message: &Publish<'_>) -> Result<Outcome, Fault> {
         if message.subject.starts_with(b"$JS.")
             && let Some(outcome) = self.on_jetstream(message)
         {
@@ -48,7 +76,7 @@ impl Client {
             // Its publisher waits for an answer, and most libraries do not relate the error to the message.
             let name = match &view {
                 Some(view) => Some(view.name().to_owned()),
-                None => self.target_of(message.subject).map(|target| target.name.to_string()),
+                None => self.target_of(message.subject).map(|target| target.given_name.clone()),
             };
             if let Some(name) = name {
                 self.refuse(&name, reply, &ApiError::not_published(fault));
@@ -81,6 +109,12 @@ impl Client {
             Some(_) => None,
             None => self.targets.find(&self.server, instance, self.drafts.topic()),
         };
+        if self.drafts.is_long && target.is_none() {
+            return Err(Fault::not_published(
+                message.subject,
+                &SubjectError::TooLong.to_string(),
+            ));
+        }
         let is_appended = target.as_ref().is_some_and(|target| target.appends(message));
         if message.reply.is_some()
             && view.is_none()
@@ -141,8 +175,12 @@ impl Client {
         }
         let node = &self.server.node;
         let change = node.change_by(instance, draft);
+        // The node would take a message for a duplicate for two minutes.
+        let is_left_to_streams =
+            self.server.naming == Naming::Own || target.as_ref().is_some_and(|target| target.has_short_window);
         let published = match newest_seen {
             Some(seen) => node.publish_after(instance, draft, seen),
+            None if is_left_to_streams => node.publish_always(instance, draft),
             None => node.publish_once(instance, draft, Attempt::default()),
         };
         if let Some(change) = change
@@ -315,7 +353,7 @@ impl Client {
 
     /// Answers a request without responders with status 503.
     pub(super) fn send_no_responders(&mut self, subject: &[u8], reply: &[u8]) {
-        let Some(number) = self.subscriptions.matching(without_prefix(reply)) else {
+        let Some(number) = self.subscriptions.matching(self.server.naming.without_prefix(reply)) else {
             return;
         };
         let headers = format!("503\r\nNats-Subject: {}", String::from_utf8_lossy(subject));

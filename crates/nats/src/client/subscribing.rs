@@ -16,7 +16,7 @@ const SUBSCRIPTION_WORK: usize = 8;
 impl Client {
     pub(super) fn on_subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<Outcome, Fault> {
         let refused = |reason: &str| Fault::not_subscribed(subject, reason);
-        let pattern = SubjectPattern::parse(subject).map_err(|err| match err {
+        let pattern = SubjectPattern::parse(subject, self.server.naming).map_err(|err| match err {
             SubjectError::Invalid => Fault::Subject,
             err => refused(&err.to_string()),
         })?;
@@ -65,6 +65,10 @@ impl Client {
         self.confirmations.add(number, Box::pin(all(live)));
         if self.jetstream.is_some() || !self.server.definitions().register.is_empty() {
             self.start_pushes(Some(number));
+        }
+        self.push_readers_to(number);
+        if subject.starts_with(b"$JS.") {
+            self.server.deliveries_watched.expire();
         }
         Ok(self.acknowledge())
     }

@@ -23,10 +23,10 @@ pub(crate) use self::stream_consumer::{GroupConsumer, NewConsumer, StreamConsume
 use crate::client::info::API_LEVEL;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Frame, Response};
+use crate::jetstream::home::home_name;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
 use crate::server_context::ServerContext;
-use crate::subject_pattern::overlap;
 
 /// Time for all reading for one request. Messages that were not read by then are left out.
 pub(super) const READ_WITHIN: Duration = Duration::from_secs(2);
@@ -138,12 +138,17 @@ impl Call {
     /// Asks the other nodes for a stream that this one does not know. Fails if this node has not joined them: a client
     /// that hears "not found" creates the stream.
     async fn look_for_stream(&self) -> Result<(), ApiError> {
-        let name = StreamName::new(self.request.stream()).ok();
-        let Some(name) = name.filter(|_| self.request.kind != Kind::StreamCreate && self.stream().is_err()) else {
+        // A new stream may have taken the place of an instance.
+        let stream = self.stream().ok();
+        let is_known = stream
+            .as_ref()
+            .is_some_and(|known| known.created().is_some() || self.request.kind != Kind::StreamInfo);
+        let name = home_name(self.request.stream());
+        let Some(name) = name.filter(|_| self.request.kind != Kind::StreamCreate && !is_known) else {
             return Ok(());
         };
         match self.server.node.streams().find(&name).await {
-            Err(err @ StreamError::NotJoined { .. }) => Err(ApiError::of_stream(err)),
+            Err(err @ StreamError::NotJoined { .. }) if stream.is_none() => Err(ApiError::of_stream(err)),
             _ => Ok(()),
         }
     }
@@ -192,9 +197,14 @@ impl Call {
 
     /// Records that the client has created, changed or deleted a stream with a home, and tells subscribers of advisories.
     /// `before` and `after` are its configurations, or `null`.
-    pub(in crate::jetstream) fn audit_stream(&self, stream: &StreamName, before: &Value, after: &Value) {
+    pub(in crate::jetstream) fn audit_stream(
+        &self,
+        (stream, given_name): (&StreamName, &str),
+        before: &Value,
+        after: &Value,
+    ) {
         let change = Change::between(STREAM, stream.as_str(), before, after);
-        self.server.advise_stream(stream.as_str(), change.action());
+        self.server.advise_stream(given_name, change.action());
         self.audit(change);
     }
 
@@ -213,7 +223,7 @@ impl Call {
         let consumers = self.server.node.groups().len();
         json!({
             "memory": memory, "storage": storage,
-            "streams": self.server.streams().len(), "consumers": consumers,
+            "streams": self.server.streams(None).len(), "consumers": consumers,
             "limits": {
                 "max_memory": -1, "max_storage": -1, "max_streams": -1, "max_consumers": -1, "max_ack_pending": -1,
                 "memory_max_stream_bytes": -1, "storage_max_stream_bytes": -1, "max_bytes_required": false,
@@ -222,24 +232,16 @@ impl Call {
         })
     }
 
-    fn streams(&self, request: &Map<String, Value>) -> Vec<Stream> {
-        let mut streams = self.server.streams();
-        if let Some(subject) = text(request, "subject") {
-            streams.retain(|stream| stream.subjects().iter().any(|own| overlap(own, subject)));
-        }
-        streams
-    }
-
     fn stream_names(&self) -> Result<Value, ApiError> {
         let request = read(&self.payload)?;
-        let streams = self.streams(&request);
+        let streams = self.server.streams(text(&request, "subject"));
         let names: Vec<&str> = streams.iter().map(Stream::name).collect();
         Ok(page(&request, "streams", &names))
     }
 
     async fn stream_list(&self) -> Result<Value, ApiError> {
         let request = read(&self.payload)?;
-        let streams = self.streams(&request);
+        let streams = self.server.streams(text(&request, "subject"));
         let mut infos = Vec::new();
         for stream in streams.iter().skip(offset(&request)).take(PAGE) {
             infos.push(match stream {

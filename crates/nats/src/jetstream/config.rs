@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 pub(crate) use self::consumer::{AckPolicy, ConsumerConfig, DeliverPolicy, SHORTEST_HEARTBEAT};
 use crate::jetstream::error::ApiError;
-use crate::subject::prefix_len;
+use crate::subject::{Naming, SubjectError};
 use crate::subject_pattern::SubjectPattern;
 
 /// Longest configuration in bytes: all nodes keep it.
@@ -18,21 +18,32 @@ const MAX_CONFIG_BYTES: usize = 4096;
 /// Subjects of a stream, or filters of a consumer.
 const MAX_SUBJECTS: usize = 64;
 
+/// The patterns of the topics that a filter selects. One without wildcards may be [too long](crate::long_subject) for a topic.
+pub(crate) fn patterns_of_filter(filter: &str, naming: Naming) -> Result<Vec<Pattern>, SubjectError> {
+    match SubjectPattern::parse(filter.as_bytes(), naming) {
+        Ok(subject) => Ok(subject
+            .instance_patterns()
+            .into_iter()
+            .flat_map(|part| part.patterns)
+            .collect()),
+        Err(err @ SubjectError::TooLong) => Ok(vec![naming.long_topic(filter.as_bytes()).ok_or(err)?.into()]),
+        Err(err) => Err(err),
+    }
+}
+
 /// The patterns of the topics on which the messages on these subjects are published.
-pub(crate) fn patterns_of(subjects: &[String]) -> Vec<Pattern> {
-    let parse = |subject: &String| SubjectPattern::parse(subject.as_bytes()).ok();
+pub(crate) fn patterns_of(subjects: &[String], naming: Naming) -> Vec<Pattern> {
     let parts = subjects
         .iter()
-        .filter_map(parse)
-        .flat_map(|subject| subject.instance_patterns());
-    let mut patterns: Vec<Pattern> = parts.flat_map(|part| part.patterns).collect();
+        .filter_map(|subject| patterns_of_filter(subject, naming).ok());
+    let mut patterns: Vec<Pattern> = parts.flatten().collect();
     patterns.sort();
     patterns.dedup();
     patterns
 }
 
 /// The instance in which all these subjects lie.
-pub(super) fn common_instance(subjects: &[String]) -> Result<Instance, ApiError> {
+pub(super) fn common_instance(subjects: &[String], naming: Naming) -> Result<Instance, ApiError> {
     let refused = |subject: &str, why: &str| {
         let subject = subject.escape_debug();
         Err(ApiError::stream_config(format!("subject `{subject}`: {why}")))
@@ -44,7 +55,7 @@ pub(super) fn common_instance(subjects: &[String]) -> Result<Instance, ApiError>
     }
     let mut common = None;
     for subject in subjects {
-        let patterns = match SubjectPattern::parse(subject.as_bytes()) {
+        let patterns = match SubjectPattern::parse(subject.as_bytes(), naming) {
             Ok(pattern) => pattern.instance_patterns(),
             Err(err) => return refused(subject, &err.to_string()),
         };
@@ -99,6 +110,6 @@ pub(super) fn is_empty(value: &Value) -> bool {
 }
 
 /// Removes the prefix `ex_esdb_`, which the subjects of messages do not have.
-pub(super) fn remove_prefix(subject: &mut String) {
-    subject.drain(..prefix_len(subject));
+pub(super) fn remove_prefix(subject: &mut String, naming: Naming) {
+    subject.drain(..naming.prefix_len(subject));
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether::streams::is_of_stream;
-use bellwether::{Instance, Pattern, Topic};
+use bellwether::{Envelope, Instance, Pattern, Topic};
 use bellwether_delivery::MAX_CAPACITY;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -23,14 +23,17 @@ use crate::jetstream::push::{Control, PushFlow};
 use crate::jetstream::source::{Found, Source, UnsentJob, has_more};
 use crate::jetstream::stream::{Stream, sequence_of};
 use crate::jetstream::subjects::AckSubject;
+use crate::message_encoder::{HeaderChoice, MessageEncoder};
 use crate::server_context::ServerContext;
-use crate::subject::{is_under, write_subject};
+use crate::subject::{Naming, is_under};
 
 /// A consumer that is a work group ends without requests after this time; the next one starts it again.
 const IDLE: Duration = Duration::from_secs(5);
 /// How often the source is asked for more, for a client that does not want to wait.
 const ASKED_AT_MOST: u32 = 50;
 const DELETED: &str = "409 Consumer Deleted";
+/// After this status, clients send their requests again.
+const ASK_AGAIN: &str = "409 Leadership Change";
 
 /// How the client gets its messages: on request, or pushed to one of its subscriptions.
 pub(crate) enum Demand {
@@ -44,6 +47,7 @@ pub(crate) struct ConsumerTask {
     pub(crate) consumer: Arc<StreamConsumer>,
     pub(crate) source: Source,
     pub(crate) demand: Demand,
+    pub(crate) headers: HeaderChoice,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) frames: mpsc::Sender<Frame>,
 }
@@ -55,6 +59,8 @@ struct Progress {
     number: u64,
     sequence: u64,
     last: Option<KnownTopic>,
+    /// Measures messages for requests with `max_bytes`.
+    encoder: MessageEncoder,
 }
 
 /// A topic with its subject; `None` if the stream does not have it.
@@ -71,7 +77,11 @@ impl ConsumerTask {
             Source::Group { .. } => IDLE,
             Source::View(_) | Source::Home(_) => self.consumer.config.inactive_after().unwrap_or(IDLE),
         };
-        let mut progress = Progress::default();
+        let mut progress = Progress {
+            number: self.consumer.deliveries.load(Ordering::Relaxed),
+            sequence: self.consumer.delivered.load(Ordering::Relaxed),
+            ..Progress::default()
+        };
         let (mut statuses, mut asked, mut idle_since) = (Vec::new(), 0, Instant::now());
         loop {
             let now = Instant::now();
@@ -91,6 +101,7 @@ impl ConsumerTask {
                 biased;
                 command = self.commands.recv() => match command {
                     Some(Command::Deleted) => return self.end(DELETED).await,
+                    Some(Command::Replaced) => return self.end(ASK_AGAIN).await,
                     Some(command) => {
                         asked = 0;
                         self.on_command(command, &mut statuses);
@@ -105,9 +116,8 @@ impl ConsumerTask {
                         }
                     }
                     None => {
-                        // After this status, clients send their requests again.
                         let is_adopted = goes_on_at_home(&self.server, &self.consumer).await;
-                        return self.end(if is_adopted { "409 Leadership Change" } else { DELETED }).await;
+                        return self.end(if is_adopted { ASK_AGAIN } else { DELETED }).await;
                     }
                 },
                 has_more = has_more(&self.server.node, group.as_ref(), is_at_end), if awaits_end => {
@@ -182,7 +192,7 @@ impl ConsumerTask {
             }),
             (Demand::Push(..), Command::Unsubscribed(_))
             | (Demand::Pull(_), Command::Confirmed)
-            | (_, Command::Deleted) => {}
+            | (_, Command::Deleted | Command::Replaced) => {}
         }
     }
 
@@ -198,7 +208,8 @@ impl ConsumerTask {
         let topic = topic.as_deref().unwrap_or(envelope.topic());
         let instance = envelope.instance();
         let stream = Some(&self.consumer.stream).filter(|_| !self.source.is_foreign());
-        let Some(subject) = progress.subject(stream, instance, topic, || self.is_outside(topic)) else {
+        let is_outside = || self.is_outside(topic);
+        let Some(subject) = progress.subject(stream, (&envelope, topic), self.server.naming, is_outside) else {
             match job.and_then(UnsentJob::take) {
                 // It must not wait forever.
                 Some(job) if self.source.is_foreign() => job.give_up("its topic has no NATS subject"),
@@ -208,45 +219,55 @@ impl ConsumerTask {
             }
             return true;
         };
-        let bytes = subject.len() + envelope.payload().len();
-        let now = Instant::now();
-        let (target, control) = match &mut self.demand {
-            Demand::Pull(requests) => match requests.take(bytes, now, statuses) {
-                Some(to) => (Target::Subject(to), None),
-                // The message is too large for the requests that waited. The next request gets it; a job is handed out
-                // again when it is dropped.
-                None => {
-                    self.source.put_back(envelope, pending);
-                    return true;
-                }
-            },
-            Demand::Push(flow, target) => (target.clone(), flow.on_sent(bytes, now)),
-        };
-        progress.number += 1;
-        progress.sequence = sequence_of(&envelope);
-        self.consumer.delivered.store(progress.sequence, Ordering::Relaxed);
-        self.consumer.deliveries.store(progress.number, Ordering::Relaxed);
-        let id = envelope.id();
+        let (id, sequence) = (envelope.id(), sequence_of(&envelope));
         let is_acknowledged = self.consumer.config.ack_policy != AckPolicy::None;
         let reply = AckSubject {
             stream: self.consumer.stream.name(),
             consumer: &self.consumer.name,
             origin: (is_acknowledged && !is_of_stream(&envelope)).then_some((id.node, id.epoch, id.seq)),
             delivery,
-            sequence: progress.sequence,
-            number: progress.number,
+            sequence,
+            number: progress.number + 1,
             time: envelope.timestamp().as_millis().saturating_mul(1_000_000),
             pending,
         };
+        let (reply, now) = (reply.text(), Instant::now());
+        let names_instance = instance != Instance::Events || !is_under(topic, Topic::NATS);
+        let has_payload = !self.consumer.config.headers_only;
+        let (target, control) = match &mut self.demand {
+            Demand::Pull(requests) => {
+                // As clients count: they stop reading at their limit, and what follows would be lost.
+                let size = || {
+                    progress
+                        .encoder
+                        .size_in_stream(&envelope, (names_instance, has_payload), self.headers)
+                };
+                let bytes = subject.len() + reply.len() + requests.counts_bytes().then(size).unwrap_or_default();
+                let Some(to) = requests.take(bytes, now, statuses) else {
+                    // The message is too large for the requests that waited. The next request gets it; a job is handed
+                    // out again when it is dropped.
+                    self.source.put_back(envelope, pending);
+                    return true;
+                };
+                (Target::Subject(to), None)
+            }
+            Demand::Push(flow, target) => (
+                target.clone(),
+                flow.on_sent(subject.len() + envelope.payload().len(), now),
+            ),
+        };
+        (progress.number, progress.sequence) = (progress.number + 1, sequence);
+        self.consumer.delivered.store(progress.sequence, Ordering::Relaxed);
+        self.consumer.deliveries.store(progress.number, Ordering::Relaxed);
         let message = Message {
             target,
             subject,
-            names_instance: instance != Instance::Events || !is_under(topic, Topic::NATS),
-            reply: reply.text(),
+            names_instance,
+            reply,
             envelope,
             job,
             is_acknowledged,
-            has_payload: !self.consumer.config.headers_only,
+            has_payload,
         };
         if self.frames.send(Frame::Message(Box::new(message))).await.is_err() {
             return false;
@@ -313,10 +334,11 @@ impl Progress {
     fn subject(
         &mut self,
         stream: Option<&Stream>,
-        instance: Instance,
-        topic: &str,
+        (message, topic): (&Envelope, &str),
+        naming: Naming,
         is_outside: impl FnOnce() -> bool,
     ) -> Option<Arc<[u8]>> {
+        let instance = message.instance();
         if let Some(known) = &self.last
             && known.instance == instance
             && known.topic == topic
@@ -324,7 +346,7 @@ impl Progress {
             return known.subject.clone();
         }
         let mut written = Vec::with_capacity(instance.name().len() + 1 + topic.len());
-        let has_subject = write_subject(instance, topic, &mut written);
+        let has_subject = naming.write_subject_of(message, topic, &mut written);
         let is_inside = has_subject && (stream.is_none_or(|stream| stream.matches(&written)) || !is_outside());
         let subject: Option<Arc<[u8]>> = is_inside.then(|| written.into());
         self.last = Some(KnownTopic {

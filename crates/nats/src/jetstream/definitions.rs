@@ -195,14 +195,20 @@ mod tests {
 
     use super::*;
     use crate::jetstream::view::definitions::tests::{NOW, create, definitions};
+    use crate::subject::Naming;
 
     fn consumer(name: &str, config: Value) -> Consumer {
         Consumer {
             owner: None,
             stream: "EVENTS".to_owned(),
             name: name.to_owned(),
-            config: ConsumerConfig::read(serde_json::from_value(config).unwrap(), &["events.>".to_owned()], false)
-                .unwrap(),
+            config: ConsumerConfig::read(
+                serde_json::from_value(config).unwrap(),
+                &["events.>".to_owned()],
+                false,
+                Naming::Instances,
+            )
+            .unwrap(),
             created: NOW,
         }
     }

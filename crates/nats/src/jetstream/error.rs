@@ -53,6 +53,7 @@ impl ApiError {
         10136,
         "consumer cannot have both FilterSubject and FilterSubjects specified",
     );
+    pub(crate) const EMPTY_FILTER: Self = Self::new(400, 10139, "consumer filter in FilterSubjects cannot be empty");
     pub(crate) const NO_PURGE: Self = Self::new(500, 10110, "stream purge not permitted");
     pub(crate) const NO_DELETE: Self = Self::new(500, 10057, "message delete not permitted");
     pub(crate) const NO_ATOMIC: Self = Self::new(400, 10174, "atomic publish is disabled");
@@ -68,10 +69,16 @@ impl ApiError {
     pub(crate) const BACKOFF: Self = Self::new(400, 10116, "max deliver is required to be > length of backoff values");
     pub(crate) const QUEUE_ANSWERS: Self = Self::new(400, 10098, "workqueue stream requires explicit ack");
     pub(crate) const QUEUE_OVERLAP: Self = Self::new(400, 10100, "filtered consumer not unique on workqueue stream");
+    pub(crate) const QUEUE_UNFILTERED: Self = Self::new(
+        400,
+        10099,
+        "multiple non-filtered consumers not allowed on workqueue stream",
+    );
     pub(crate) const SEALED: Self = Self::new(400, 10109, "invalid operation on sealed stream");
     pub(crate) const NO_HEARTBEAT: Self = Self::new(400, 10108, "consumer with flow control also needs heartbeats");
     pub(crate) const NO_ROLLUP: Self = Self::new(400, 10111, "rollup not permitted");
     pub(crate) const WRONG_STREAM: Self = Self::new(400, 10060, "expected stream does not match");
+    pub(crate) const HOME_AWAY: Self = Self::new(503, 10008, "the home of the stream does not answer");
     pub(crate) const STOPPING: Self = Self::new(503, 10008, "the node is stopping");
     pub(crate) const NOT_AUTHENTICATED: Self = Self::new(403, 10003, "not authenticated");
 

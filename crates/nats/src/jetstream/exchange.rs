@@ -11,6 +11,7 @@ use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords, TICK};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::jetstream::advisories::advise_max_deliveries;
 use crate::jetstream::definitions::{Consumer, Definitions};
 use crate::jetstream::view::keep_on_disk;
 use crate::server_context::ServerContext;
@@ -38,6 +39,7 @@ pub(crate) async fn run(server: &ServerContext, stop: &CancellationToken) {
         stop.run_until_cancelled(sharing),
         stop.run_until_cancelled(delete_unused(server)),
         stop.run_until_cancelled(keep_on_disk(server)),
+        stop.run_until_cancelled(advise_max_deliveries(server)),
         server.definitions.keep_stored(stop)
     );
 }
@@ -86,6 +88,7 @@ async fn delete_unused(server: &ServerContext) {
     let mut ticks = node.interval(TICK);
     loop {
         ticks.tick().await;
+        server.readers.delete_unused(server.now());
         let members: BTreeSet<NodeId> = node.members().into_iter().map(|member| member.node).collect();
         let is_own = |creator: &NodeId| creator == node.id() || !members.contains(creator);
         let temporary = server.definitions().temporary(is_own);

@@ -63,6 +63,8 @@ pub(crate) enum Command {
     Pull(PullRequest),
     /// The consumer is gone.
     Deleted,
+    /// The consumer delivers to another connection now.
+    Replaced,
     /// The client has read the pushed messages.
     Confirmed,
     /// The client no longer has a subscription to these subjects.

@@ -20,24 +20,30 @@ use std::error::Error;
 use std::sync::Arc;
 
 use bellwether::streams::{
-    AppendError, DefinitionError, Limit, MAX_STREAMS, PurgeError, SetStreamError, StreamError, StreamInfo, StreamName,
+    AppendError, DefinitionError, Limit, MAX_STREAM_NAME_BYTES, MAX_STREAMS, PurgeError, SetStreamError, StreamError,
+    StreamInfo, StreamName,
 };
-use bellwether::{Instance, Timestamp};
+use bellwether::{Instance, Pattern, Timestamp};
 use bellwether_delivery::Refusal;
 use bellwether_lock::Mutex;
 use bellwether_text::with_causes;
 
 use self::config::HomeConfig;
 use super::error::ApiError;
-use super::stream::Stream;
+use super::stream::{Stream, fitted};
+use super::subjects::is_name;
 use crate::server_context::ServerContext;
+use crate::subject::Naming;
 
 /// A stream with a home. [`HomeConfig`] has the rest of its configuration.
 #[derive(Debug)]
 pub(crate) struct HomeStream {
     pub(crate) name: StreamName,
+    /// The name that NATS clients use, of which `name` is the [fitted](home_name) form.
+    pub(crate) given_name: String,
     pub(crate) instance: Instance,
     pub(crate) subjects: Vec<String>,
+    pub(crate) patterns: Vec<Pattern>,
     pub(crate) created: Timestamp,
 }
 
@@ -46,25 +52,36 @@ pub(crate) struct HomeStream {
 #[derive(Debug, Default)]
 pub(crate) struct HomeCache(Mutex<HashMap<StreamName, (StreamInfo, Arc<HomeStream>)>>);
 
+/// The name under which the mesh knows a stream of NATS clients. `None` if NATS does not allow the name.
+pub(crate) fn home_name(given: &str) -> Option<StreamName> {
+    StreamName::new(&fitted(given, MAX_STREAM_NAME_BYTES))
+        .ok()
+        .filter(|_| is_name(given))
+}
+
 impl ServerContext {
     pub(super) fn home_stream(&self, name: &str) -> Option<Arc<HomeStream>> {
-        let info = self.node.streams().get(&StreamName::new(name).ok()?)?;
+        let info = self.node.streams().get(&home_name(name)?)?;
+        Some(self.cached(info)).filter(|stream| stream.given_name == name)
+    }
+
+    fn cached(&self, info: StreamInfo) -> Arc<HomeStream> {
         let mut known = self.home_cache.0.lock();
         if let Some((_, stream)) = known.get(&info.name).filter(|(before, _)| *before == info) {
-            return Some(stream.clone());
+            return stream.clone();
         }
         if known.len() >= MAX_STREAMS {
             known.clear();
         }
-        let stream = Arc::new(HomeStream::of(&info));
+        let stream = Arc::new(HomeStream::of(&info, self.naming));
         known.insert(info.name.clone(), (info, stream.clone()));
-        Some(stream)
+        stream
     }
 
     /// The configuration of a stream with a home.
     pub(crate) fn home_config(&self, name: &StreamName) -> Result<HomeConfig, ApiError> {
         let info = self.node.streams().get(name).ok_or(ApiError::STREAM_NOT_FOUND)?;
-        Ok(HomeConfig::of(&info))
+        Ok(HomeConfig::of(&info, self.naming))
     }
 
     /// Whether the mesh has no other node. Then clients get the errors of a NATS server without a cluster.
@@ -74,19 +91,22 @@ impl ServerContext {
 }
 
 impl HomeStream {
-    fn of(info: &StreamInfo) -> Self {
+    fn of(info: &StreamInfo, naming: Naming) -> Self {
+        let config = HomeConfig::of(info, naming);
         Self {
             name: info.name.clone(),
             instance: info.settings.instance,
-            subjects: HomeConfig::of(info).subjects(),
+            given_name: config.name().to_owned(),
+            subjects: config.subjects(),
+            patterns: info.settings.patterns.clone(),
             created: info.created_at,
         }
     }
 }
 
 impl Stream {
-    pub(crate) fn with_home(info: &StreamInfo) -> Self {
-        Self::Home(Arc::new(HomeStream::of(info)))
+    pub(crate) fn with_home(info: &StreamInfo, naming: Naming) -> Self {
+        Self::Home(Arc::new(HomeStream::of(info, naming)))
     }
 }
 

@@ -168,6 +168,11 @@ impl PullRequests {
             .fold(0, |sum, waiting| sum.saturating_add(waiting.left))
     }
 
+    /// Whether the size of the next message matters.
+    pub(crate) fn counts_bytes(&self) -> bool {
+        self.waiting.front().is_some_and(|next| next.bytes_left.is_some())
+    }
+
     /// Chooses the request that gets a message of this size, and returns its subject. `out` gets the ends of requests.
     pub(crate) fn take(&mut self, bytes: usize, now: Instant, out: &mut Vec<Status>) -> Option<Arc<str>> {
         let bytes = bytes as u64;
@@ -185,8 +190,11 @@ impl PullRequests {
             if let Some((every, next)) = &mut waiting.heartbeat {
                 *next = now + *every;
             }
-            if waiting.left > 0 {
-                self.waiting.push_back(waiting);
+            match (waiting.left, waiting.bytes_left) {
+                (0, None) | (_, Some(0)) => {}
+                // The client has to learn how many of its bytes are left.
+                (0, Some(_)) => out.push(waiting.end("409 Batch Completed")),
+                _ => self.waiting.push_back(waiting),
             }
             return Some(to);
         }

@@ -8,13 +8,13 @@ use bellwether::{Envelope, Instance, Pattern, Timestamp};
 use bellwether_delivery::check_has_own_settings;
 use bellwether_message::Digest;
 
-use crate::jetstream::config::patterns_of;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::HomeStream;
 use crate::jetstream::view::View;
 use crate::jetstream::view::sequence::sequence;
 use crate::server_context::ServerContext;
-use crate::subject_pattern::is_subset;
+use crate::subject::Naming;
+use crate::subject_pattern::{is_subset, overlap};
 
 /// A stream, as requests refer to it.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ pub(crate) enum Stream {
 impl Stream {
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Home(home) => home.name.as_str(),
+            Self::Home(home) => &home.given_name,
             Self::View(view) => view.name(),
         }
     }
@@ -74,7 +74,10 @@ impl Stream {
     }
 
     pub(crate) fn patterns(&self) -> Vec<Pattern> {
-        patterns_of(self.subjects())
+        match self {
+            Self::Home(home) => home.patterns.clone(),
+            Self::View(view) => view.patterns(),
+        }
     }
 
     /// Name of the work group behind a consumer of this stream. The groups of an instance have the same names for all
@@ -82,7 +85,7 @@ impl Stream {
     /// change the deliveries to the webhook.
     pub(crate) fn group(&self, consumer: &str) -> Result<GroupName, ApiError> {
         let name = match self {
-            Self::Home(home) => shortened(group_name(home.name.as_str(), consumer)),
+            Self::Home(home) => fitted(&group_name(home.name.as_str(), consumer), MAX_GROUP_NAME_BYTES),
             Self::View(view) if view.is_instance() => consumer.to_owned(),
             Self::View(view) => group_name(view.name(), consumer),
         };
@@ -98,21 +101,56 @@ impl Stream {
 impl ServerContext {
     /// The stream with a name. While a view is being adopted, both kinds have its name, and the view is returned.
     pub(crate) fn stream(&self, name: &str) -> Result<Stream, ApiError> {
-        let view = self.definitions().view(name);
-        view.map(Stream::View)
-            .or_else(|err| self.home_stream(name).map(Stream::Home).ok_or(err))
+        let view = self
+            .definitions()
+            .view(name)
+            .ok()
+            .filter(|_| self.naming == Naming::Instances);
+        match view {
+            Some(created) if created.created.is_some() => Ok(Stream::View(created)),
+            instance => {
+                let home = self.home_stream(name).map(Stream::Home);
+                home.or(instance.map(Stream::View)).ok_or(ApiError::STREAM_NOT_FOUND)
+            }
+        }
     }
 
-    /// All streams by name, the instances last: a client that looks for the stream of a subject takes the first match.
-    pub(crate) fn streams(&self) -> Vec<Stream> {
-        let views = self.definitions().views();
-        let mut homes = self.node.streams().list();
-        homes.retain(|info| views.iter().all(|view| view.name() != info.name.as_str()));
-        let views = views.into_iter().map(Stream::View);
-        let mut streams: Vec<Stream> = views.chain(homes.iter().map(Stream::with_home)).collect();
-        streams.sort_by(|one, other| {
-            (one.created().is_none(), one.name()).cmp(&(other.created().is_none(), other.name()))
+    /// Whether a view is an instance that no client has created as a stream, and of which none has a consumer.
+    pub(crate) fn is_unused(&self, view: &View) -> bool {
+        let has_consumers = self
+            .definitions()
+            .consumers()
+            .any(|consumer| consumer.stream == view.name());
+        view.created.is_none() && !has_consumers && !self.readers.has_any_of(view.name())
+    }
+
+    /// The streams that a client gets in a list, by name: all, or those that have a subject. An instance is among them
+    /// if it is used, or if the subject names it; but not beside a stream that has the subject, since libraries expect one.
+    pub(crate) fn streams(&self, subject: Option<&str>) -> Vec<Stream> {
+        let mut views = match self.naming {
+            Naming::Instances => self.definitions().views(),
+            Naming::Own => Vec::new(),
+        };
+        let homes = self.node.streams().list();
+        let mut streams: Vec<Stream> = homes.iter().map(|info| Stream::with_home(info, self.naming)).collect();
+        streams.retain(|home| {
+            views
+                .iter()
+                .all(|view| view.created.is_none() || view.name() != home.name())
         });
+        views.retain(|view| streams.iter().all(|home| view.name() != home.name()));
+        let (created, mut instances): (Vec<_>, Vec<_>) = views.into_iter().partition(|view| view.created.is_some());
+        streams.extend(created.into_iter().map(Stream::View));
+        let has_subject = |own: &[String]| subject.is_none_or(|subject| own.iter().any(|own| overlap(own, subject)));
+        streams.retain(|stream| has_subject(stream.subjects()));
+        streams.sort_by(|one, other| one.name().cmp(other.name()));
+        let names_instance = subject.is_some_and(|subject| self.naming.is_reserved(subject));
+        instances.retain(|view| match names_instance {
+            _ if !has_subject(&view.config.subjects) => false,
+            true => streams.is_empty(),
+            false => !self.is_unused(view),
+        });
+        streams.extend(instances.into_iter().map(Stream::View));
         streams
     }
 }
@@ -130,15 +168,23 @@ pub(super) fn matches_any(subjects: &[String], subject: &[u8]) -> bool {
     subjects.iter().any(|pattern| is_subset(subject, pattern.as_bytes()))
 }
 
-/// Replaces the end of a name that is too long for a work group by a hash. Libraries generate long names for consumers.
-fn shortened(name: String) -> String {
-    if name.len() <= MAX_GROUP_NAME_BYTES {
-        return name;
+/// A name of NATS clients as that of a stream or a work group, which has up to `max_bytes` letters, digits, `_` and `-`. One
+/// that is longer or has other characters ends with a hash.
+pub(crate) fn fitted(name: &str, max_bytes: usize) -> String {
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '-');
+    if name.len() <= max_bytes && name.chars().all(is_allowed) {
+        return name.to_owned();
     }
     let mut digest = Digest::default();
-    digest.text(&name);
-    let kept = name.get(..MAX_GROUP_NAME_BYTES - 17).unwrap_or_default();
-    format!("{kept}-{:016x}", digest.value())
+    digest.text(name);
+    let kept = name
+        .chars()
+        .map(|character| if is_allowed(character) { character } else { '_' });
+    format!(
+        "{}-{:016x}",
+        kept.take(max_bytes - 17).collect::<String>(),
+        digest.value()
+    )
 }
 
 /// Name of the work group of a consumer in a stream that is not an instance: `STREAM-CONSUMER`. The first odd number of

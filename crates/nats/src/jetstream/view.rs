@@ -1,7 +1,7 @@
 //! Views: streams without a home, which show the messages that the nodes retain on some subjects of an instance.
 //!
-//! Each instance is a view. A client that creates a stream gets a view if the name is not valid for a stream with a home,
-//! or while a member runs a release without such streams. Each node numbers its own messages, so a view has no numbering of
+//! Each instance is a view. A client that creates a stream gets a view only while a member runs a release without streams
+//! with a home. Each node numbers its own messages, so a view has no numbering of
 //! its own: see [`sequence`].
 
 pub(crate) mod config;
@@ -23,7 +23,7 @@ use self::config::{ViewConfig, stream_name};
 use crate::jetstream::config::patterns_of;
 use crate::jetstream::stream::matches_any;
 use crate::server_context::ServerContext;
-use crate::subject::write_subject;
+use crate::subject::{Naming, write_subject};
 use crate::subject_pattern::overlap;
 
 /// A view. Nodes store and share it as this JSON: a new field needs a default.
@@ -69,8 +69,8 @@ impl View {
         matches_any(&self.config.subjects, subject)
     }
 
-    fn patterns(&self) -> Vec<Pattern> {
-        patterns_of(&self.config.subjects)
+    pub(crate) fn patterns(&self) -> Vec<Pattern> {
+        patterns_of(&self.config.subjects, Naming::Instances)
     }
 
     /// Whether it can have a message of this time.

@@ -190,11 +190,11 @@ async fn a_second_subscription_with_the_same_sid_is_ignored() {
 async fn a_request_without_responders_is_answered_at_once() {
     let server = TestServer::single().await;
     let mut wire = server.client().await;
-    wire.send("SUB _INBOX.x.* 7\r\nPUB $JS.API.NONE _INBOX.x.1 0\r\n\r\n")
+    wire.send("SUB _INBOX.x.* 7\r\nPUB nobody.here _INBOX.x.1 0\r\n\r\n")
         .await;
     let message = wire.message().await;
     assert_eq!((&*message.line, &*message.payload), ("HMSG _INBOX.x.1 7", ""));
-    assert_eq!(message.headers, "NATS/1.0 503\r\nNats-Subject: $JS.API.NONE\r\n\r\n");
+    assert_eq!(message.headers, "NATS/1.0 503\r\nNats-Subject: nobody.here\r\n\r\n");
     // There is no 503 if there is a subscriber, nor for a client that did not ask for it.
     let mut subscriber = server.plain_client().await;
     subscriber.carry_out("SUB svc 1\r\n").await;

@@ -5,8 +5,11 @@ mod audit;
 mod batches;
 mod consumers;
 mod limits;
+mod names;
 mod permissions;
+mod readers;
 mod replicas;
+mod retention;
 mod rights;
 mod streams;
 

@@ -183,6 +183,7 @@ impl Node {
                 data_dir,
                 lock: Mutex::new(lock),
                 former_names,
+                nats_own_subjects: config.nats.map(|_| config.nats_own_subjects),
                 members_file,
                 reporting,
                 spans,

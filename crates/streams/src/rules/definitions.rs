@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::rules::election::{FIRST_TERM, Voter};
 use crate::rules::name::{MAX_STREAM_NAME_BYTES, StreamName};
-use crate::rules::overlap::overlap;
 use crate::rules::owners::Owners;
 use crate::rules::settings::{SettingsError, StreamSettings, is_default};
 
@@ -310,14 +309,12 @@ impl Definitions {
         }
         let others = self.in_instance(settings.instance).filter(|(other, _)| *other != name);
         for (stream, known) in others {
-            for pattern in &settings.patterns {
-                if let Some(other) = known.patterns.iter().find(|other| overlap(pattern, other)) {
-                    return Err(DefinitionError::Overlap {
-                        pattern: pattern.clone(),
-                        stream: stream.clone(),
-                        other: other.clone(),
-                    });
-                }
+            if let Some((pattern, other)) = settings.overlap_with(known) {
+                return Err(DefinitionError::Overlap {
+                    pattern: pattern.clone(),
+                    stream: stream.clone(),
+                    other: other.clone(),
+                });
             }
         }
         Ok(())

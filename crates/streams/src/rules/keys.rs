@@ -10,6 +10,11 @@ use serde::{Deserialize, Serialize};
 pub const KEY_WINDOW: Duration = Duration::from_secs(2 * 60);
 /// Maximum number of keys of a stream. When it is reached, the oldest is forgotten. A key takes about 100 bytes.
 pub const MAX_KEYS: usize = 262_144;
+/// Maximum number of [`MessageIds`] of a stream whose window is longer than [`KEY_WINDOW`]: a day of 24 messages a second,
+/// in about 250 MB. When it is reached, the oldest is forgotten.
+pub const MAX_IDS: usize = 2_097_152;
+/// Added to the times of [`MessageIds`], so that those from before the node has started are positive.
+const BEFORE_START: Duration = Duration::from_nanos(u64::MAX);
 /// Longest time for which a request may be on its way.
 const ON_THE_WAY: Duration = Duration::from_secs(1);
 
@@ -27,8 +32,9 @@ pub struct Appended {
 }
 
 /// The keys of the last appends, with their answers. Times are those since the node started.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct AppendedKeys {
+    window: Duration,
     /// Randomly keyed, so that clients cannot construct two keys with the same digest.
     hashers: [RandomState; 2],
     answers: HashMap<Digest, Appended, foldhash::fast::RandomState>,
@@ -40,6 +46,61 @@ pub struct AppendedKeys {
     knows_earlier: bool,
     /// The first number and the time of the last append whose key was forgotten early.
     evicted: Option<(u64, Duration)>,
+}
+
+impl Default for AppendedKeys {
+    fn default() -> Self {
+        Self {
+            window: KEY_WINDOW,
+            hashers: Default::default(),
+            answers: HashMap::default(),
+            ages: VecDeque::new(),
+            complete_since: Duration::ZERO,
+            knows_earlier: false,
+            evicted: None,
+        }
+    }
+}
+
+/// The values of `Nats-Msg-Id` in the duplicate window of a stream. Unlike other keys, they count for all its topics.
+#[derive(Debug, Default)]
+pub struct MessageIds(AppendedKeys);
+
+impl MessageIds {
+    /// How long an id is remembered.
+    pub fn window(&self) -> Duration {
+        self.0.window
+    }
+
+    /// Sets the window. Default: [`KEY_WINDOW`].
+    pub fn set_window(&mut self, window: Option<Duration>) {
+        self.0.window = window.unwrap_or(KEY_WINDOW);
+    }
+
+    /// The answer to the append that had this id.
+    pub fn find(&mut self, id: &str, now: Duration) -> Option<Appended> {
+        self.0.find(id, None, BEFORE_START + now).ok().flatten()
+    }
+
+    /// Adds the id of a message that was appended `ago`. Call it in the order of the messages.
+    pub fn add(&mut self, id: &str, appended: Appended, ago: Duration, now: Duration) {
+        // The clocks that have timed the messages may differ.
+        let newest = self.0.ages.back().map_or(Duration::ZERO, |(_, at)| *at);
+        let at = (BEFORE_START + now).saturating_sub(ago).max(newest);
+        self.0.expire(at);
+        self.0.add(id, appended, at);
+    }
+
+    /// The time that the ids cover, if some in the window were forgotten for lack of space.
+    pub fn shortened_window(&self, now: Duration) -> Option<Duration> {
+        let covered = (BEFORE_START + now).saturating_sub(self.0.evicted?.1);
+        (covered < self.0.window).then_some(covered)
+    }
+
+    /// As [`AppendedKeys::needed_from`].
+    pub fn needed_from(&mut self, now: Duration) -> u64 {
+        self.0.needed_from(BEFORE_START + now)
+    }
 }
 
 type Digest = [u64; 2];
@@ -78,7 +139,8 @@ impl AppendedKeys {
         if self.answers.contains_key(&digest) {
             return;
         }
-        if self.ages.len() >= MAX_KEYS
+        let capacity = if self.window > KEY_WINDOW { MAX_IDS } else { MAX_KEYS };
+        if self.ages.len() >= capacity
             && let Some((oldest, at)) = self.ages.pop_front()
         {
             self.evicted = self.answers.remove(&oldest).map(|appended| (appended.first, at));
@@ -93,13 +155,13 @@ impl AppendedKeys {
     /// counts. That includes the last key that was forgotten early, by which the next start finds that some are missing.
     pub fn needed_from(&mut self, now: Duration) -> u64 {
         self.expire(now);
-        let evicted = self.evicted.filter(|(_, at)| now <= *at + KEY_WINDOW);
+        let evicted = self.evicted.filter(|(_, at)| now <= *at + self.window);
         let oldest = || Some(self.answers.get(&self.ages.front()?.0)?.first);
         evicted.map(|(first, _)| first).or_else(oldest).unwrap_or(u64::MAX)
     }
 
     fn expire(&mut self, now: Duration) {
-        while let Some((oldest, _)) = self.ages.pop_front_if(|(_, at)| now > *at + KEY_WINDOW) {
+        while let Some((oldest, _)) = self.ages.pop_front_if(|(_, at)| now > *at + self.window) {
             self.answers.remove(&oldest);
         }
     }
@@ -116,7 +178,7 @@ impl AppendedKeys {
             Some(sent) => sent >= self.complete_since,
             None => self.knows_earlier,
         };
-        is_known && ago <= KEY_WINDOW
+        is_known && ago <= self.window
     }
 
     fn digest(&self, key: &str) -> Digest {
@@ -178,5 +240,31 @@ mod tests {
         assert!(keys.find("1", None, now).unwrap().is_some());
         assert_eq!(keys.find("0", Some(seconds(3)), now), Err(KeysIncomplete));
         assert_eq!(keys.find("0", Some(seconds(1)), now), Ok(None));
+    }
+
+    #[test]
+    fn ids_count_for_the_window_that_was_asked_for_also_from_before_the_start() {
+        let (hour, mut ids) = (Duration::from_hours(1), MessageIds::default());
+        let numbered = |number| Appended {
+            first: number,
+            last: number,
+            version: 1,
+            is_repeated: false,
+        };
+        ids.set_window(Some(24 * hour));
+        ids.add("again", numbered(1), 50 * hour, Duration::ZERO);
+        ids.add("old", numbered(2), 23 * hour, Duration::ZERO);
+        ids.add("again", numbered(3), 2 * hour, Duration::ZERO);
+        let mut found = |now| ["old", "again"].map(|id| ids.find(id, now).map(|known| known.last));
+        assert_eq!(found(hour), [Some(2), Some(3)]);
+        assert_eq!(found(2 * hour), [None, Some(3)]);
+        assert_eq!(ids.needed_from(2 * hour), 3);
+        ids.set_window(Some(Duration::from_secs(1)));
+        assert_eq!(ids.find("again", 2 * hour), None);
+        for number in 0..=MAX_KEYS as u64 {
+            assert_eq!(ids.shortened_window(2 * hour), None);
+            ids.add(&number.to_string(), numbered(number), Duration::ZERO, 2 * hour);
+        }
+        assert_eq!(ids.shortened_window(2 * hour), Some(Duration::ZERO));
     }
 }

@@ -7,12 +7,15 @@ use bellwether_broker::matcher::Matcher;
 use bellwether_message::{Instance, Topic};
 
 use crate::rules::name::StreamName;
-use crate::rules::settings::StreamSettings;
+use crate::rules::settings::{StreamSettings, needs_naming};
+
+/// A stream, and whether its pattern is [narrow](StreamSettings::is_narrow).
+type Owner = (StreamName, bool);
 
 /// An index of the patterns of all streams, made at its first use. It is derived from the definitions, so it makes no
 /// difference when these are compared.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Owners(OnceLock<Arc<BTreeMap<Instance, Matcher<StreamName>>>>);
+pub(super) struct Owners(OnceLock<Arc<BTreeMap<Instance, Matcher<Owner>>>>);
 
 impl Owners {
     /// The stream that has a topic. Of several, which were created while the mesh was divided, the first by name. `streams`
@@ -24,19 +27,23 @@ impl Owners {
         topic: &Topic,
     ) -> Option<&StreamName> {
         let index = self.0.get_or_init(|| {
-            let mut index = BTreeMap::<Instance, Matcher<StreamName>>::new();
+            let mut index = BTreeMap::<Instance, Matcher<Owner>>::new();
             for (name, settings) in streams {
                 let matcher = index.entry(settings.instance).or_default();
                 for pattern in &settings.patterns {
-                    matcher.insert(pattern, name.clone());
+                    matcher.insert(pattern, (name.clone(), settings.is_narrow(pattern)));
                 }
             }
             Arc::new(index)
         });
         let mut first: Option<&StreamName> = None;
-        index.get(&instance)?.for_each_match(topic.as_str(), |name| {
-            first = Some(first.map_or(name, |first| first.min(name)));
-        });
+        index
+            .get(&instance)?
+            .for_each_match(topic.as_str(), |(name, is_narrow)| {
+                if !(*is_narrow && needs_naming(topic.as_str())) {
+                    first = Some(first.map_or(name, |first| first.min(name)));
+                }
+            });
         first
     }
 }

@@ -1,16 +1,18 @@
 //! Rules by which the home of a stream refuses changes, whichever client asks.
 
+use std::time::Duration;
+
 use bellwether_message::bucket::sets_value;
-use bellwether_message::{Draft, EXPIRES_AT, IDEMPOTENCY_KEY, TRACEPARENT};
+use bellwether_message::{Draft, EXPIRES_AT, IDEMPOTENCY_KEY, LONG_SUBJECT, TRACEPARENT};
 use serde_json::Value;
 
 use crate::rules::removed::Purge;
 use crate::rules::settings::{StreamSettings, WhenDone};
 
 /// Headers that nodes add to a message. They do not count for its size.
-const ADDED_HEADERS: [&str; 4] = [IDEMPOTENCY_KEY, EXPIRES_AT, TRACEPARENT, "origin-id"];
+const ADDED_HEADERS: [&str; 5] = [IDEMPOTENCY_KEY, EXPIRES_AT, LONG_SUBJECT, TRACEPARENT, "origin-id"];
 
-/// What a JetStream client has forbidden for a stream.
+/// What a JetStream client has forbidden for a stream, and its other rules that the home keeps.
 ///
 /// They are read from the configuration that the client has sent. Nodes of all releases store and pass on that text, and
 /// would drop a field that they do not know.
@@ -24,6 +26,10 @@ pub struct Protections {
     pub denies_delete: bool,
     /// `max_msg_size`: bytes of the payload and the publisher's headers.
     pub max_message_bytes: Option<u64>,
+    /// `duplicate_window`: how long no second message with the same `Nats-Msg-Id` is added.
+    pub duplicate_window: Option<Duration>,
+    /// The retention `interest`: a message is removed once no work group needs it.
+    pub follows_interest: bool,
 }
 
 impl Protections {
@@ -35,11 +41,15 @@ impl Protections {
         };
         let flag = |name| config.get(name).and_then(Value::as_bool).unwrap_or_default();
         let size = config.get("max_msg_size").and_then(Value::as_u64);
+        let window = config.get("duplicate_window").and_then(Value::as_u64);
+        let has_interest = config.get("retention").and_then(Value::as_str) == Some("interest");
         Self {
             is_sealed: flag("sealed"),
             denies_purge: flag("deny_purge"),
             denies_delete: flag("deny_delete"),
             max_message_bytes: size.filter(|size| *size > 0),
+            duplicate_window: window.filter(|nanos| *nanos > 0).map(Duration::from_nanos),
+            follows_interest: has_interest && settings.when_done == WhenDone::Keep,
         }
     }
 
@@ -47,7 +57,12 @@ impl Protections {
     pub fn names(&self) -> Vec<String> {
         let flags = self.flags().into_iter().filter(|(_, holds)| *holds);
         let size = self.max_message_bytes.map(|bytes| format!("max_msg_size={bytes}"));
-        flags.map(|(name, _)| name.to_owned()).chain(size).collect()
+        let interest = self.follows_interest.then(|| "retention=interest".to_owned());
+        flags
+            .map(|(name, _)| name.to_owned())
+            .chain(size)
+            .chain(interest)
+            .collect()
     }
 
     fn flags(&self) -> [(&'static str, bool); 3] {
@@ -105,7 +120,8 @@ impl Protections {
             return Err(Protected::Lasting { rule });
         }
         let becomes_queue = before.when_done != after.when_done && after.when_done == WhenDone::Remove;
-        if becomes_queue && (had.denies_purge || had.denies_delete) {
+        let gets_interest = has.follows_interest && !had.follows_interest;
+        if (becomes_queue || gets_interest) && (had.denies_purge || had.denies_delete) {
             return Err(Protected::NoQueue);
         }
         let limits = |settings: &StreamSettings| {
@@ -200,6 +216,8 @@ mod tests {
             let mut queue = strict.clone();
             queue.when_done = WhenDone::Remove;
             assert!(Protections::check_change(&strict, &queue).is_err());
+            let interest = settings(&format!(r#"{{"{rule}":true,"retention":"interest"}}"#));
+            assert_eq!(Protections::check_change(&strict, &interest).is_ok(), rule == "sealed");
             assert_eq!(Protections::of(&strict).names(), [rule]);
         }
     }

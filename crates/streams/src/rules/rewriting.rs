@@ -248,6 +248,7 @@ pub struct Schedule {
     overhead: u64,
     /// When the stubs among them are no longer needed.
     overhead_ends: Option<Duration>,
+    duplicate_window: Duration,
     not_before: Duration,
     is_wanted: bool,
     is_running: bool,
@@ -257,6 +258,11 @@ impl Schedule {
     /// Asks for a whole pass.
     pub fn want(&mut self) {
         self.is_wanted = true;
+    }
+
+    /// Sets how long the ids of removed messages stay. Passes that only look for expired ids are that much rarer.
+    pub fn set_duplicate_window(&mut self, window: Duration) {
+        self.duplicate_window = window;
     }
 
     /// Whether a pass has begun and not ended.
@@ -293,7 +299,8 @@ impl Schedule {
         self.is_running = false;
         self.not_before = now + overhead.map_or(MAX_PAUSE.min(took * PAUSE_FACTOR), |_| Duration::ZERO);
         if let Some((bytes, is_passing)) = overhead {
-            (self.overhead, self.overhead_ends) = (bytes, is_passing.then_some(now + KEY_WINDOW));
+            let ends = now + KEY_WINDOW.max(self.duplicate_window / 4);
+            (self.overhead, self.overhead_ends) = (bytes, is_passing.then_some(ends));
         }
     }
 

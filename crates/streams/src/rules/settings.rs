@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use bellwether_message::copy::PROCESSES;
+use bellwether_message::dead_letter::DEAD_LETTERS;
 use bellwether_message::{Instance, Pattern, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::rules::additions::Additions;
+use crate::rules::overlap::overlap;
 
 /// Maximum number of patterns of a stream.
 pub const MAX_STREAM_PATTERNS: usize = 256;
@@ -125,6 +128,12 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
+/// Whether a NATS client has to name the first level of a topic or pattern to get it into a stream: subjects without an
+/// instance, dead letters and jobs of processes. A stream with the dead letters of its own consumers would never end.
+pub(crate) fn needs_naming(topic: &str) -> bool {
+    matches!(topic.split(':').next(), Some(Topic::NATS | DEAD_LETTERS | PROCESSES))
+}
+
 impl StreamSettings {
     /// Creates settings without limits.
     pub fn new(instance: Instance, patterns: impl IntoIterator<Item = Pattern>) -> Self {
@@ -146,7 +155,29 @@ impl StreamSettings {
 
     /// Whether the stream has a topic.
     pub fn has(&self, topic: &Topic) -> bool {
-        self.patterns.iter().any(|pattern| pattern.receives(topic.as_str()))
+        self.has_topic(topic.as_str())
+    }
+
+    pub(crate) fn has_topic(&self, topic: &str) -> bool {
+        let has = |pattern: &Pattern| pattern.receives(topic) && !(self.is_narrow(pattern) && needs_naming(topic));
+        self.patterns.iter().any(has)
+    }
+
+    /// Whether a pattern of this stream leaves out the topics that [need naming](needs_naming). A NATS client that asks
+    /// for `events.>` does not mean `orders.new`, although its topic lies in `events`.
+    pub(crate) fn is_narrow(&self, pattern: &Pattern) -> bool {
+        self.extra.is_some() && matches!(pattern.levels().next(), Some("*" | "+"))
+    }
+
+    /// A pattern of this stream and one of `other` that have a topic in common.
+    pub(crate) fn overlap_with<'a>(&'a self, other: &'a Self) -> Option<(&'a Pattern, &'a Pattern)> {
+        let pairs = self.patterns.iter();
+        let mut pairs = pairs.flat_map(|own| other.patterns.iter().map(move |theirs| (own, theirs)));
+        pairs.find(|(own, theirs)| {
+            let are_apart = (self.is_narrow(own) && needs_naming(theirs.as_str()))
+                || (other.is_narrow(theirs) && needs_naming(own.as_str()));
+            overlap(own, theirs) && !are_apart
+        })
     }
 
     /// Checks everything that does not depend on other streams.
@@ -337,6 +368,22 @@ mod tests {
         ] {
             let err = settings.check().unwrap_err().to_string();
             assert!(err.contains(expected), "{err}");
+        }
+    }
+
+    #[test]
+    fn a_wildcard_of_a_nats_client_leaves_out_other_subjects_and_dead_letters() {
+        let (everything, mut of_client) = (settings(&["*"]), settings(&["*"]));
+        of_client.extra = Some("{}".into());
+        let has = |settings: &StreamSettings| {
+            ["order", "$nats:user:get", "dead_letters:billing"].map(|topic| settings.has_topic(topic))
+        };
+        assert_eq!((has(&everything), has(&of_client)), ([true; 3], [true, false, false]));
+        for (other, overlaps) in [("$nats:orders:*", false), ("orders:*", true), ("+:new", true)] {
+            let other = settings(&[other]);
+            assert_eq!(of_client.overlap_with(&other).is_some(), overlaps, "{other:?}");
+            assert_eq!(other.overlap_with(&of_client).is_some(), overlaps, "{other:?}");
+            assert!(everything.overlap_with(&other).is_some());
         }
     }
 }

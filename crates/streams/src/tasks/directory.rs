@@ -21,7 +21,7 @@ use super::context::NodeContext;
 use super::copies::Copying;
 use super::questions::{AWAY_WITHIN, ELECTED_WITHIN};
 use super::{SetStreamError, StreamError, StreamInfo};
-use crate::rules::{Definition, Definitions, StreamId, StreamName, StreamSettings};
+use crate::rules::{Definition, Definitions, Protections, StreamId, StreamName, StreamSettings};
 
 /// The definitions of all streams of the mesh, as far as this node knows them.
 #[derive(Debug)]
@@ -171,6 +171,23 @@ impl Directory {
             let all = table.definitions.present().filter(|known| !known.is_branch);
             let logs = all.filter(|known| known.settings.as_ref().is_some_and(is_log));
             logs.cloned().collect()
+        })
+    }
+
+    /// The streams of this node with the retention `interest`, and their terms.
+    pub fn following_interest(&self) -> Vec<(StreamId, u64)> {
+        // To parse each configuration would take too long for each change.
+        let follows = |settings: &StreamSettings| {
+            settings.extra.as_ref().is_some_and(|extra| extra.contains("interest"))
+                && Protections::of(settings).follows_interest
+        };
+        self.with_table(|table| {
+            let own = table
+                .definitions
+                .present()
+                .filter(|known| known.home == *self.node.own());
+            let following = own.filter(|known| !known.is_branch && known.settings.as_ref().is_some_and(follows));
+            following.map(|known| (known.id, known.term)).collect()
         })
     }
 

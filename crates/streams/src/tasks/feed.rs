@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use std::{fmt, io};
 
 use bellwether_mesh::on_disk;
@@ -15,6 +16,11 @@ use super::stream::{State, Stream};
 use super::watches::{Needs, StreamWatch};
 use super::{PurgeError, ReadStream, StreamError};
 use crate::rules::{Purge, Ranges, StreamId, WhenDone};
+
+/// Time in which a new home learns of the work groups that were created while it was away.
+const GROUPS_KNOWN_AFTER: Duration = Duration::from_secs(10);
+/// A stream that was this young when it was opened has had no other home.
+const JUST_CREATED: Duration = Duration::from_secs(2);
 
 /// The progress of the groups of a stream: the encoded records of each, by its name.
 pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
@@ -198,6 +204,27 @@ impl StreamFeed {
     pub fn removes_done(&self) -> bool {
         let removes = |state: &mut State| state.settings.when_done == WhenDone::Remove && !state.protections.is_sealed;
         self.stream.with_state(removes)
+    }
+
+    /// The numbers that are to be removed unless a group needs them. None unless the stream has the retention `interest`.
+    pub fn kept_for_interest(&self) -> Vec<(u64, u64)> {
+        let (stream, node) = (&self.stream, &self.stream.node);
+        let open_for = node.uptime().saturating_sub(stream.opened_at);
+        let age = node
+            .broker
+            .timestamp()
+            .since(stream.copying.definition.borrow().created_at);
+        if open_for < GROUPS_KNOWN_AFTER && age > open_for + JUST_CREATED {
+            return Vec::new();
+        }
+        let last = stream.stored.borrow().last;
+        stream.with_state(|state| {
+            let (rules, first) = (state.protections, state.removed.through() + 1);
+            match rules.follows_interest && !rules.is_sealed && state.usage.messages > 0 && first <= last {
+                true => state.removed.single().missing(first, last),
+                false => Vec::new(),
+            }
+        })
     }
 
     /// Whether other nodes are to keep copies of the stream.

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_message::Envelope;
 use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Envelope, Timestamp};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 
 use super::bridge::Bridge;
@@ -14,15 +14,17 @@ use super::context::random;
 use super::homed::Homed;
 use super::reading::version_of;
 use super::removing::{Snapshot, StoredPurge};
-use super::request_key;
 use super::stream::{State, Stream};
 use super::stub::is_stub;
 use super::writer::{AwaitingCopies, Writer};
+use super::{message_id, request_key};
 use crate::rules::replication::Event;
-use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, Purge, Usage};
+use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, MessageIds, Purge, StreamName, Usage};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
+/// The same for a longer duplicate window. The stream is not served while they are read.
+const RECALLED_BYTES_OF_IDS: u64 = 1024 * 1024 * 1024;
 /// Folder of the index, in that of the log.
 pub(super) const TOPICS: &str = "topics";
 
@@ -99,7 +101,12 @@ impl Homed {
         state.rewritten = rewrites.through;
         state.has_old_purges = round == 0 && state.removed.purges().next().is_some();
         state.dirty.extend((round > rewrites.erased).then_some((1, u64::MAX)));
-        let keys = recent_keys(&log)?;
+        let window = state.protections.duplicate_window;
+        let keys = recent_keys(
+            &log,
+            (&definition.name, window),
+            (node.broker.timestamp(), node.uptime()),
+        )?;
         let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
         let stream = Stream::new(
             definition,
@@ -174,20 +181,43 @@ pub(super) fn has_row(message: &Envelope, was_removed_alone: impl FnOnce(u64) ->
     !is_stub(message) || was_removed_alone(message.seq())
 }
 
-/// The idempotency keys of the last appends. They are remembered for two minutes from now on: how long the node was stopped
-/// is not known for certain, since its clock may have been set.
-fn recent_keys(log: &StreamLog) -> io::Result<AppendedKeys> {
-    let mut keys = AppendedKeys::default();
+/// The idempotency keys of the last appends, and the ids in the duplicate window. The keys are remembered for two minutes
+/// from the start on: how long the node was stopped is not known for certain, since its clock may have been set.
+fn recent_keys(
+    log: &StreamLog,
+    (stream, window): (&StreamName, Option<Duration>),
+    (time, uptime): (Timestamp, Duration),
+) -> io::Result<(AppendedKeys, MessageIds)> {
+    let (mut keys, mut ids) = (AppendedKeys::default(), MessageIds::default());
+    ids.set_window(window);
     let recent = log.recent_from(KEY_WINDOW, RECALLED_BYTES);
     let recent = recent.filter(|_| !is_planted(Planted::RetryAppendedTwice));
+    let keys_from = recent.map_or(u64::MAX, |(from, _)| from);
+    let in_window = window.filter(|window| *window > KEY_WINDOW);
+    let in_window = in_window.and_then(|window| log.recent_from(window, RECALLED_BYTES_OF_IDS));
+    if let Some((from, true)) = in_window {
+        tracing::warn!(%stream, from, "the `duplicate_window` of a stream has over 1 GiB: duplicates of earlier messages are stored again");
+    }
     // The messages of an append follow each other and have its key. Its first topic is one of these.
     let (mut key, mut appends) = (None::<String>, BTreeMap::<String, Appended>::new());
-    let mut scan = recent.map(|(from, _)| StreamScan::new(log.clone(), from));
+    let mut scan = in_window.or(recent).map(|(from, _)| StreamScan::new(log.clone(), from));
     while let Some(scan) = &mut scan
         && let Some(part) = scan.next_part()?
     {
         for (message, _) in part.messages {
             let (head, number) = (message.head(), message.seq());
+            let appended = Appended {
+                first: number,
+                last: number,
+                version: version_of(&message),
+                is_repeated: false,
+            };
+            if let Some(id) = message_id(head.headers()) {
+                ids.add(id, appended, time.since(message.timestamp()), uptime);
+            }
+            if number < keys_from {
+                continue;
+            }
             let present = head.headers().idempotency_key().map(str::to_owned);
             let follows = appends.values().all(|append| append.last + 1 == number);
             if present != key || !follows {
@@ -196,12 +226,6 @@ fn recent_keys(log: &StreamLog) -> io::Result<AppendedKeys> {
                     .for_each(|(key, appended)| keys.add(key, *appended, Duration::ZERO));
             }
             if let Some(present) = &present {
-                let appended = Appended {
-                    first: number,
-                    last: number,
-                    version: version_of(&message),
-                    is_repeated: false,
-                };
                 appends.entry(request_key(message.topic(), present)).or_insert(appended);
                 for append in appends.values_mut() {
                     (append.last, append.version) = (appended.last, appended.version);
@@ -216,5 +240,5 @@ fn recent_keys(log: &StreamLog) -> io::Result<AppendedKeys> {
     if recent.is_none_or(|(_, is_cut)| !is_cut) {
         keys.set_earlier_known();
     }
-    Ok(keys)
+    Ok((keys, ids))
 }

@@ -168,7 +168,10 @@ impl Stream {
             Ok(overhead) => {
                 tracing::debug!(stream = %self.name(), before, after = self.log.bytes(), took = ?now - began, "the files of a stream were rewritten");
                 let overhead = Some(overhead).filter(|_| is_whole);
-                self.rewriting.schedule.lock().on_end(overhead, now - began, now);
+                let window = self.with_state(|state| state.protections.duplicate_window);
+                let mut schedule = self.rewriting.schedule.lock();
+                schedule.set_duplicate_window(window.unwrap_or_default());
+                schedule.on_end(overhead, now - began, now);
             }
             Err(err) => {
                 if err.kind() != ErrorKind::Interrupted && !self.is_ending() {

@@ -69,6 +69,8 @@ pub(crate) struct Stream {
     pub(super) served: Mutex<Option<Served>>,
     /// Whether its tasks are started.
     pub(super) is_started: AtomicBool,
+    /// Uptime of the node when the stream was opened.
+    pub(super) opened_at: Duration,
 }
 
 /// How far a stream is stored.
@@ -165,6 +167,7 @@ impl Stream {
             keys_from: AtomicU64::new(0),
             served: Mutex::default(),
             is_started: AtomicBool::new(false),
+            opened_at: directory.node.uptime(),
         }
     }
 

@@ -3,9 +3,9 @@
 //! A stub has the topic, number and time of its message, and of its headers the version, the idempotency key and the id
 //! under which it was published. A second value of the version marks it, since clients cannot set that header.
 
-use bellwether_message::{Draft, Envelope, IDEMPOTENCY_KEY, StoredReader, Topic};
+use bellwether_message::{Draft, Envelope, IDEMPOTENCY_KEY, NATS_MESSAGE_ID, StoredReader, Topic};
 
-use super::{ORIGIN, STREAM_VERSION};
+use super::{ORIGIN, STREAM_VERSION, message_id};
 
 /// The event of a stub, and the second value of its version.
 const REMOVED: &str = "removed";
@@ -23,7 +23,7 @@ pub(super) fn stub_of(message: &Envelope) -> Option<Vec<u8>> {
     push(STREAM_VERSION, headers.values(STREAM_VERSION).next()?)?;
     push(STREAM_VERSION, REMOVED)?;
     if let Some(key) = headers.idempotency_key() {
-        push(IDEMPOTENCY_KEY, key)?;
+        push(message_id(headers).map_or(IDEMPOTENCY_KEY, |_| NATS_MESSAGE_ID), key)?;
     }
     if let Some(id) = headers.values(ORIGIN).next() {
         push(ORIGIN, id)?;

@@ -24,15 +24,21 @@ use super::stream::Stream;
 use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, StreamError, TooFewCopies};
 use crate::rules::replication::Event;
 use crate::rules::{
-    Appended, AppendedKeys, Expect, Expiring, KeysIncomplete, Limit, Marker, Newest, Numbering, Ranges, SteadyClock,
-    StreamSettings, Usage,
+    Appended, AppendedKeys, Expect, Expiring, KEY_WINDOW, KeysIncomplete, Limit, Marker, MessageIds, Newest, Numbering,
+    Ranges, SteadyClock, StreamSettings, Usage,
 };
+
+/// Pause between two warnings that the duplicate window of a stream is too long for its ids.
+const WARN_INTERVAL: Duration = Duration::from_hours(1);
 
 /// What the thread of a stream needs, beside the parts that it shares with readers.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) log: StreamWriter,
     keys: AppendedKeys,
+    ids: MessageIds,
+    /// From then on, forgotten ids are logged again.
+    warns_at: Duration,
     pub(super) oldest: Oldest,
     pub(super) clock: AgeClock,
     pub(super) steady_clock: SteadyClock,
@@ -76,6 +82,8 @@ pub(super) struct WriteBatch {
     last_key: Option<Option<String>>,
     /// Keys of the appends in this batch.
     keys: HashMap<String, Appended>,
+    /// Their values of `Nats-Msg-Id`.
+    ids: HashMap<String, Appended>,
     answers: Vec<Answering>,
     /// Bytes that the disk can still take: of any append, and of one that removes a value.
     room: (u64, u64),
@@ -145,11 +153,18 @@ impl WriteBatch {
 }
 
 impl Writer {
-    pub(super) fn new(log: StreamWriter, keys: AppendedKeys, clock: AgeClock, sealer: &Sealer) -> Self {
+    pub(super) fn new(
+        log: StreamWriter,
+        (keys, ids): (AppendedKeys, MessageIds),
+        clock: AgeClock,
+        sealer: &Sealer,
+    ) -> Self {
         Self {
             sealer: Arc::new(sealer.for_source(log.source())),
             log,
             keys,
+            ids,
+            warns_at: Duration::ZERO,
             oldest: Oldest::default(),
             clock,
             steady_clock: SteadyClock::default(),
@@ -223,7 +238,8 @@ impl Writer {
 
     /// Tells the keeper from which number on idempotency keys still count, and returns that.
     pub(super) fn note_keys(&mut self, stream: &Stream) -> u64 {
-        let from = self.keys.needed_from(stream.node.uptime());
+        let now = stream.node.uptime();
+        let from = self.keys.needed_from(now).min(self.ids.needed_from(now));
         // Keys that come later are behind the last message.
         let next = stream.with_state(|state| state.last) + 1;
         stream.keys_from.store(from.min(next), Ordering::Relaxed);
@@ -295,7 +311,8 @@ impl Writer {
         let settings = stream.settings();
         self.renew_sealer(stream, &settings);
         let now = stream.node.uptime();
-        let (last, usage) = stream.with_state(|state| (state.last, state.usage));
+        let (last, usage, protections) = stream.with_state(|state| (state.last, state.usage, state.protections));
+        self.ids.set_window(protections.duplicate_window);
         let mut batch = WriteBatch {
             numbering: Numbering::after(last),
             time: stream.node.broker.timestamp(),
@@ -306,6 +323,7 @@ impl Writer {
             usage,
             last_key: None,
             keys: HashMap::new(),
+            ids: HashMap::new(),
             answers: Vec::with_capacity(appends.len()),
             room: stream.node.space.room(),
             holes: stream.holes(),
@@ -379,10 +397,23 @@ impl Writer {
         for (key, appended) in &batch.keys {
             self.keys.add(key, *appended, now);
         }
+        self.add_ids(stream, batch.ids, now);
         self.note_keys(stream);
         // Limits apply before the answer, so that the caller never reads more than they allow.
         self.apply_limits(stream);
         Answers(batch.answers).send();
+    }
+
+    fn add_ids(&mut self, stream: &Stream, ids: HashMap<String, Appended>, now: Duration) {
+        let mut ids = Vec::from_iter(ids);
+        ids.sort_unstable_by_key(|(_, appended)| appended.first);
+        for (id, appended) in ids {
+            self.ids.add(&id, appended, Duration::ZERO, now);
+        }
+        if let Some(covered) = self.ids.shortened_window(now).filter(|_| now >= self.warns_at) {
+            self.warns_at = now + WARN_INTERVAL;
+            tracing::warn!(stream = %stream.name(), ?covered, "a stream has too many ids for its `duplicate_window`: older duplicates are stored again");
+        }
     }
 
     /// Numbers the messages of an append and adds them to the batch, or finds out why not.
@@ -394,8 +425,18 @@ impl Writer {
         append: Append,
         (bytes, now): (usize, Duration),
     ) -> Result<Appended, AppendError> {
-        let key = append.request_key();
-        if let Some(key) = &key {
+        let (key, id) = (append.request_key(), append.message_id().map(str::to_owned));
+        if let Some(id) = &id
+            && let Some(known) = batch.ids.get(id).copied().or_else(|| self.ids.find(id, now))
+        {
+            return Ok(Appended {
+                is_repeated: true,
+                ..known
+            });
+        }
+        // After a short window, an id is free again, but not for a node that repeats a request.
+        let is_free = id.is_some() && self.ids.window() < KEY_WINDOW && append.first_sent.is_none();
+        if let Some(key) = key.as_ref().filter(|_| !is_free) {
             if let Some(known) = batch.keys.get(key) {
                 return Ok(Appended {
                     is_repeated: true,
@@ -518,6 +559,7 @@ impl Writer {
         if let Some(key) = key {
             batch.keys.insert(key, appended);
         }
+        batch.ids.extend(id.map(|id| (id, appended)));
         Ok(appended)
     }
 

@@ -55,6 +55,15 @@ pub(crate) fn original_id(envelope: &Envelope) -> Option<MessageId> {
     }
 }
 
+/// The id of the message in a dead letter, and how often it was handed out. `None` if a worker has given up without a
+/// reason: otherwise the letter does not tell that from a last delivery that has failed.
+pub fn failed_deliveries(letter: &Envelope) -> Option<(MessageId, u32)> {
+    let head = letter.head();
+    let headers = head.headers();
+    headers.get(REASON).filter(|reason| !reason.is_empty())?;
+    Some((original_id(letter)?, headers.get(DELIVERIES)?.parse().ok()?))
+}
+
 /// Cuts a reason off that is too long.
 pub(crate) fn cut(reason: &str) -> &str {
     shortened(reason, MAX_REASON_BYTES)

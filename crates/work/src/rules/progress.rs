@@ -72,6 +72,16 @@ impl Progress {
         Place { seq, ..place }
     }
 
+    /// The seqs from `first` to `last` of the first epoch that are not settled, as ranges.
+    pub(crate) fn open_between(&self, first: u64, last: u64) -> Vec<(u64, u64)> {
+        let first = first.max(self.begin.seq);
+        match self.ranges(self.begin.epoch) {
+            _ if first > last => Vec::new(),
+            Some(settled) => settled.missing(first, last),
+            None => vec![(first, last)],
+        }
+    }
+
     /// Number of settled messages in a range.
     pub(crate) fn count_settled(&self, epoch: Epoch, first: u64, last: u64) -> u64 {
         self.ranges(epoch).map_or(0, |ranges| ranges.count(first, last))

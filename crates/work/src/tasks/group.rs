@@ -451,6 +451,16 @@ impl Group {
             .then(|| state.dispatcher.done(self.node.own().node.clone()))
     }
 
+    /// The numbers up to `last` that it may still need from its stream. All of them, until it has begun in this term.
+    pub(super) fn needed(&self, term: u64, last: u64) -> Vec<(u64, u64)> {
+        let mut state = self.lock();
+        if state.term != Some(term) || !state.has_begun || state.start.is_some() {
+            return vec![(1, last)];
+        }
+        self.pass_in_stream(&mut state);
+        state.dispatcher.needed(last)
+    }
+
     /// If its stream is the log of a process, leaves out the jobs that this no longer wants.
     pub(super) async fn keep_open_jobs(&self, messages: &mut Vec<Envelope>) -> io::Result<()> {
         match self

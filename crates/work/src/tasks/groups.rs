@@ -146,6 +146,7 @@ impl Groups {
             this.answer_nodes(mesh);
             this.answer_about_done(mesh);
             this.answer_about_letters(mesh);
+            this.answer_about_interest(mesh);
         }
         if let Some(origins) = &this.0.node.origins {
             let links = origins::run(this.clone(), origins.clone(), supervisor.clone());
@@ -161,7 +162,13 @@ impl Groups {
                 supervisor.spawn_forever("restored messages of work groups", returned);
             }
         }
-        supervisor.spawn_forever("work groups of streams", this.clone().follow_streams());
+        let (following, removing) = (
+            this.clone().follow_streams(),
+            this.clone().follow_interest(supervisor.clone()),
+        );
+        supervisor.spawn_forever("work groups of streams", async move {
+            tokio::join!(following, removing);
+        });
         this
     }
 

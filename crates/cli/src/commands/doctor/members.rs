@@ -1,5 +1,5 @@
 //! Checks that all members are alive, have a name of their own, are linked with each other in both directions by paths
-//! that carry more than the smallest packets, and run the same version. Pure.
+//! that carry more than the smallest packets, and agree in version and NATS subjects. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,7 @@ pub(super) const MEMBERS: &str = "members";
 pub(super) const LINKS: &str = "links";
 const NAMES: &str = "names";
 const VERSIONS: &str = "versions";
+const NATS: &str = "nats";
 const MTU: &str = "mtu";
 /// Packet size below which the check warns. QUIC starts with packets of 1,200 bytes and then probes for the largest
 /// that the path carries: any Ethernet, and most tunnels, carry more than this.
@@ -192,6 +193,25 @@ pub(super) fn versions(snapshots: &BTreeMap<NodeId, Snapshot>, ours: &str) -> Fi
     }
 }
 
+/// Warns if NATS listeners read the same subject differently.
+pub(super) fn nats_subjects(snapshots: &BTreeMap<NodeId, Snapshot>) -> Option<Finding> {
+    let [on, off] = [true, false].map(|value| {
+        let nodes = snapshots
+            .iter()
+            .filter(|(_, node)| node.nats_own_subjects == Some(value));
+        nodes.map(|(node, _)| node.as_str()).collect::<Vec<_>>()
+    });
+    if on.is_empty() || off.is_empty() {
+        return None;
+    }
+    let [on, off] = [on, off].map(|nodes| shortened(nodes, " "));
+    let found = format!("`nats_own_subjects` is true on {on}, and false on {off}");
+    let finding = Finding::new(NATS, Verdict::Warning, found)
+        .why("clients of these nodes do not hear each other on subjects such as `metrics.cpu` or `events.new`")
+        .advice("give `nats_own_subjects` the same value on all nodes, and restart those that you change");
+    Some(finding)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -290,5 +310,15 @@ mod tests {
         assert_eq!(with_mtu(PROBED_AFTER_MS - 1, &[1200]).verdict, Verdict::Ok);
         assert_eq!(with_mtu(PROBED_AFTER_MS, &[0]).verdict, Verdict::Ok);
         assert_eq!(with_mtu(PROBED_AFTER_MS, &[]).verdict, Verdict::Ok);
+    }
+
+    #[test]
+    fn listeners_that_read_subjects_differently_are_a_warning() {
+        let with = |value: bool| json!({"nats_own_subjects": value});
+        let same = [("a", with(true)), ("b", with(true)), ("c", json!({}))];
+        assert!(nats_subjects(&snapshots(&same)).is_none());
+        let different = nats_subjects(&snapshots(&[("a", with(true)), ("b", with(false))])).unwrap();
+        let found = "`nats_own_subjects` is true on a, and false on b";
+        assert_eq!(different.result(), (Verdict::Warning, found));
     }
 }

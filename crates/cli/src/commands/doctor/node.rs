@@ -168,6 +168,7 @@ impl MeshState {
             groups::check(&self.snapshots),
         ];
         findings.extend(queried.and_then(zones::check));
+        findings.extend(members::nats_subjects(&self.snapshots));
         if self.joining.address_problem.is_some() {
             // Without its address, the node knows nothing about the others.
             findings

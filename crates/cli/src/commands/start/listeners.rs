@@ -192,6 +192,7 @@ fn nats(config: &Config, listen: SocketAddr, tls: Option<watch::Receiver<Arc<Ser
         NatsAdvertise::Listen => Some(listen.to_string()),
     };
     settings.origin_headers = config.nats_origin_headers;
+    settings.own_subjects = config.nats_own_subjects;
     settings.tls = tls;
     Ok(Nats::bind(settings)?)
 }

@@ -3,8 +3,9 @@
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bellwether::work::{Answer, GroupName, JobId};
+use bellwether::work::{Answer, AnswerError, GroupName, JobId};
 use bellwether::{Instance, MessageId};
+use bellwether_text::quantity;
 use serde::Deserialize;
 use tokio::sync::watch;
 
@@ -87,6 +88,7 @@ impl Client {
         };
         let node = self.server.node.clone();
         let wants_confirmation = reply.is_some() && next.is_none();
+        let number = ack.origin.is_none().then_some(ack.sequence);
         let mut answering = Box::pin(async move {
             let answered = match (answers_all && answer == Answer::Done, wants_confirmation) {
                 (true, true) => node.answer_jobs_through(&group, &job).await,
@@ -104,6 +106,11 @@ impl Client {
                         advise();
                     }
                     wants_confirmation.then(|| (String::new(), Vec::new()))
+                }
+                // The client has not got the first confirmation.
+                Err(AnswerError::NotWaiting) if let Some(number) = number.filter(|_| wants_confirmation) => {
+                    let is_done = Box::pin(node.confirm_done(&group, number)).await;
+                    is_done.then(|| (String::new(), Vec::new()))
                 }
                 // It came too late or was lost: the client must not consider the message done.
                 Err(err) => {
@@ -207,8 +214,11 @@ fn parse_answer(payload: &[u8]) -> Option<(Answer, Option<&[u8]>)> {
     }
     if let Some(delay) = after(b"-NAK") {
         // An invalid delay counts as none, as on a NATS server.
-        let Delay { delay } = serde_json::from_slice(delay).unwrap_or_default();
-        let (after, reason) = (Duration::from_nanos(delay), String::new());
+        let after = match serde_json::from_slice(delay) {
+            Ok(Delay { delay }) => Some(Duration::from_nanos(delay)),
+            Err(_) => std::str::from_utf8(delay).ok().and_then(quantity::duration),
+        };
+        let (after, reason) = (after.unwrap_or_default(), String::new());
         return Some((Answer::Retry { after, reason }, None));
     }
     if payload == b"+WPI" {

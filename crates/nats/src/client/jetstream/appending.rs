@@ -27,8 +27,8 @@ impl Client {
         self.drafts.complete(message.payload);
         // A rollup of the stream would remove what the client may not publish.
         let may_roll_up = || {
-            let subject = format!("$JS.API.STREAM.PURGE.{}", target.name);
-            let stream = self.server.stream(target.name.as_str());
+            let subject = format!("$JS.API.STREAM.PURGE.{}", target.given_name);
+            let stream = self.server.stream(&target.given_name);
             let asking = self.session.as_ref().zip(stream.ok());
             asking.is_some_and(|(session, stream)| may_purge(&self.server, session.caller(), &subject, &stream).is_ok())
         };
@@ -52,7 +52,7 @@ impl Client {
             (None, None) => prepared.map(|prepared| self.store_and_answer(target, prepared, &reply, None)),
         };
         if let Err(err) = begun {
-            self.refuse(target.name.as_str(), reply.as_bytes(), &err);
+            self.refuse(&target.given_name, reply.as_bytes(), &err);
         }
         self.acknowledge()
     }

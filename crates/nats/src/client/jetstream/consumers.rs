@@ -1,6 +1,7 @@
 //! The consumers that deliver to one client.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bellwether::work::GroupBegin;
@@ -14,19 +15,16 @@ use crate::fault::Fault;
 use crate::jetstream::api::{GroupConsumer, StreamConsumer};
 use crate::jetstream::config::ConsumerConfig;
 use crate::jetstream::consumer::{ConsumerTask, Demand};
+use crate::jetstream::definitions::Consumer;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Command, MAX_COMMANDS, Target};
-use crate::jetstream::home::reader::HomeReader;
 use crate::jetstream::pull::{PullRequest, PullRequests, Status};
 use crate::jetstream::push::PushFlow;
+use crate::jetstream::readers::Delivering;
 use crate::jetstream::source::Source;
 use crate::jetstream::stream::Stream;
-use crate::jetstream::view::reader::ViewReader;
 use crate::jetstream::view::sequence::time_of;
 use crate::subject_pattern::SubjectPattern;
-
-/// Consumers of a client that only read. When there are more, the oldest unused one is deleted.
-const MAX_READERS: usize = 256;
 
 /// A consumer that delivers.
 pub(super) struct Running {
@@ -35,25 +33,33 @@ pub(super) struct Running {
     /// The subscription to which it pushes.
     subscription: Option<u64>,
     pub(super) commands: mpsc::Sender<Command>,
-}
-
-/// A consumer that only reads.
-pub(super) struct OwnReader {
-    consumer: Arc<StreamConsumer>,
-    /// Begins when the consumer is created. `None` once that delivers.
-    reader: Option<Source>,
+    pub(super) is_reader: bool,
 }
 
 /// The subscription to which a consumer pushes, and how.
-type Push = (u64, Demand);
+pub(super) struct Push(u64, Demand);
+
+impl Push {
+    pub(super) fn new(config: &ConsumerConfig, subscription: u64) -> Self {
+        let flow = PushFlow::new(config.heartbeat(), config.flow_control, Instant::now());
+        let subject = config.deliver_subject.as_deref().unwrap_or_default();
+        Self(
+            subscription,
+            Demand::Push(flow, Target::Subscription(subscription, subject.into())),
+        )
+    }
+}
+
+/// A message goes to one client: one that subscribes to everything must not take it from the intended one.
+pub(super) fn is_meant(pattern: &SubjectPattern) -> bool {
+    !matches!(pattern.as_str().split('.').next(), Some("*" | ">"))
+}
 
 impl ClientJetStream {
-    /// Ends running consumers. Consumers that only read are gone then.
+    /// Ends the deliveries of consumers to this client.
     fn end(&mut self, is_over: impl Fn(&Running) -> bool) {
         for ended in self.consumers.extract_if(.., |running| is_over(running)) {
             self.tasks.remove(ended.task);
-            self.readers
-                .retain(|own| own.reader.is_some() || !Arc::ptr_eq(&own.consumer, &ended.consumer));
         }
     }
 
@@ -62,79 +68,20 @@ impl ClientJetStream {
         let Some(index) = self.consumers.iter().position(|running| running.task == task) else {
             return false;
         };
-        let Running {
-            consumer, subscription, ..
-        } = self.consumers.swap_remove(index);
-        self.remove_reader(consumer.stream.name(), &consumer.name);
-        subscription.is_some() && matches!(consumer.stream, Stream::View(_))
+        let ended = self.consumers.remove(index);
+        ended.subscription.is_some() && matches!(ended.consumer.stream, Stream::View(_))
     }
 
     /// Forgets consumers that are deleted. Their tasks end the requests that wait, and then themselves.
     pub(super) fn delete(&mut self, is_deleted: impl Fn(&StreamConsumer) -> bool) {
-        self.readers.retain(|own| !is_deleted(&own.consumer));
         for running in self.consumers.extract_if(.., |running| is_deleted(&running.consumer)) {
             // With a full queue, the task ends without a word.
             let _ = running.commands.try_send(Command::Deleted);
         }
     }
-
-    pub(super) fn reader(&self, stream: &str, name: &str) -> Option<Arc<StreamConsumer>> {
-        let found = self.readers.iter().find(|own| own.consumer.has_names(stream, name));
-        found.map(|own| own.consumer.clone())
-    }
-
-    /// Whether a consumer that only reads pushes to a subscription.
-    pub(super) fn pushes(&self, consumer: &Arc<StreamConsumer>) -> bool {
-        let mut running = self.consumers.iter();
-        running.any(|running| running.subscription.is_some() && Arc::ptr_eq(&running.consumer, consumer))
-    }
-
-    fn remove_reader(&mut self, stream: &str, name: &str) {
-        let before = self.readers.len();
-        self.readers.retain(|own| !own.consumer.has_names(stream, name));
-        if self.readers.len() < before {
-            self.end(|running| running.consumer.has_names(stream, name));
-        }
-    }
 }
 
 impl Client {
-    /// Adds a consumer that only reads. It belongs to this connection.
-    pub(super) fn add_reader(&mut self, consumer: StreamConsumer) -> Result<Arc<StreamConsumer>, ApiError> {
-        let session = self.session.clone().ok_or(ApiError::NOT_AUTHENTICATED)?;
-        consumer.check_access(&session)?;
-        let consumer = Arc::new(consumer);
-        let server = self.server.clone();
-        let reader = match &consumer.stream {
-            Stream::Home(home) => Source::Home(Box::new(HomeReader::new(
-                server,
-                session,
-                home.name.clone(),
-                consumer.clone(),
-            ))),
-            Stream::View(view) => Source::View(Box::new(ViewReader::new(server, session, view, &consumer))),
-        };
-        let (stream, name) = (consumer.stream.name(), &*consumer.name);
-        let jetstream = self.jetstream();
-        jetstream.remove_reader(stream, name);
-        if jetstream.readers.len() >= MAX_READERS {
-            let unused = jetstream.readers.iter().position(|own| own.reader.is_some());
-            let oldest = jetstream.readers.remove(unused.unwrap_or(0)).consumer;
-            jetstream.end(|running| Arc::ptr_eq(&running.consumer, &oldest));
-        }
-        jetstream.readers.push(OwnReader {
-            consumer: consumer.clone(),
-            reader: Some(reader),
-        });
-        if consumer.config.deliver_subject.is_some() {
-            self.start_pushes(None);
-        } else if let Err(err) = self.start_reader(stream, name, None) {
-            self.jetstream().remove_reader(stream, name);
-            return Err(err);
-        }
-        Ok(consumer)
-    }
-
     /// Ends the consumers whose stream was deleted since the last request.
     pub(super) fn end_consumers_of_deleted(&mut self) {
         let (server, jetstream) = (&self.server, self.jetstream.get_or_insert_default());
@@ -163,8 +110,10 @@ impl Client {
             }
         };
         let mut running = self.jetstream().consumers.iter();
-        let commands = match running.find(|running| running.consumer.has_names(stream, name)) {
-            Some(running) => Ok(running.commands.clone()),
+        let running = running.find(|running| running.consumer.has_names(stream, name));
+        let commands = match running.map(|running| running.commands.clone()) {
+            Some(commands) => Ok(commands),
+            None if let Some(reader) = self.reader(stream, name) => self.start_reader(&reader.consumer, None),
             None => match GroupConsumer::find(&self.server, stream, name) {
                 Ok(consumer) => self.start_group(consumer, None),
                 Err(_) => return false,
@@ -206,26 +155,24 @@ impl Client {
         Ok(self.start(Arc::new(found.consumer), source, push))
     }
 
-    /// Starts to read for one of the client's own consumers, unless that was done before.
-    fn start_reader(&mut self, stream: &str, name: &str, push: Option<Push>) -> Result<(), ApiError> {
-        let mut readers = self.jetstream().readers.iter_mut();
-        let own = readers.find(|own| own.consumer.has_names(stream, name));
-        if let Some((reader, consumer)) = own.and_then(|own| Some((own.reader.take()?, own.consumer.clone()))) {
-            let session = self.session.as_ref().ok_or(ApiError::NOT_AUTHENTICATED)?;
-            consumer.check_access(session)?;
-            // The subscription takes its permit when it begins, which is too late for an error.
-            drop(session.permit_subscription()?);
-            self.start(consumer, reader, push);
-        }
-        Ok(())
-    }
-
-    fn start(&mut self, consumer: Arc<StreamConsumer>, source: Source, push: Option<Push>) -> mpsc::Sender<Command> {
+    pub(super) fn start(
+        &mut self,
+        consumer: Arc<StreamConsumer>,
+        source: Source,
+        push: Option<Push>,
+    ) -> mpsc::Sender<Command> {
         let (subscription, demand) = match push {
-            Some((subscription, demand)) => (Some(subscription), demand),
+            Some(Push(subscription, demand)) => (Some(subscription), demand),
             None => (None, Demand::Pull(PullRequests::default())),
         };
         let (commands, receiver) = mpsc::channel(MAX_COMMANDS);
+        let (headers, is_reader) = (self.header_choice(), !matches!(source, Source::Group { .. }));
+        let owner = self
+            .session
+            .as_ref()
+            .filter(|_| is_reader)
+            .map(|session| session.caller().name());
+        let delivering = owner.map(|owner| Delivering::begin(&self.server, owner, &consumer, commands.clone()));
         let jetstream = self.jetstream.get_or_insert_default();
         // The cache may be wrong now: the stream may have been deleted, and created again in another instance.
         jetstream.answered = None;
@@ -234,12 +181,16 @@ impl Client {
             consumer: consumer.clone(),
             source,
             demand,
+            headers,
             commands: receiver,
             frames: jetstream.sender.clone(),
         };
         let task = jetstream.tasks.insert(Task {
             future: Box::pin(async move {
                 task.run().await;
+                if let Some(delivering) = delivering {
+                    delivering.end();
+                }
                 None
             }),
             to: String::new(),
@@ -250,11 +201,12 @@ impl Client {
             consumer,
             subscription,
             commands: commands.clone(),
+            is_reader,
         });
         commands
     }
 
-    /// Starts the consumers that push to a subscription of this client, or to any, if they do not run yet.
+    /// Starts the work groups that push to a subscription of this client, or to any, if they do not run yet.
     pub(in crate::client) fn start_pushes(&mut self, subscription: Option<u64>) {
         // Most subscriptions are inboxes, to which no consumer pushes: then nothing is copied under the lock.
         let only = subscription.and_then(|number| self.subscriptions.entries.get(&number));
@@ -262,60 +214,65 @@ impl Client {
             let subject = config.deliver_subject.as_deref();
             subject.is_some_and(|subject| only.is_none_or(|entry| entry.pattern.matches(subject.as_bytes())))
         };
-        // Stream, name and configuration of each, and whether it only reads.
-        let pushing: Vec<(String, String, ConsumerConfig, bool)> = {
+        let pushing: Vec<Consumer> = {
             let definitions = self.server.definitions();
             if subscription.is_none() {
                 self.definitions_seen = definitions.register.changes();
             }
-            let own = self.jetstream.iter().flat_map(|jetstream| &jetstream.readers);
-            let own = own.filter(|own| own.reader.is_some()).map(|own| &own.consumer);
-            let own = own.map(|consumer| (consumer.stream.name(), &consumer.name, &consumer.config, true));
-            let groups = definitions.consumers();
-            let groups = groups.map(|consumer| (&*consumer.stream, &consumer.name, &consumer.config, false));
-            own.chain(groups)
-                .filter(|(_, _, config, _)| may_push(config))
-                .map(|(stream, name, config, is_reader)| (stream.to_owned(), name.clone(), config.clone(), is_reader))
-                .collect()
+            let all = definitions.consumers();
+            all.filter(|consumer| may_push(&consumer.config)).cloned().collect()
         };
         let range = subscription.map_or(0..=u64::MAX, |number| number..=number);
-        // A message goes to one worker: a client that subscribes to everything must not take it from the intended one.
-        let is_meant = |pattern: &SubjectPattern| !matches!(pattern.as_str().split('.').next(), Some("*" | ">"));
-        for (stream, name, config, is_reader) in pushing {
-            let subject = config.deliver_subject.as_deref().unwrap_or_default();
-            let entries = self.subscriptions.entries.range(range.clone());
-            let matching = entries.filter(|(_, entry)| {
-                entry.queue.as_deref() == config.deliver_group.as_deref()
-                    && entry.pattern.matches(subject.as_bytes())
-                    && (is_reader || is_meant(&entry.pattern))
-            });
-            let numbers: Vec<u64> = matching.map(|(number, _)| *number).collect();
-            for number in numbers {
+        for Consumer {
+            stream, name, config, ..
+        } in pushing
+        {
+            for number in self.subscriptions_for(&config, range.clone(), is_meant) {
                 let runs = |running: &Running| {
                     running.subscription == Some(number) && running.consumer.has_names(&stream, &name)
                 };
-                if self.jetstream().consumers.iter().any(runs) {
-                    continue;
-                }
-                let flow = PushFlow::new(config.heartbeat(), config.flow_control, Instant::now());
-                let target = Target::Subscription(number, subject.into());
-                let push = Some((number, Demand::Push(flow, target)));
-                let started = match is_reader {
-                    true => self.start_reader(&stream, &name, push),
-                    false => GroupConsumer::find(&self.server, &stream, &name)
-                        .and_then(|consumer| self.start_group(consumer, push))
-                        .map(drop),
-                };
-                match started {
-                    Ok(()) => {}
-                    Err(err) if err.is_refusal() => self.refuse_push(number, &err),
-                    // The consumer is gone, or the node stops.
-                    Err(err) => tracing::debug!(
-                        client = self.options.name(), %stream, consumer = %name, err = err.description(),
-                        "a NATS client gets nothing from a consumer"
-                    ),
+                if !self.jetstream().consumers.iter().any(runs) {
+                    let found = GroupConsumer::find(&self.server, &stream, &name);
+                    let started = found.and_then(|found| self.start_group(found, Some(Push::new(&config, number))));
+                    self.on_push_started(number, (&stream, &name), started);
                 }
             }
+        }
+    }
+
+    /// The subscriptions with these numbers that have the subject and the queue group to which a consumer pushes.
+    pub(super) fn subscriptions_for(
+        &self,
+        config: &ConsumerConfig,
+        numbers: RangeInclusive<u64>,
+        is_chosen: fn(&SubjectPattern) -> bool,
+    ) -> Vec<u64> {
+        let subject = config.deliver_subject.as_deref().unwrap_or_default();
+        let matching = self.subscriptions.entries.range(numbers).filter(|(_, entry)| {
+            entry.queue.as_deref() == config.deliver_group.as_deref()
+                && entry.pattern.matches(subject.as_bytes())
+                && is_chosen(&entry.pattern)
+        });
+        matching.map(|(number, _)| *number).collect()
+    }
+
+    pub(super) fn on_push_started<T>(
+        &mut self,
+        subscription: u64,
+        (stream, consumer): (&str, &str),
+        started: Result<T, ApiError>,
+    ) {
+        match started {
+            Ok(_) => {}
+            Err(err) if err.is_refusal() => self.refuse_push(subscription, &err),
+            // The consumer is gone, or the node stops.
+            Err(err) => tracing::debug!(
+                client = self.options.name(),
+                stream,
+                consumer,
+                err = err.description(),
+                "a NATS client gets nothing from a consumer"
+            ),
         }
     }
 
@@ -342,7 +299,7 @@ impl Client {
     /// The client has no subscription for these messages any more.
     pub(super) fn on_no_interest(&mut self, target: &Target) {
         if let Target::Subject(subject) = target
-            && let Ok(pattern) = SubjectPattern::parse(subject.as_bytes())
+            && let Ok(pattern) = SubjectPattern::parse(subject.as_bytes(), self.server.naming)
         {
             self.on_unsubscribed(None, &pattern);
         }

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{MessageId, Timestamp};
+use bellwether::{Instance, MessageId, Timestamp};
 use tokio::time::timeout;
 
 use super::super::{Client, Hold, Outcome};
@@ -15,7 +15,8 @@ use crate::jetstream::view::View;
 use crate::jetstream::view::config::StreamStorage;
 use crate::jetstream::view::publishing::{check_last, publish_answer};
 use crate::operation::Publish;
-use crate::subject::{place_of, without_prefix};
+use crate::subject::{Naming, SubjectError};
+use crate::token::{is_token, level};
 
 /// Longest wait until a stream with a home has what a client has published.
 const CAPTURED_WITHIN: Duration = Duration::from_secs(1);
@@ -23,9 +24,15 @@ const CAPTURED_WITHIN: Duration = Duration::from_secs(1);
 impl Client {
     /// The view that has a message, if its publisher wants an answer or may expect something.
     pub(in crate::client) fn answering_view(&self, message: &Publish<'_>) -> Option<Arc<View>> {
-        message.reply.or(message.headers)?;
+        let naming = self.server.naming;
+        message
+            .reply
+            .or(message.headers)
+            .filter(|_| naming == Naming::Instances)?;
         let definitions = self.server.definitions();
-        definitions.answering_view(without_prefix(message.subject)).cloned()
+        definitions
+            .answering_view(naming.without_prefix(message.subject))
+            .cloned()
     }
 
     /// Finds out whether the last message on the topic of the prepared draft has the number that a publisher expects.
@@ -80,9 +87,20 @@ impl Client {
         self.respond(&to, "", &publish_error(stream, why));
     }
 
-    /// The stream with a home that has the topic of a subject.
+    /// The stream with a home for which a subject is meant, also if that is refused.
     pub(in crate::client) fn target_of(&mut self, subject: &[u8]) -> Option<Arc<Target>> {
-        let (instance, topic) = place_of(subject).ok()?;
+        let (naming, subject) = (self.server.naming, String::from_utf8_lossy(subject));
+        let place = |is_valid: &dyn Fn(&str) -> bool| {
+            let tokens = subject
+                .split('.')
+                .map(|token| if is_valid(token) { token } else { "_" });
+            let subject = tokens.collect::<Vec<_>>().join(".");
+            match naming.place_of(subject.as_bytes()) {
+                Err(SubjectError::TooLong) => Some((Instance::Events, naming.long_topic(subject.as_bytes())?)),
+                place => place.ok(),
+            }
+        };
+        let (instance, topic) = place(&is_token).or_else(|| place(&|token| level(token).is_some()))?;
         self.targets.find(&self.server, instance, &topic)
     }
 

@@ -1,10 +1,13 @@
 //! Requests about consumers.
 
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+
 use bellwether::audit::Change;
 use bellwether::streams::{StreamName, WhenDone};
 use bellwether::work::{GroupBegin, GroupFigures, GroupName, GroupSettings};
 use bellwether::{Pattern, Timestamp};
-use bellwether_delivery::may_receive_all;
+use bellwether_delivery::{ReadySet, may_receive_all};
 use serde_json::{Value, json};
 use tokio::time::timeout_at;
 
@@ -14,6 +17,7 @@ use crate::jetstream::config::{AckPolicy, ConsumerConfig, DeliverPolicy};
 use crate::jetstream::definitions::Consumer;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::HomeStream;
+use crate::jetstream::readers::Reader;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::sequence::sequence;
 use crate::server_context::WORK_GROUP;
@@ -28,10 +32,29 @@ impl Call {
     }
 
     /// The consumers of a stream that are work groups and that the client may see, by name.
-    pub(in crate::jetstream) fn consumers(&self, stream: &Stream) -> Vec<GroupConsumer> {
+    fn consumers(&self, stream: &Stream) -> Vec<GroupConsumer> {
         let mut consumers = self.all_consumers(stream);
         consumers.retain(|found| found.consumer.check_access(&self.session).is_ok());
         consumers
+    }
+
+    /// The readers that the client's principal has in a stream at this node.
+    fn readers(&self, stream: &Stream) -> Vec<Reader> {
+        let mut readers = self
+            .server
+            .readers
+            .of_stream(self.session.caller().name(), stream.name());
+        readers.retain(|reader| reader.consumer.is_current(&self.server));
+        readers
+    }
+
+    /// The names of all consumers of a stream that the client may see: first the work groups, then the readers.
+    pub(in crate::jetstream) fn consumer_names_of(&self, stream: &Stream) -> Vec<String> {
+        let groups = self.consumers(stream).into_iter().map(|found| found.consumer.name);
+        let readers = self.readers(stream).into_iter();
+        groups
+            .chain(readers.map(|reader| reader.consumer.name.clone()))
+            .collect()
     }
 
     pub(in crate::jetstream) fn all_consumers(&self, stream: &Stream) -> Vec<GroupConsumer> {
@@ -83,20 +106,45 @@ impl Call {
 
     pub(super) fn consumer_names(&self) -> Result<Value, ApiError> {
         let request = read(&self.payload)?;
-        let consumers = self.consumers(&self.stream()?);
-        let names: Vec<&str> = consumers.iter().map(|found| found.consumer.name.as_str()).collect();
+        let names = self.consumer_names_of(&self.stream()?);
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
         Ok(page(&request, "consumers", &names))
     }
 
     pub(super) async fn consumer_list(&self) -> Result<Value, ApiError> {
         let request = read(&self.payload)?;
-        let consumers = self.consumers(&self.stream()?);
-        let mut infos = Vec::new();
-        for consumer in consumers.iter().skip(offset(&request)).take(PAGE) {
-            // One that was deleted meanwhile is left out.
-            infos.extend(self.consumer_info(consumer).await);
+        let stream = self.stream()?;
+        let (groups, readers) = (self.consumers(&stream), self.readers(&stream));
+        let (total, (groups, readers)) = (groups.len() + readers.len(), (&groups, &readers));
+        // All at once: each may wait for a node that is silent.
+        let (mut asked, mut answers) = (ReadySet::default(), BTreeMap::new());
+        for at in (offset(&request)..total).take(PAGE) {
+            asked.insert(Box::pin(async move {
+                match at.checked_sub(groups.len()).and_then(|at| readers.get(at)) {
+                    Some(reader) => {
+                        reader
+                            .consumer
+                            .describe_reader(&self.server, reader.is_delivering)
+                            .await
+                    }
+                    None => {
+                        self.consumer_info(groups.get(at).ok_or(ApiError::CONSUMER_NOT_FOUND)?)
+                            .await
+                    }
+                }
+            }));
         }
-        Ok(json!({"total": consumers.len(), "offset": offset(&request), "limit": PAGE, "consumers": infos}))
+        while !asked.is_empty() {
+            let next = poll_fn(|context| asked.poll_next(context, |info, context| info.as_mut().poll(context)));
+            let (key, info) = next.await;
+            asked.remove(key);
+            // One that was deleted meanwhile is left out.
+            if info != Err(ApiError::CONSUMER_NOT_FOUND) {
+                answers.insert(key, info?);
+            }
+        }
+        let infos = Vec::from_iter(answers.into_values());
+        Ok(json!({"total": total, "offset": offset(&request), "limit": PAGE, "consumers": infos}))
     }
 
     /// Creates a consumer that is a work group, or changes it.
@@ -130,13 +178,20 @@ impl Call {
             }
         };
         let earlier = self.server.definitions().consumer(stream.name(), &name).cloned();
+        config.complete(&name, Some(&settings));
         match (&known, &earlier) {
             (None, _) if action == Action::Update => return Err(ApiError::CONSUMER_MISSING),
-            (Some(_), Some(earlier)) if action == Action::Create && !earlier.config.is_same(&config) => {
-                return Err(ApiError::CONSUMER_EXISTS);
+            (Some(_), Some(earlier)) if action == Action::Create => {
+                return match earlier.config.is_same(&config) {
+                    true => self.created_info(&stream, &name).await,
+                    false => Err(ApiError::CONSUMER_EXISTS),
+                };
             }
             (Some(_), Some(earlier)) if earlier.config.deliver_policy != config.deliver_policy => {
                 return Err(ApiError::consumer_config("deliver policy can not be updated"));
+            }
+            (Some(_), Some(earlier)) if config.only_reads() && earlier.config.ack_policy != AckPolicy::None => {
+                return Err(ApiError::consumer_config("ack policy can not be updated"));
             }
             // With the same settings, another node may just have created it for its client. But a work group must not
             // become a consumer that is deleted when it is unused.
@@ -152,7 +207,6 @@ impl Call {
         let (is_known, before) = (known.is_some(), self.server.consumer_settings(&stream, &name));
         node.set_group(&group, settings.clone())
             .map_err(|err| ApiError::consumer_config(err.to_string()))?;
-        config.complete(&name, Some(&settings));
         let now = Timestamp::now();
         let (created, owner) = match earlier.filter(|_| is_known) {
             Some(earlier) => (earlier.created, earlier.owner),
@@ -173,8 +227,23 @@ impl Call {
         }
         set?;
         self.audit_consumer(&stream, &name, &before);
-        self.consumer_info(&GroupConsumer::find(&self.server, stream.name(), &name)?)
-            .await
+        self.created_info(&stream, &name).await
+    }
+
+    /// The response to a request that has created a consumer. The home of its stream need not answer, unless it would remove
+    /// the messages of a consumer that it does not know.
+    async fn created_info(&self, stream: &Stream, name: &str) -> Result<Value, ApiError> {
+        let found = GroupConsumer::find(&self.server, stream.name(), name)?;
+        let config = stream
+            .home_name()
+            .map(|home| self.server.home_config(home))
+            .transpose()?;
+        match self.consumer_info(&found).await {
+            Err(err) if err == ApiError::HOME_AWAY && !config.is_some_and(|config| config.follows_interest()) => {
+                Ok(found.consumer.describe(&GroupFigures::default(), 0))
+            }
+            info => info,
+        }
     }
 
     /// The settings of a consumer's work group in a stream with a home. A `known` group keeps its beginning.
@@ -220,13 +289,17 @@ impl Call {
         if config.ack_policy != AckPolicy::Explicit {
             return Err(ApiError::QUEUE_ANSWERS);
         }
-        let (own, others) = (config.filters(), self.all_consumers(&Stream::with_home(&info)));
+        let (own, others) = (
+            config.filters(),
+            self.all_consumers(&Stream::with_home(&info, self.server.naming)),
+        );
         let overlaps = |other: &GroupConsumer| {
             let theirs = other.consumer.config.filters();
             let pairs = |filter: &String| theirs.iter().any(|their| overlap(filter, their));
             own.is_empty() || theirs.is_empty() || own.iter().any(pairs)
         };
         match others.iter().any(|other| other.group != *group && overlaps(other)) {
+            true if own.is_empty() => Err(ApiError::QUEUE_UNFILTERED),
             true => Err(ApiError::QUEUE_OVERLAP),
             false => Ok(()),
         }
@@ -237,6 +310,7 @@ impl Call {
         // Everything before the oldest message that is not done is done.
         let floor = match &metrics.progress {
             Some(progress) => progress.done,
+            None if found.consumer.stream.home_name().is_some() => return Err(ApiError::HOME_AWAY),
             None => metrics
                 .oldest
                 .map_or_else(|| sequence(Timestamp::now(), 0), |oldest| sequence(oldest, 0) - 1),
@@ -249,7 +323,11 @@ impl Call {
         let node = &self.server.node;
         match timeout_at(self.until, node.mesh_group_figures(group)).await {
             Ok(metrics) => metrics.map(|(metrics, _)| metrics).ok(),
-            Err(_) => node.group_figures().remove(group),
+            Err(_) => node.group_figures().remove(group).map(|mut own| {
+                // Only the home has the true one.
+                own.progress = None;
+                own
+            }),
         }
         .ok_or(ApiError::CONSUMER_NOT_FOUND)
     }
@@ -291,9 +369,7 @@ impl Call {
         let after = match (first, config.deliver_policy) {
             (0, _) => {
                 let progress = self.metrics(&found.group).await?.progress;
-                progress
-                    .ok_or_else(|| ApiError::unavailable("the home of the stream does not answer"))?
-                    .done
+                progress.ok_or(ApiError::HOME_AWAY)?.done
             }
             (_, DeliverPolicy::All) => first - 1,
             (_, DeliverPolicy::ByStartSequence | DeliverPolicy::ByStartTime) => {

@@ -22,7 +22,7 @@ const OWN_CONSUMERS: usize = MAX_GROUPS / 2;
 const CREATED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Fails unless the client may publish on the subject of its request, as a NATS server requires.
-fn may_request(caller: &Caller, subject: &str) -> Result<(), ApiError> {
+pub(super) fn may_request(caller: &Caller, subject: &str) -> Result<(), ApiError> {
     let allowed = caller.may_publish(Instance::Events, &topic_of_request(subject));
     let why = "this needs the right to publish on the subject of the request, such as `events:$nats:$JS:API:*`";
     allowed.map_err(|err| ApiError::denied(format!("{why}: {err}")))
@@ -167,7 +167,7 @@ impl Call {
 
     /// Ends the claim on the stream of the request, if that was deleted or could not be created.
     pub(super) fn release_stream(&self) {
-        if self.stream().is_err() {
+        if self.stream().ok().is_none_or(|stream| stream.created().is_none()) {
             let (name, now) = (self.request.stream(), Timestamp::now());
             self.server
                 .change_definitions(|definitions| definitions.set_owner(name, None, now));

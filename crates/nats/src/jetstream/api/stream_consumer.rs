@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bellwether::streams::ReadStream;
 use bellwether::work::{GroupFigures, GroupName};
 use bellwether::{Pattern, Timestamp};
-use bellwether_access::Session;
+use bellwether_access::{Caller, Session};
 use bellwether_delivery::may_receive_all;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::sync::OnceCell;
 
+use super::rights::may_request;
 use super::{read, started, text};
 use crate::jetstream::config::{ConsumerConfig, patterns_of};
 use crate::jetstream::error::ApiError;
@@ -19,6 +20,7 @@ use crate::jetstream::home::reading::HomeStart;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
 use crate::server_context::ServerContext;
+use crate::subject::Naming;
 
 /// A consumer with its stream.
 #[derive(Debug, Clone)]
@@ -26,7 +28,7 @@ pub(crate) struct StreamConsumer {
     pub(crate) stream: Stream,
     pub(crate) name: String,
     pub(crate) config: ConsumerConfig,
-    created: Timestamp,
+    pub(crate) created: Timestamp,
     /// The patterns of its messages.
     pub(crate) patterns: Vec<Pattern>,
     /// Where it begins in a stream with a home, found once.
@@ -67,6 +69,12 @@ impl StreamConsumer {
     /// Whether this is the consumer `name` of `stream`.
     pub(crate) fn has_names(&self, stream: &str, name: &str) -> bool {
         self.stream.name() == stream && self.name == name
+    }
+
+    /// Whether its stream is still there, and not another one with that name.
+    pub(crate) fn is_current(&self, server: &ServerContext) -> bool {
+        let present = server.stream(self.stream.name());
+        present.is_ok_and(|present| present.created() == self.stream.created() || matches!(present, Stream::View(_)))
     }
 
     /// Fails unless the client may receive everything that the consumer selects.
@@ -176,7 +184,12 @@ impl NewConsumer {
         if request.filter().is_some_and(|named| filter != Some(named)) && filter != request.after_stream() {
             return Err(ApiError::OTHER_FILTER);
         }
-        let mut config = ConsumerConfig::read(config, stream.subjects(), matches!(stream, Stream::Home(_)))?;
+        let mut config = ConsumerConfig::read(
+            config,
+            stream.subjects(),
+            matches!(stream, Stream::Home(_)),
+            server.naming,
+        )?;
         if let Stream::Home(home) = &stream {
             let of_stream = server.home_config(&home.name)?;
             if config.num_replicas > of_stream.number("num_replicas") {
@@ -202,7 +215,7 @@ impl NewConsumer {
         let consumer = StreamConsumer {
             patterns: match filters.is_empty() {
                 true => stream.patterns(),
-                false => patterns_of(&filters),
+                false => patterns_of(&filters, server.naming),
             },
             stream,
             name,
@@ -214,12 +227,59 @@ impl NewConsumer {
         };
         Ok(Self { consumer, action })
     }
+
+    /// Whether it is to be one of the node's [readers](crate::jetstream::readers). Otherwise it is a work group, which all
+    /// nodes know. `subject` is that of the request.
+    pub(crate) fn is_reader(&self, server: &ServerContext, caller: &Caller, subject: &str) -> bool {
+        let StreamConsumer {
+            stream, name, config, ..
+        } = &self.consumer;
+        if !config.only_reads() || server.definitions().consumer(stream.name(), name).is_some() {
+            return false;
+        }
+        let Some(Ok(of_stream)) = stream.home_name().map(|name| server.home_config(name)) else {
+            return true;
+        };
+        // A group would empty a queue, or need a right that reading does not. But only groups hold messages by interest.
+        let lacks_right = config.outlives_its_client() && may_request(caller, subject).is_err();
+        !of_stream.follows_interest() && (config.is_ordered() || of_stream.is_queue() || lacks_right)
+    }
+
+    /// Whether a reader with its name stays as it is. Fails if the request must not change it.
+    pub(crate) fn is_same(&self, known: &StreamConsumer) -> Result<bool, ApiError> {
+        match self.consumer.config.is_same(&known.config) {
+            false if self.action == Action::Create => Err(ApiError::CONSUMER_EXISTS),
+            is_same => Ok(is_same),
+        }
+    }
+
+    /// Fails if the request is only for a consumer that exists.
+    pub(crate) fn check_missing(&self) -> Result<(), ApiError> {
+        match self.action {
+            Action::Update => Err(ApiError::CONSUMER_MISSING),
+            Action::Create | Action::CreateOrUpdate => Ok(()),
+        }
+    }
 }
 
 impl GroupConsumer {
     /// The consumer with these names. A stream that is an instance also has the work groups of other protocols.
     pub(crate) fn find(server: &ServerContext, stream: &str, name: &str) -> Result<Self, ApiError> {
-        let stream = server.stream(stream)?;
+        let found = server
+            .stream(stream)
+            .and_then(|stream| Self::find_in(server, stream, name));
+        found.or_else(|err| {
+            // A stream has taken the place of an instance, on whose groups clients go on working.
+            let instance = server
+                .definitions()
+                .view(stream)
+                .ok()
+                .filter(|_| server.naming == Naming::Instances);
+            Self::find_in(server, Stream::View(instance.ok_or(err)?), name)
+        })
+    }
+
+    fn find_in(server: &ServerContext, stream: Stream, name: &str) -> Result<Self, ApiError> {
         let known = server.definitions().consumer(stream.name(), name).cloned();
         let mut group = stream.group(name).map_err(|_| ApiError::CONSUMER_NOT_FOUND)?;
         if known.is_none()

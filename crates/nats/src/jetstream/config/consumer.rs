@@ -8,14 +8,14 @@ use bellwether::{Instance, Pattern, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{MAX_SUBJECTS, read, remove_prefix};
+use super::{MAX_SUBJECTS, common_instance, patterns_of_filter, read, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::config::HomeConfig;
 use crate::jetstream::pull::{MAX_WAITING, PullLimits};
 use crate::jetstream::subjects::is_name;
 use crate::jetstream::view::sequence::time_of;
-use crate::subject::place_of;
-use crate::subject_pattern::{SubjectPattern, is_subset, overlap};
+use crate::subject::Naming;
+use crate::subject_pattern::{is_subset, overlap};
 
 /// Default time after which an unused consumer is deleted if it is not durable.
 const INACTIVE: Duration = Duration::from_secs(5);
@@ -128,11 +128,16 @@ fn is_zero(number: &u64) -> bool {
 impl ConsumerConfig {
     /// Reads the configuration of a request for a consumer of a stream with these subjects. `has_home`: the stream has one
     /// order.
-    pub(crate) fn read(request: Map<String, Value>, subjects: &[String], has_home: bool) -> Result<Self, ApiError> {
+    pub(crate) fn read(
+        request: Map<String, Value>,
+        subjects: &[String],
+        has_home: bool,
+        naming: Naming,
+    ) -> Result<Self, ApiError> {
         let mut config: Self = read(request, &[], ApiError::consumer_config, |config: &Self| &config.other)?;
         let refused = |why: &str| Err(ApiError::consumer_config(why));
         let filters = config.filter_subject.iter_mut().chain(&mut config.filter_subjects);
-        filters.for_each(remove_prefix);
+        filters.for_each(|filter| remove_prefix(filter, naming));
         if config.given_name().is_some_and(|name| !is_name(name)) {
             return refused("the name of the consumer has a character that no subject may have");
         }
@@ -158,6 +163,9 @@ impl ConsumerConfig {
         if config.filter_subject.is_some() && !config.filter_subjects.is_empty() && has_home {
             return Err(ApiError::BOTH_FILTERS);
         }
+        if config.filter_subjects.iter().any(String::is_empty) {
+            return Err(ApiError::EMPTY_FILTER);
+        }
         if config.num_replicas > 1 && !has_home {
             return refused("replicas > 1 not supported");
         }
@@ -168,7 +176,7 @@ impl ConsumerConfig {
             return Err(ApiError::NO_HEARTBEAT);
         }
         if let Some(deliver) = &config.deliver_subject
-            && place_of(deliver.as_bytes()).is_err()
+            && naming.place_of(deliver.as_bytes()).is_err()
         {
             return refused("nothing can be published to deliver_subject");
         }
@@ -179,11 +187,14 @@ impl ConsumerConfig {
             let mut subjects = subjects.iter();
             filter == ">"
                 || subjects.any(|subject| match has_home {
-                    true => overlap(filter, subject),
+                    // A stream may have had other subjects of its instance before, or may get them.
+                    true => {
+                        overlap(filter, subject) || common_instance(&[filter.clone(), subject.clone()], naming).is_ok()
+                    }
                     false => is_subset(filter.as_bytes(), subject.as_bytes()),
                 })
         };
-        let is_foreign = |filter: &String| SubjectPattern::parse(filter.as_bytes()).is_err() || !is_inside(filter);
+        let is_foreign = |filter: &String| patterns_of_filter(filter, naming).is_err() || !is_inside(filter);
         if config.filters().len() > MAX_SUBJECTS || config.filters().iter().any(is_foreign) {
             return Err(ApiError::FILTER);
         }
@@ -243,6 +254,12 @@ impl ConsumerConfig {
         self.durable_name.as_deref().or(self.name.as_deref())
     }
 
+    /// How often a message is delivered, if there is a limit and an answer is expected.
+    pub(crate) fn max_deliveries(&self) -> Option<u32> {
+        let most = u32::try_from(self.max_deliver).ok();
+        most.filter(|most| *most > 0 && self.ack_policy != AckPolicy::None)
+    }
+
     pub(crate) fn heartbeat(&self) -> Option<Duration> {
         (self.idle_heartbeat > 0).then(|| Duration::from_nanos(self.idle_heartbeat))
     }
@@ -263,6 +280,12 @@ impl ConsumerConfig {
     /// Whether it only reads: nothing has to be remembered once it is gone.
     pub(crate) fn only_reads(&self) -> bool {
         self.ack_policy == AckPolicy::None && self.durable_name.is_none()
+    }
+
+    /// Whether it has a setting by which client libraries mark their ordered consumers. They create these again when they
+    /// miss a message or a heartbeat.
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.mem_storage || self.flow_control || self.num_replicas == 1 || self.max_deliver == 1
     }
 
     /// The time from which on it delivers, if it does not begin with the first or the next message. `newest` is the
@@ -332,12 +355,9 @@ impl ConsumerConfig {
         config
     }
 
-    /// Whether both are the same consumer, apart from settings that only count when it is created.
+    /// Whether both are the same consumer, whether or not it is paused. Both have to be [complete](Self::complete).
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let comparable = |config: &Self| Self {
-            max_waiting: None,
-            ack_wait: None,
-            max_ack_pending: None,
             name: None,
             durable_name: None,
             pause_until: None,
@@ -358,14 +378,21 @@ mod tests {
     #[test]
     fn a_consumer_becomes_the_settings_of_a_group() {
         let subjects = ["orders.>".to_owned()];
-        let read = |request: &Value| ConsumerConfig::read(request.as_object().unwrap().clone(), &subjects, false);
+        let read = |request: &Value| {
+            ConsumerConfig::read(
+                request.as_object().unwrap().clone(),
+                &subjects,
+                false,
+                Naming::Instances,
+            )
+        };
         let config = read(&json!({
             "durable_name": "billing", "ack_policy": "explicit", "ack_wait": 5_000_000_000_u64, "max_deliver": 3,
             "filter_subject": "orders.new", "deliver_policy": "by_start_time", "opt_start_time": "2026-01-01T00:00:00.5Z",
             "replay_policy": "instant", "max_ack_pending": -1, "num_replicas": 0
         }))
         .unwrap();
-        let patterns = patterns_of(&config.filters());
+        let patterns = patterns_of(&config.filters(), Naming::Instances);
         let settings = config.settings(Instance::Events, patterns, config.begin(None, None));
         assert_eq!(settings.patterns, [Pattern::new("$nats:orders:new").unwrap()]);
         assert_eq!(

@@ -21,6 +21,7 @@ use crate::jetstream::definitions::Consumer;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::View;
 use crate::server_context::ServerContext;
+use crate::subject::Naming;
 
 /// Longest wait for the answers to messages that clients have. Those without one are delivered again.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
@@ -59,6 +60,7 @@ impl Views for ServerContext {
     fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>> {
         Box::pin(async move {
             let view = self.definitions().view(name.as_str()).ok();
+            let view = view.filter(|view| view.created.is_some() || self.home_stream(view.name()).is_none());
             match &view {
                 Some(view) => self.capture(&name, view).await?,
                 // A crash may have left groups behind.
@@ -130,8 +132,8 @@ impl ServerContext {
             ]
             .contains(&field.as_str())
         });
-        let (_, mut settings) =
-            HomeConfig::read(config).map_err(|err| AdoptError::Failed(err.description().to_owned()))?;
+        let (_, mut settings) = HomeConfig::read(config, Naming::Instances)
+            .map_err(|err| AdoptError::Failed(err.description().to_owned()))?;
         settings.additions.captures_from = view.created;
         streams.set(name, settings).await?;
         match streams.caught_up(name).await? {
@@ -160,7 +162,7 @@ impl ServerContext {
 
     /// The consumers of a stream whose groups still work on the instance.
     async fn old_groups(&self, stream: &StreamName) -> Result<Vec<OldGroup>, AdoptError> {
-        let home = Stream::with_home(&self.node.streams().find(stream).await?);
+        let home = Stream::with_home(&self.node.streams().find(stream).await?, self.naming);
         let consumers: Vec<_> = self
             .definitions()
             .consumers()

@@ -6,13 +6,14 @@ use bellwether::streams::{Additions, Bucket, Keeps, MAX_COPIES, StreamInfo, Stre
 use bellwether::{Instance, NodeId, Pattern};
 use serde_json::{Map, Value, json};
 
-use super::republish;
+use super::{home_name, republish};
 use crate::jetstream::config::{common_instance, is_empty, patterns_of, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
-use crate::subject_pattern::subject_of;
+use crate::subject::Naming;
+use crate::subject_pattern::{overlap, subject_of};
 
-/// How long a repeated publish with the same `Nats-Msg-Id` is recognised, in nanoseconds.
+/// Default time for which a repeated publish with the same `Nats-Msg-Id` is recognised, in nanoseconds.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
 /// Fields that a stream can have beside those in [`defaults`].
 const OPTIONAL: [&str; 13] = [
@@ -55,15 +56,10 @@ pub(crate) struct HomeConfig(Map<String, Value>);
 
 impl HomeConfig {
     /// Adds to a request what it has left out and must not cost data or copies, as a stream has it. Returns what that is.
-    pub(crate) fn complete(request: &mut Map<String, Value>, known: Option<&StreamInfo>) -> Keeps {
-        let known = known.map(Self::of);
+    pub(crate) fn complete(request: &mut Map<String, Value>, known: Option<&Self>) -> Keeps {
         let mut keep = |field: &str| {
             let is_left_out = request.get(field).is_none_or(is_empty);
-            if let Some(value) = known
-                .as_ref()
-                .and_then(|known| known.0.get(field))
-                .filter(|_| is_left_out)
-            {
+            if let Some(value) = known.and_then(|known| known.0.get(field)).filter(|_| is_left_out) {
                 request.insert(field.to_owned(), value.clone());
             }
             is_left_out
@@ -74,7 +70,7 @@ impl HomeConfig {
     }
 
     /// Reads the configuration of a request, and the settings of its stream.
-    pub(crate) fn read(request: Map<String, Value>) -> Result<(Self, StreamSettings), ApiError> {
+    pub(crate) fn read(request: Map<String, Value>, naming: Naming) -> Result<(Self, StreamSettings), ApiError> {
         let refused = |why: String| Err(ApiError::stream_config(why));
         let given = request.into_iter().filter(|(_, value)| !is_empty(value));
         let mut fields = defaults();
@@ -93,11 +89,15 @@ impl HomeConfig {
         if subjects.is_empty() {
             subjects.push(name);
         }
-        subjects.iter_mut().for_each(remove_prefix);
-        let instance = common_instance(&subjects)?;
+        subjects.iter_mut().for_each(|subject| remove_prefix(subject, naming));
+        let instance = common_instance(&subjects, naming)?;
+        let has_requests = |subject: &String| subject.starts_with(['*', '>']) && overlap(subject, "$JS.API.>");
+        if subjects.iter().any(has_requests) && !this.flag("no_ack") {
+            return refused("subjects that overlap with jetstream api require no-ack to be true".to_owned());
+        }
         this.0.insert("subjects".to_owned(), json!(subjects));
-        if !["limits", "workqueue"].contains(&this.text("retention")) {
-            return refused("retention must be `limits` or `workqueue`".to_owned());
+        if !["limits", "interest", "workqueue"].contains(&this.text("retention")) {
+            return refused("retention must be `limits`, `interest` or `workqueue`".to_owned());
         }
         // With `async`, a stream may answer before it has synced. This one never does.
         match this.0.get("persist_mode").map(Value::as_str) {
@@ -108,11 +108,16 @@ impl HomeConfig {
         if this.flag("mirror_direct") {
             return refused("stream has no mirror but does have mirror direct".to_owned());
         }
-        let settings = this.settings(instance, patterns_of(&subjects))?;
+        let settings = this.settings(instance, patterns_of(&subjects, naming), naming)?;
         Ok((this, settings))
     }
 
-    fn settings(&mut self, instance: Instance, patterns: Vec<Pattern>) -> Result<StreamSettings, ApiError> {
+    fn settings(
+        &mut self,
+        instance: Instance,
+        patterns: Vec<Pattern>,
+        naming: Naming,
+    ) -> Result<StreamSettings, ApiError> {
         let limit = |number: i64| u64::try_from(number).ok().filter(|limit| *limit > 0);
         let mut settings = StreamSettings::new(instance, patterns);
         settings.max_messages = limit(self.number("max_msgs"));
@@ -121,8 +126,9 @@ impl HomeConfig {
         let window = limit(self.number("duplicate_window")).unwrap_or(DUPLICATE_WINDOW_NS);
         settings.max_age = limit(self.number("max_age")).map(Duration::from_nanos);
         let shortest = limit(self.number("max_age")).map_or(window, |age| age.min(window));
-        if window > DUPLICATE_WINDOW_NS {
-            let why = "duplicate_window can be at most 2 minutes";
+        // Clients send the default with any `max_age`.
+        if window > DUPLICATE_WINDOW_NS.max(shortest) {
+            let why = "duplicates window can not be larger then max age";
             return Err(ApiError::stream_config(why));
         }
         self.0.insert("duplicate_window".to_owned(), shortest.into());
@@ -134,7 +140,7 @@ impl HomeConfig {
                 return Err(ApiError::stream_config(why));
             }
         };
-        if self.text("retention") == "workqueue" {
+        if self.is_queue() {
             settings.when_done = WhenDone::Remove;
         }
         let copies = self
@@ -147,12 +153,12 @@ impl HomeConfig {
             .filter(|copies| *copies <= MAX_COPIES);
         let refused = || ApiError::stream_config(format!("maximum replicas is {}, and the minimum 1", MAX_COPIES + 1));
         settings.copies = copies.ok_or_else(refused)?;
-        settings.additions = self.additions(&settings)?;
+        settings.additions = self.additions(&settings, naming)?;
         settings.extra = serde_json::to_string(&self.0).ok().map(String::into_boxed_str);
         Ok(settings)
     }
 
-    fn additions(&mut self, settings: &StreamSettings) -> Result<Additions, ApiError> {
+    fn additions(&mut self, settings: &StreamSettings, naming: Naming) -> Result<Additions, ApiError> {
         let refused = |why: &str| Err(ApiError::stream_config(why));
         let refuses_on_full_topic = self.flag("discard_new_per_subject");
         if refuses_on_full_topic && settings.when_full != WhenFull::Refuse {
@@ -182,14 +188,14 @@ impl HomeConfig {
             republish: self
                 .0
                 .get("republish")
-                .map(|given| republish::read(given, &self.subjects()))
+                .map(|given| republish::read(given, &self.subjects(), naming))
                 .transpose()?,
         })
     }
 
     /// Fails if a stream cannot get this configuration in place of its present one.
-    pub(crate) fn check_update(&self, known: &StreamInfo) -> Result<(), ApiError> {
-        let (before, refused) = (Self::of(known), |why: &str| Err(ApiError::stream_config(why)));
+    pub(crate) fn check_update(&self, known: &StreamInfo, before: &Self) -> Result<(), ApiError> {
+        let refused = |why: &str| Err(ApiError::stream_config(why));
         if before.flag("sealed") && !self.flag("sealed") {
             return Err(ApiError::SEALED);
         }
@@ -229,7 +235,7 @@ impl HomeConfig {
     }
 
     /// The configuration of a stream. What clients of other protocols have changed since is up to date.
-    pub(crate) fn of(info: &StreamInfo) -> Self {
+    pub(crate) fn of(info: &StreamInfo, naming: Naming) -> Self {
         let settings = &info.settings;
         let sent = settings.extra.as_ref().and_then(|sent| serde_json::from_str(sent).ok());
         let mut this = Self(sent.unwrap_or_else(defaults));
@@ -243,11 +249,11 @@ impl HomeConfig {
             patterns.sort();
             patterns
         };
-        if sorted(patterns_of(&this.subjects())) != sorted(settings.patterns.clone()) {
+        if sorted(patterns_of(&this.subjects(), naming)) != sorted(settings.patterns.clone()) {
             let subjects = settings
                 .patterns
                 .iter()
-                .filter_map(|pattern| subject_of(settings.instance, pattern));
+                .filter_map(|pattern| subject_of(settings.instance, pattern, naming));
             this.0.insert("subjects".to_owned(), subjects.collect());
         }
         let limit = |limit: Option<u64>| limit.map_or(json!(-1), Value::from);
@@ -260,11 +266,17 @@ impl HomeConfig {
         };
         let retention = match settings.when_done {
             WhenDone::Remove => "workqueue",
+            WhenDone::Keep if this.follows_interest() => "interest",
             WhenDone::Keep => "limits",
+        };
+        // A branch, or a stream that was restored under another name, has the configuration of the original.
+        let name = match home_name(this.name()).as_ref() == Some(&info.name) {
+            true => this.name().to_owned(),
+            false => info.name.to_string(),
         };
         for (name, value) in [
             ("retention", retention.into()),
-            ("name", info.name.as_str().into()),
+            ("name", name.into()),
             ("max_msgs", limit(settings.max_messages)),
             ("max_bytes", limit(settings.max_bytes)),
             ("max_msgs_per_subject", limit(settings.max_messages_per_topic)),
@@ -279,6 +291,20 @@ impl HomeConfig {
 
     pub(super) fn name(&self) -> &str {
         self.text("name")
+    }
+
+    /// Whether messages stay only as long as a consumer needs them.
+    pub(crate) fn follows_interest(&self) -> bool {
+        self.text("retention") == "interest"
+    }
+
+    pub(crate) fn is_queue(&self) -> bool {
+        self.text("retention") == "workqueue"
+    }
+
+    /// Whether the duplicate window is shorter than the default.
+    pub(super) fn has_short_window(&self) -> bool {
+        self.number("duplicate_window").unsigned_abs() < DUPLICATE_WINDOW_NS
     }
 
     /// The configuration for a response.

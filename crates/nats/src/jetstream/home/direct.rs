@@ -10,12 +10,10 @@ use tokio::sync::mpsc;
 
 use super::reading::PAGE;
 use crate::jetstream::api::{Call, direct_headers};
-use crate::jetstream::config::patterns_of;
+use crate::jetstream::config::{patterns_of, patterns_of_filter};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Frame, Response};
 use crate::jetstream::stream::Stream;
-use crate::subject::write_subject;
-use crate::subject_pattern::SubjectPattern;
 
 /// Subjects whose last messages one request can get, as with a NATS server.
 const MAX_LAST: usize = 1_024;
@@ -126,7 +124,7 @@ impl Call {
         if filters.len() > MAX_LAST
             || filters
                 .iter()
-                .any(|filter| SubjectPattern::parse(filter.as_bytes()).is_err())
+                .any(|filter| patterns_of_filter(filter, self.server.naming).is_err())
         {
             return Err(status(408, "Bad Request"));
         }
@@ -134,7 +132,7 @@ impl Call {
             may_receive_all(self.session.caller(), stream.instance(), &stream.patterns())?;
             return Ok(Vec::new());
         }
-        let patterns = patterns_of(filters);
+        let patterns = patterns_of(filters, self.server.naming);
         if patterns.is_empty() {
             return Err(ApiError::MESSAGE_NOT_FOUND);
         }
@@ -157,11 +155,9 @@ impl Call {
 
     /// A message as a response, with `more` headers. `None` if it has no subject, or the client may not receive it.
     fn direct_response(&self, stream: &Stream, message: &StreamMessage, more: &str) -> Option<(String, Vec<u8>)> {
-        let (envelope, mut subject) = (&message.envelope, Vec::new());
-        let is_shown = self.session.caller().may_receive_message(envelope)
-            && write_subject(stream.instance(), envelope.topic(), &mut subject);
-        let headers = direct_headers(stream, &String::from_utf8_lossy(&subject), envelope) + more;
-        is_shown.then(|| (headers, envelope.payload().to_vec()))
+        let envelope = Some(&message.envelope).filter(|it| self.session.caller().may_receive_message(it))?;
+        let headers = direct_headers(stream, &self.server.naming.subject_of_message(envelope)?, envelope) + more;
+        Some((headers, envelope.payload().to_vec()))
     }
 }
 

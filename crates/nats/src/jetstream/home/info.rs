@@ -11,11 +11,14 @@ use serde_json::{Map, Value, json};
 use super::config::HomeConfig;
 use super::reading::PAGE;
 use crate::jetstream::api::{Call, NEVER, text};
+use crate::jetstream::config::patterns_of_filter;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::stream::Stream;
-use crate::subject::write_subject;
-use crate::subject_pattern::SubjectPattern;
+use crate::long_subject::is_shortened;
+use crate::subject_pattern::is_subset;
 
+/// The subjects of a stream with larger files are counted only on request: that reads its whole index.
+const COUNTED_BYTES: u64 = 1024 * 1024;
 /// Deleted messages whose numbers a client can ask for.
 const MAX_DELETED: u64 = 100_000;
 
@@ -28,7 +31,12 @@ impl Call {
     ) -> Result<Value, ApiError> {
         let streams = self.server.node.streams();
         let info = streams.find(name).await.map_err(ApiError::of_stream)?;
-        let stream = Stream::with_home(&info);
+        let naming = self.server.naming;
+        let (stream, config) = (Stream::with_home(&info, naming), HomeConfig::of(&info, naming));
+        if config.follows_interest() {
+            // Clients look at the state right after they have published or acknowledged.
+            self.server.node.remove_unneeded(name).await;
+        }
         let may_read = may_receive_all(self.session.caller(), stream.instance(), &stream.patterns()).is_ok();
         let figures = match may_read || info.settings.copies > 0 {
             true => streams.figures(name).await.map_err(ApiError::of_stream)?,
@@ -41,10 +49,13 @@ impl Call {
             }
         };
         if let Value::Object(state) = &mut state {
-            state.insert("consumer_count".to_owned(), self.consumers(&stream).len().into());
+            state.insert(
+                "consumer_count".to_owned(),
+                self.consumer_names_of(&stream).len().into(),
+            );
         }
         Ok(json!({
-            "config": HomeConfig::of(&info).into_json(), "created": info.created_at.to_string(),
+            "config": config.into_json(), "created": info.created_at.to_string(),
             "ts": Timestamp::now().to_string(), "state": state, "cluster": self.cluster_of(&info, figures),
         }))
     }
@@ -99,6 +110,12 @@ impl Call {
             if !subjects.is_empty() {
                 fields.insert("subjects".to_owned(), json!(subjects));
             }
+        } else if figures.messages > 0 && figures.file_bytes <= COUNTED_BYTES {
+            let topics = self.server.node.streams().topics(name, None).await;
+            fields.insert(
+                "num_subjects".to_owned(),
+                topics.map_err(ApiError::of_stream)?.len().into(),
+            );
         }
         if deleted > 0 && request.get("deleted_details") == Some(&Value::Bool(true)) {
             if deleted > MAX_DELETED {
@@ -116,20 +133,30 @@ impl Call {
 
     /// The number of all subjects, and those that match a filter, each with its number of messages.
     async fn subjects_of(&self, info: &StreamInfo, filter: &str) -> Result<(usize, BTreeMap<String, u64>), ApiError> {
-        let filter = SubjectPattern::parse(filter.as_bytes()).map_err(|err| ApiError::bad_request(err.to_string()))?;
+        let naming = self.server.naming;
+        patterns_of_filter(filter, naming).map_err(|err| ApiError::bad_request(err.to_string()))?;
         let topics = self.server.node.streams().topics(&info.name, None).await;
         let mut topics = topics.map_err(ApiError::of_stream)?;
         let (caller, instance) = (self.session.caller(), info.settings.instance);
         let denied = DeniedTopics::of(&self.server.node, caller, instance);
         // The stream may have had other subjects before, and may have copies.
         topics.retain(|(topic, _)| caller.may_receive(instance, topic.as_str()) && !denied.has(topic.as_str()));
-        let subjects = topics.iter().filter_map(|(topic, messages)| {
+        let (filter, mut subjects) = (naming.without_prefix(filter.as_bytes()), BTreeMap::new());
+        for (topic, messages) in &topics {
             let mut subject = Vec::new();
-            let has_subject = write_subject(info.settings.instance, topic.as_str(), &mut subject);
-            let subject = Some(subject).filter(|subject| has_subject && filter.matches(subject))?;
-            Some((String::from_utf8(subject).ok()?, *messages))
-        });
-        Ok((topics.len(), subjects.collect()))
+            let subject = match naming.write_subject(instance, topic.as_str(), &mut subject) {
+                true => String::from_utf8(subject).ok(),
+                // Only its messages have the whole subject.
+                false if is_shortened(topic.as_str()) => {
+                    let last = self.server.last_of(&info.name, &[topic.clone().into()]).await?;
+                    last.and_then(|last| naming.subject_of_message(&last.envelope))
+                }
+                false => None,
+            };
+            let subject = subject.filter(|subject| is_subset(subject.as_bytes(), filter));
+            subjects.extend(subject.map(|subject| (subject, *messages)));
+        }
+        Ok((topics.len(), subjects))
     }
 
     /// The first `count` numbers from `first` on that have no message.

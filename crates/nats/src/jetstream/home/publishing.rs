@@ -13,11 +13,11 @@ use tokio::sync::watch;
 use super::config::HomeConfig;
 use crate::headers::{self, Line, TTL};
 use crate::jetstream::api::publish_error;
-use crate::jetstream::config::patterns_of;
+use crate::jetstream::config::patterns_of_filter;
 use crate::jetstream::error::ApiError;
 use crate::operation::Publish;
 use crate::server_context::ServerContext;
-use crate::subject_pattern::SubjectPattern;
+use crate::subject::Naming;
 
 /// Topics whose stream a client remembers. When full, they are looked up again.
 const MAX_KNOWN: usize = 1024;
@@ -30,6 +30,12 @@ const SUBJECTS: &str = "Nats-Expected-Last-Subject-Sequence-Subject";
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) name: StreamName,
+    /// The name that NATS clients use, and the same as JSON.
+    pub(crate) given_name: String,
+    quoted_name: String,
+    naming: Naming,
+    /// Whether the stream takes a message again sooner than a node would publish it again.
+    pub(crate) has_short_window: bool,
     /// Maximum size of headers and payload in bytes.
     max_message: Option<usize>,
     /// Whether publishers get no answer.
@@ -118,9 +124,13 @@ impl Targets {
                 return Some(known.clone());
             }
             let info = streams.get(&name)?;
-            let config = HomeConfig::of(&info);
+            let config = HomeConfig::of(&info, server.naming);
             let target = Arc::new(Target {
                 name: info.name.clone(),
+                given_name: config.name().to_owned(),
+                quoted_name: Value::from(config.name()).to_string(),
+                naming: server.naming,
+                has_short_window: config.has_short_window(),
                 max_message: usize::try_from(config.number("max_msg_size"))
                     .ok()
                     .filter(|max| *max > 0),
@@ -228,11 +238,11 @@ impl Target {
     pub(crate) fn answer(&self, outcome: Result<Appended, ApiError>, batch: Option<(&str, u64)>) -> Vec<u8> {
         let appended = match outcome {
             Ok(appended) => appended,
-            Err(err) => return publish_error(self.name.as_str(), &err),
+            Err(err) => return publish_error(&self.given_name, &err),
         };
         let mut answer = Vec::with_capacity(ANSWER_BYTES);
-        // Writing to memory cannot fail, and the name of a stream needs no escapes.
-        let _ = write!(answer, r#"{{"stream":"{}","seq":{}"#, self.name.as_str(), appended.last);
+        // Writing to memory cannot fail.
+        let _ = write!(answer, r#"{{"stream":{},"seq":{}"#, self.quoted_name, appended.last);
         if appended.is_repeated {
             answer.extend_from_slice(br#","duplicate":true"#);
         }
@@ -255,15 +265,14 @@ impl Target {
                 value.parse().map(Some).map_err(|_| refused())
             };
             if line.is_named("Nats-Expected-Stream") {
-                if value != self.name.as_str() {
+                if value != self.given_name {
                     return Err(ApiError::WRONG_STREAM);
                 }
             } else if line.is_named("Nats-Expected-Last-Subject-Sequence") {
                 requested.last_on_subject = number()?;
             } else if line.is_named(SUBJECTS) {
-                SubjectPattern::parse(value.as_bytes())
-                    .map_err(|err| ApiError::bad_request(format!("{name}: {err}")))?;
-                requested.subjects = Some(patterns_of(&[value.to_owned()]));
+                let patterns = patterns_of_filter(value, self.naming);
+                requested.subjects = Some(patterns.map_err(|err| ApiError::bad_request(format!("{name}: {err}")))?);
             } else if line.is_named(TTL) && value == "never" && self.has_max_age {
                 return Err(ApiError::bad_request(
                     "Nats-TTL cannot be `never` in a stream with max_age, which removes all older messages",

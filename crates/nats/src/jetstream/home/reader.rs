@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -92,7 +93,7 @@ impl HomeReader {
 async fn open(server: &ServerContext, name: &StreamName, consumer: &StreamConsumer) -> Result<StreamReader, ApiError> {
     let start = consumer.home_start(server).await?;
     let mut read = ReadStream::new(consumer.selected())
-        .after(start.after)
+        .after(consumer.delivered.load(Ordering::Relaxed).max(start.after))
         .max(PAGE)
         .counting();
     read.last_per_topic = start.newest_through.is_some();

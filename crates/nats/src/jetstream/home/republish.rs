@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::jetstream::error::ApiError;
-use crate::subject::{instance_of, level_of};
+use crate::subject::{Naming, level_of};
 use crate::subject_pattern::{SubjectPattern, overlap};
 
 #[derive(Deserialize)]
@@ -18,11 +18,11 @@ struct Given {
 }
 
 /// Reads the setting for a stream with these subjects.
-pub(super) fn read(setting: &Value, subjects: &[String]) -> Result<Republish, ApiError> {
+pub(super) fn read(setting: &Value, subjects: &[String], naming: Naming) -> Result<Republish, ApiError> {
     let refused = |why: &str| ApiError::stream_config(format!("republish: {why}"));
     let given = Given::deserialize(setting).map_err(|err| refused(&err.to_string()))?;
     let src = if given.src.is_empty() { ">" } else { &given.src };
-    SubjectPattern::parse(src.as_bytes()).map_err(|err| refused(&format!("src: {err}")))?;
+    SubjectPattern::parse(src.as_bytes(), naming).map_err(|err| refused(&format!("src: {err}")))?;
     if !subjects.iter().any(|subject| overlap(subject, src)) {
         return Err(refused("src matches no subject of the stream"));
     }
@@ -37,11 +37,7 @@ pub(super) fn read(setting: &Value, subjects: &[String]) -> Result<Republish, Ap
     let destination: Option<Vec<Level>> = given.dest.split('.').map(|token| level(token, &source)).collect();
     let destination = destination
         .ok_or_else(|| refused("dest can have text, and `{{wildcard(N)}}` and `>` for the wildcards of src"))?;
-    let names_instance = |subject: &String| {
-        subject
-            .split_once('.')
-            .is_some_and(|(first, _)| instance_of(first).is_some())
-    };
+    let names_instance = |subject: &String| naming.is_reserved(subject);
     if subjects.iter().chain([&given.dest]).any(names_instance) || !matches!(destination.first(), Some(Level::Text(_)))
     {
         return Err(refused(
@@ -57,7 +53,7 @@ pub(super) fn read(setting: &Value, subjects: &[String]) -> Result<Republish, Ap
             _ => token,
         });
     let reached = tokens.collect::<Vec<_>>().join(".");
-    SubjectPattern::parse(reached.as_bytes()).map_err(|err| refused(&format!("dest: {err}")))?;
+    SubjectPattern::parse(reached.as_bytes(), naming).map_err(|err| refused(&format!("dest: {err}")))?;
     if subjects.iter().any(|subject| overlap(subject, &reached)) {
         return Err(refused("dest is a subject of the stream, which forms a cycle"));
     }

@@ -2,54 +2,57 @@
 
 use bellwether::audit::Change;
 use bellwether::streams::{
-    MoveError, ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings,
+    MoveError, ReadStream, SetOptions, SetStreamError, StreamInfo, StreamMessage, StreamName, StreamSettings, overlap,
 };
 use bellwether::{NodeId, Pattern};
 use bellwether_delivery::{may_receive_all, may_receive_stored};
 use serde_json::{Map, Value, json};
 
 use super::config::HomeConfig;
+use super::home_name;
 use super::reading::PAGE;
 use crate::jetstream::api::{Call, STREAM, read, text};
-use crate::jetstream::config::patterns_of;
+use crate::jetstream::config::{patterns_of, patterns_of_filter};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::Kind;
-use crate::subject::write_subject;
-use crate::subject_pattern::SubjectPattern;
+use crate::jetstream::view::View;
+use crate::subject::Naming;
 
 impl Call {
-    /// Whether a request to create or change a stream is about a stream with a home. While a member runs a release without
-    /// such streams, a new stream is a view.
+    /// Whether a request to create or change a stream is about a stream with a home. Such a stream takes the place of an
+    /// unused instance. While a member runs a release without such streams, a new stream is a view.
     pub(in crate::jetstream) fn is_for_home(&self) -> bool {
-        let name = self.request.stream();
-        let is_view = self.server.definitions().view(name).is_ok();
-        let streams = self.server.node.streams();
-        let Ok(name) = StreamName::new(name) else { return false };
-        !is_view && (streams.get(&name).is_some() || streams.earlier_member().is_none())
+        match self.server.stream(self.request.stream()) {
+            Ok(Stream::Home(_)) => true,
+            Ok(Stream::View(view)) if !self.server.is_unused(&view) => false,
+            _ => self.server.naming == Naming::Own || self.server.node.streams().earlier_member().is_none(),
+        }
     }
 
     /// Creates a stream, or changes it.
     pub(in crate::jetstream) async fn set_home_stream(&self) -> Result<Value, ApiError> {
         let (streams, mut request) = (self.server.node.streams(), read(&self.payload)?);
-        let known = match StreamName::new(self.request.stream()) {
-            Ok(name) => streams.find(&name).await.ok(),
-            Err(_) => None,
+        let (given_name, naming) = (self.request.stream(), self.server.naming);
+        let name = home_name(given_name);
+        let known = match &name {
+            Some(name) => streams.find(name).await.ok(),
+            None => None,
         };
+        let before = known.as_ref().map(|known| HomeConfig::of(known, naming));
         let mut options = SetOptions::default();
-        options.keeps = HomeConfig::complete(&mut request, known.as_ref());
-        let (config, settings) = HomeConfig::read(request)?;
-        let name = StreamName::new(config.name()).map_err(|err| ApiError::stream_config(err.to_string()))?;
-        if name.as_str() != self.request.stream() {
-            return Err(ApiError::STREAM_NAME);
+        options.keeps = HomeConfig::complete(&mut request, before.as_ref());
+        let (config, settings) = HomeConfig::read(request, naming)?;
+        let name = name
+            .filter(|_| config.name() == given_name)
+            .ok_or(ApiError::STREAM_NAME)?;
+        let views: Vec<_> = self.server.definitions().created_views().cloned().collect();
+        // A listener with own subjects shows no views, but others do.
+        let is_view = views.iter().any(|view| view.name() == given_name);
+        if is_view || before.as_ref().is_some_and(|before| before.name() != given_name) {
+            return Err(ApiError::NAME_IN_USE);
         }
-        let subjects = config.subjects();
-        if self
-            .server
-            .definitions()
-            .created_views()
-            .any(|view| view.overlaps(&subjects))
-        {
+        if views.iter().any(|view| overlaps(view, &config, &settings, naming)) {
             return Err(ApiError::SUBJECTS_OVERLAP);
         }
         let is_update = self.request.kind == Kind::StreamUpdate;
@@ -61,16 +64,18 @@ impl Call {
         if config.flag("sealed") && !is_update {
             return Err(ApiError::stream_config("a stream cannot be sealed when it is created"));
         }
-        let is_new = match &known {
-            None if is_update => return Err(ApiError::STREAM_NOT_FOUND),
-            Some(known) if !is_update => {
-                match HomeConfig::of(known) == config || suits_adopted(known, &config, &settings) {
+        let is_new = match known.as_ref().zip(before.as_ref()) {
+            // An instance is there, so a client may update it in place of creating the stream.
+            None if is_update && self.server.stream(given_name).is_err() => return Err(ApiError::STREAM_NOT_FOUND),
+            Some((known, before)) if !is_update => {
+                match *before == config || suits_adopted(known, &config, &settings) {
                     true => false,
                     false => return Err(ApiError::NAME_IN_USE),
                 }
             }
-            _ => {
-                known.iter().try_for_each(|known| config.check_update(known))?;
+            both => {
+                both.iter()
+                    .try_for_each(|(known, before)| config.check_update(known, before))?;
                 self.may_store(settings.instance, &settings.patterns)?;
                 let _claim = known.is_none().then(|| self.claim_stream()).transpose()?;
                 options.home = config.home()?;
@@ -81,9 +86,9 @@ impl Call {
                         SetStreamError::TooFewNodes { .. } if self.server.is_alone() => ApiError::TOO_MANY_REPLICAS,
                         err => ApiError::not_set(&err),
                     })?;
-                let config_of = |info: &StreamInfo| HomeConfig::of(info).into_json();
+                let config_of = |info: &StreamInfo| HomeConfig::of(info, naming).into_json();
                 let [before, after] = [&known, &streams.get(&name)].map(|info| json!(info.as_ref().map(config_of)));
-                self.audit_stream(&name, &before, &after);
+                self.audit_stream((&name, given_name), &before, &after);
                 set.is_new
             }
         };
@@ -106,7 +111,7 @@ impl Call {
         if !is_deleted.map_err(ApiError::of_stream)? {
             return Err(ApiError::STREAM_NOT_FOUND);
         }
-        self.audit_stream(name, &before, &Value::Null);
+        self.audit_stream((name, stream.name()), &before, &Value::Null);
         self.delete_consumers(stream, &consumers);
         Ok(())
     }
@@ -151,8 +156,7 @@ impl Call {
         let patterns = match last.or(next).filter(|filter| *filter != ">") {
             Some(filter) => {
                 // No message has an invalid subject. Object stores look for the empty name in this way.
-                SubjectPattern::parse(filter.as_bytes()).map_err(|_| ApiError::MESSAGE_NOT_FOUND)?;
-                patterns_of(&[filter.to_owned()])
+                patterns_of_filter(filter, self.server.naming).map_err(|_| ApiError::MESSAGE_NOT_FOUND)?
             }
             None => Vec::new(),
         };
@@ -180,9 +184,7 @@ impl Call {
         };
         let found = found.ok_or(ApiError::MESSAGE_NOT_FOUND)?;
         may_receive_stored(self.session.caller(), &found.envelope)?;
-        let mut subject = Vec::new();
-        let has_subject = write_subject(stream.instance(), found.envelope.topic(), &mut subject);
-        let subject = String::from_utf8(subject).ok().filter(|_| has_subject);
+        let subject = self.server.naming.subject_of_message(&found.envelope);
         Ok((found, subject.ok_or(ApiError::MESSAGE_NOT_FOUND)?))
     }
 
@@ -197,8 +199,9 @@ impl Call {
         }
         let patterns = match text(&request, "filter").filter(|filter| *filter != ">") {
             Some(filter) => {
-                SubjectPattern::parse(filter.as_bytes()).map_err(|err| ApiError::bad_request(err.to_string()))?;
-                patterns_of(&[filter.to_owned()]).into_iter().map(Some).collect()
+                let patterns = patterns_of_filter(filter, self.server.naming);
+                let patterns = patterns.map_err(|err| ApiError::bad_request(err.to_string()))?;
+                patterns.into_iter().map(Some).collect()
             }
             None => vec![None],
         };
@@ -273,10 +276,19 @@ impl Call {
     }
 }
 
+/// Whether a message could be both in a view and in a stream.
+fn overlaps(view: &View, config: &HomeConfig, settings: &StreamSettings, naming: Naming) -> bool {
+    let has = |pattern: &Pattern| settings.patterns.iter().any(|own| overlap(own, pattern));
+    match naming {
+        Naming::Instances => view.overlaps(&config.subjects()),
+        Naming::Own => view.instance == settings.instance && view.patterns().iter().any(has),
+    }
+}
+
 /// Whether a stream was a view, and a client creates it as it did then. A view has not kept all of its configuration, and has
 /// had no limits: those that it has got since do not count.
 fn suits_adopted(known: &StreamInfo, config: &HomeConfig, wanted: &StreamSettings) -> bool {
-    let has = HomeConfig::of(known);
+    let has = HomeConfig::of(known, Naming::Instances);
     // These would have no effect.
     let mut flags = ["allow_msg_ttl", "allow_atomic", "allow_batched", "allow_rollup_hdrs"].into_iter();
     let size = config.number("max_msg_size");
@@ -286,6 +298,6 @@ fn suits_adopted(known: &StreamInfo, config: &HomeConfig, wanted: &StreamSetting
     let mut plain = StreamSettings::new(known.settings.instance, wanted.patterns.clone());
     plain.extra.clone_from(&wanted.extra);
     plain.additions.removes_expired = wanted.additions.removes_expired;
-    let has_subjects = patterns_of(&has.subjects()) == wanted.patterns;
+    let has_subjects = patterns_of(&has.subjects(), Naming::Instances) == wanted.patterns;
     known.settings.additions.captures_from.is_some() && has_subjects && plain == *wanted
 }

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use crate::jetstream::config::{common_instance, read, remove_prefix};
 use crate::jetstream::error::ApiError;
 use crate::jetstream::subjects::is_name;
+use crate::subject::Naming;
 
 /// How long a repeated publish with the same `Nats-Msg-Id` may be recognised: the default of clients.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
@@ -144,8 +145,11 @@ impl ViewConfig {
         if config.subjects.is_empty() {
             config.subjects = vec![config.name.clone()];
         }
-        config.subjects.iter_mut().for_each(remove_prefix);
-        let instance = common_instance(&config.subjects)?;
+        config
+            .subjects
+            .iter_mut()
+            .for_each(|subject| remove_prefix(subject, Naming::Instances));
+        let instance = common_instance(&config.subjects, Naming::Instances)?;
         // For the rest, the stream has the actual settings.
         let config = Self {
             name: config.name,

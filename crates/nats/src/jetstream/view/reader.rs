@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bellwether::work::GroupBegin;
@@ -15,9 +16,9 @@ use bellwether_delivery::{Beginning, ClientSubscription, Refusal, SubscriptionEv
 use bellwether_lock::Mutex;
 
 use super::View;
-use super::sequence::is_before;
+use super::sequence::{is_before, time_of};
 use crate::jetstream::api::StreamConsumer;
-use crate::jetstream::config::{ConsumerConfig, DeliverPolicy};
+use crate::jetstream::config::DeliverPolicy;
 use crate::jetstream::stream::sequence_of;
 use crate::server_context::ServerContext;
 
@@ -76,7 +77,7 @@ impl ViewReader {
     ) -> Self {
         let selected = BTreeMap::from([(view.instance, consumer.patterns.clone())]);
         let (mut first, mut since, mut ahead, mut last) = (0, None, VecDeque::new(), None);
-        let beginning = match start(&consumer.config, view) {
+        let beginning = match start(consumer, view) {
             Start::At(beginning) => beginning,
             Start::Last(begin) => {
                 since = begin;
@@ -210,15 +211,18 @@ impl Drop for ViewReader {
     }
 }
 
-/// Where a consumer that only reads begins.
-fn start(config: &ConsumerConfig, view: &View) -> Start {
+/// Where a consumer that only reads begins, or goes on for another connection.
+fn start(consumer: &StreamConsumer, view: &View) -> Start {
+    let (config, delivered) = (&consumer.config, consumer.delivered.load(Ordering::Relaxed));
     let begin = match config.begin(view.begin(), None) {
+        _ if delivered > 0 => GroupBegin::Time(time_of(delivered)),
         // Not `live`: it may begin to read only when the client asks for something.
-        GroupBegin::Now => GroupBegin::Time(Timestamp::now()),
+        GroupBegin::Now => GroupBegin::Time(consumer.created),
         begin => begin,
     };
     let beginning = begin.to_string().parse::<Beginning>().unwrap_or_default();
     match (config.deliver_policy, config.opt_start_seq) {
+        _ if delivered > 0 => Start::Sequence(delivered + 1, beginning),
         (DeliverPolicy::ByStartSequence, Some(sequence)) => Start::Sequence(sequence, beginning),
         (DeliverPolicy::Last, _) => Start::Last(view.begin()),
         _ => Start::At(beginning),

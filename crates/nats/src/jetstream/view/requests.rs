@@ -33,7 +33,7 @@ impl Call {
         let known = known.filter(|known| known.created.is_some());
         // Programs that only read create their stream at each start, which changes nothing.
         if is_update || known.as_ref().is_none_or(|known| known.config.storage < config.storage) {
-            self.may_store(instance, &patterns_of(&config.subjects))?;
+            self.may_store(instance, &patterns_of(&config.subjects, self.server.naming))?;
         }
         let _claim = known.is_none().then(|| self.claim_stream()).transpose()?;
         let before = json!(self.view().ok().as_ref().map(|view| &view.config));
@@ -86,7 +86,7 @@ impl Call {
             false => StreamStorage::Memory,
         };
         let created = view.created.unwrap_or_else(|| started(node));
-        let consumers = self.consumers(&Stream::View(view.clone()));
+        let consumers = self.consumer_names_of(&Stream::View(view.clone()));
         Ok(json!({
             "config": config, "created": created.to_string(), "ts": Timestamp::now().to_string(),
             "state": {
@@ -117,11 +117,11 @@ impl Call {
         let number = request.get("seq").and_then(Value::as_u64).unwrap_or(0);
         let (last, next) = (text(request, "last_by_subj"), text(request, "next_by_subj"));
         let filter = last.or(next);
-        let pattern = SubjectPattern::parse(filter.unwrap_or(">").as_bytes());
+        let pattern = SubjectPattern::parse(filter.unwrap_or(">").as_bytes(), self.server.naming);
         let pattern = pattern.map_err(|err| ApiError::bad_request(err.to_string()))?;
         let mut selection = view.selection(self.until);
         if let Some(filter) = filter.filter(|filter| *filter != ">") {
-            selection.patterns = patterns_of(&[filter.to_owned()]);
+            selection.patterns = patterns_of(&[filter.to_owned()], self.server.naming);
         }
         may_receive_all(self.session.caller(), view.instance, &selection.patterns)?;
         if filter.is_none() && number == 0 {

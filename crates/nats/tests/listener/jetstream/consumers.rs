@@ -358,6 +358,7 @@ async fn a_queue_keeps_only_what_is_not_acknowledged() {
         ("a", "orders.0", "explicit", None),
         ("b", "orders.1", "none", Some(10098)),
         ("b", "orders.*", "explicit", Some(10100)),
+        ("b", ">", "explicit", Some(10099)),
         ("b", "orders.1", "explicit", None),
     ] {
         let answer = wire

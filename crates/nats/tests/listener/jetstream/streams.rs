@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::{ONE, asking, with_orders};
 use crate::test_server::TestServer;
+use crate::wire::Wire;
 
 #[tokio::test]
 async fn a_stream_numbers_its_messages_and_each_can_be_found() {
@@ -26,7 +27,7 @@ async fn a_stream_numbers_its_messages_and_each_can_be_found() {
     let names = wire.ask("STREAM.NAMES", &json!({"subject": "orders.7"})).await;
     assert_eq!(names["streams"], json!(["ORDERS"]));
     let all = wire.ask("STREAM.NAMES", &Value::Null).await;
-    assert_eq!((&all["total"], &all["streams"][0]), (&json!(11), &json!("ORDERS")));
+    assert_eq!((&all["total"], &all["streams"][0]), (&json!(1), &json!("ORDERS")));
     for (request, subject, payload) in [
         (json!({"seq": 2}), "orders.1", "MQ=="),
         (json!({"last_by_subj": "orders.0"}), "orders.0", "MA=="),
@@ -98,8 +99,13 @@ async fn what_a_stream_cannot_do_is_refused_with_its_reason() {
         ("CONSUMER.INFO.ORDERS.none", Value::Null, 10014),
         (
             "CONSUMER.CREATE.ORDERS.x",
-            json!({"config": {"filter_subject": "a"}}),
+            json!({"config": {"filter_subject": "alerts.a"}}),
             10093,
+        ),
+        (
+            "CONSUMER.CREATE.ORDERS.x",
+            json!({"config": {"filter_subjects": ["orders.1", ""]}}),
+            10139,
         ),
     ] {
         wire.expect_error(request, &payload, code).await;
@@ -126,30 +132,38 @@ async fn what_a_stream_cannot_do_is_refused_with_its_reason() {
     }
 }
 
-/// The names of streams with a home have fewer characters. A stream with another name is a view, as in earlier versions.
+/// A client of a node whose instance `alerts` has a consumer. So it stays a view when a client creates `ALERTS`.
+async fn with_used_alerts(server: &TestServer) -> Wire {
+    let mut wire = asking(server).await;
+    let config = json!({"config": {"durable_name": "pager", "ack_policy": "explicit"}});
+    assert_eq!(wire.ask("CONSUMER.CREATE.ALERTS.pager", &config).await["name"], "pager");
+    wire
+}
+
 #[tokio::test]
-async fn messages_are_kept_where_their_stream_is_to_be() {
+async fn messages_are_kept_where_their_view_is_to_be() {
     let server = TestServer::single().await;
-    let mut wire = asking(&server).await;
-    for (name, storage) in [("M~", "memory"), ("F~", "file")] {
-        let stream = json!({"name": name, "storage": storage});
-        let created = wire.ask(&format!("STREAM.CREATE.{name}"), &stream).await;
+    let mut wire = with_used_alerts(&server).await;
+    for storage in ["memory", "file"] {
+        let stream = json!({"name": "ALERTS", "subjects": ["alerts.>"], "storage": storage});
+        let created = wire.ask("STREAM.CREATE.ALERTS", &stream).await;
         assert_eq!(created["config"]["storage"], storage, "{created}");
-        wire.request(name, "x").await;
+        wire.request("alerts.disk", "x").await;
         assert!(wire.message().await.payload.contains(r#""seq":"#));
-        assert_eq!(server.node.is_on_disk(Instance::Events), storage == "file");
+        assert_eq!(server.node.is_on_disk(Instance::Alerts), storage == "file");
     }
 }
 
 #[tokio::test]
 async fn a_view_that_cannot_be_on_disk_is_refused_if_a_client_insists() {
     let server = TestServer::single().await;
-    let mut wire = asking(&server).await;
+    let mut wire = with_used_alerts(&server).await;
     // Not even root can create a folder in a file.
     std::fs::write(server.node.data_dir().join("feeds"), "").unwrap();
-    let stream = json!({"name": "A~", "storage": "file"});
-    wire.expect_error("STREAM.CREATE.A~", &stream, 10052).await;
-    let created = wire.ask("STREAM.CREATE.A~", &json!({"name": "A~"})).await;
+    let stream = json!({"name": "ALERTS", "subjects": ["alerts.>"]});
+    let on_disk = with(stream.clone(), &json!({"storage": "file"}));
+    wire.expect_error("STREAM.CREATE.ALERTS", &on_disk, 10052).await;
+    let created = wire.ask("STREAM.CREATE.ALERTS", &stream).await;
     assert_eq!(created["config"]["storage"], "memory", "{created}");
 }
 

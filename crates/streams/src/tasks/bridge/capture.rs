@@ -160,7 +160,7 @@ impl Stream {
     async fn add_captured(self: &Arc<Self>, messages: &[Envelope]) -> bool {
         let settings = self.settings();
         let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
-        for message in messages {
+        for message in messages.iter().filter(|message| settings.has_topic(message.topic())) {
             let is_unchecked = || message.head().headers().get(UNCHECKED).is_some();
             if !message.has_headers() || !(is_unchecked() || self.is_appended(message, &mut homes).await) {
                 others.push(message);
@@ -180,8 +180,7 @@ impl Stream {
                 .take_if(|_| from.is_some() && created_at.since(message.timestamp()) > KEY_WINDOW);
             append
         });
-        let wanted = published.filter(|append| append.messages.iter().all(|(draft, _)| settings.has(&draft.topic)));
-        self.add_all(wanted.collect()).await
+        self.add_all(published.collect()).await
     }
 
     /// Whether a home has published a message because it was appended: to this stream, or to one that had the topic on the
@@ -205,8 +204,7 @@ impl Stream {
         }
         let is_forwarded = !is_own_name
             && self.directory.get(&name).is_some_and(|other| {
-                let has_topic = |pattern: &Pattern| pattern.receives(message.topic());
-                other.settings.instance != message.instance() || !other.settings.patterns.iter().any(has_topic)
+                other.settings.instance != message.instance() || !other.settings.has_topic(message.topic())
             });
         if is_forwarded {
             return false;

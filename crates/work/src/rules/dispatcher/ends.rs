@@ -58,6 +58,18 @@ impl Dispatcher {
         }
     }
 
+    /// The numbers up to `last` that may need work, or whose dead letters somebody may want to look up, as ranges.
+    pub fn needed(&self, last: u64) -> Vec<(u64, u64)> {
+        let mut needed = self
+            .progress
+            .open_between(self.settings.after.unwrap_or_default() + 1, last);
+        // Without a limit, a worker has given up on each of them.
+        if self.settings.max_deliveries > 0 {
+            needed.extend(self.buried.iter().map(|number| (*number, *number)));
+        }
+        needed
+    }
+
     /// Takes the ends of jobs since the last call. Only the group of a step has any.
     pub fn take_ends(&mut self) -> Vec<(u64, JobEnd)> {
         std::mem::take(&mut self.ends)

@@ -1,0 +1,104 @@
+//! Removes the messages that no group needs from streams with the retention `interest`, at their home.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bellwether_mesh::{Lane, Mesh, Subject, Supervisor};
+use bellwether_streams::{Ranges, StreamId, StreamName};
+use tokio::time::sleep;
+
+use super::LOG_TARGET;
+use super::groups::Groups;
+
+/// Pause between two rounds for one stream. A round without anything to remove touches no file.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Pause after a round that has failed.
+const AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// Asks the home for a round. The answer is whether it has succeeded.
+const REMOVE: Subject<StreamName, bool> = Subject::new("stream_interest", Lane::Urgent).within(Duration::from_secs(2));
+
+impl Groups {
+    /// Answers the questions of other nodes.
+    pub(super) fn answer_about_interest(&self, mesh: &Mesh) {
+        let this = Arc::downgrade(&self.0);
+        mesh.answer(&REMOVE, move |stream| {
+            let this = this.upgrade().map(Self);
+            async move {
+                let this = this?;
+                let (id, _) = this.streams().directory().find_by_name(&stream)?;
+                let term = this.streams().directory().term_here(id)?;
+                Some(this.remove_unneeded_here(id, term).await)
+            }
+        });
+    }
+
+    /// Has the home of a stream remove what no group needs, without waiting for its next round.
+    pub async fn remove_unneeded(&self, stream: &StreamName) {
+        let directory = self.streams().directory();
+        let Some((id, _)) = directory.find_by_name(stream) else {
+            return;
+        };
+        if let Some(term) = directory.term_here(id) {
+            self.remove_unneeded_here(id, term).await;
+        } else if let Some((home, origins)) = directory.home_of(id).zip(self.origins()) {
+            // Without an answer, the next round does it.
+            let _ = origins.mesh.ask(&REMOVE, &home, stream).await;
+        }
+    }
+
+    /// Runs a task for each such stream of this node, for as long as the node runs: one that waits for its copies must
+    /// not hold up the others.
+    pub(super) async fn follow_interest(self, supervisor: Supervisor) {
+        let directory = self.streams().directory();
+        let mut changes = directory.changes();
+        // A task ends once its entry is gone.
+        let mut running: BTreeMap<(StreamId, u64), Arc<()>> = BTreeMap::new();
+        loop {
+            changes.borrow_and_update();
+            let mut before = std::mem::take(&mut running);
+            for (id, term) in directory.following_interest() {
+                let entry = before.remove(&(id, term)).unwrap_or_else(|| {
+                    let entry = Arc::new(());
+                    let removing = self.clone().keep_removing(id, term, Arc::downgrade(&entry));
+                    supervisor.spawn("retention of a stream", removing);
+                    entry
+                });
+                running.insert((id, term), entry);
+            }
+            drop(before);
+            if changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    async fn keep_removing(self, id: StreamId, term: u64, entry: Weak<()>) {
+        while entry.strong_count() > 0 {
+            let has_succeeded = self.remove_unneeded_here(id, term).await;
+            sleep(if has_succeeded { INTERVAL } else { AGAIN_AFTER }).await;
+        }
+    }
+
+    /// Returns false if the stream cannot be opened or written.
+    async fn remove_unneeded_here(&self, id: StreamId, term: u64) -> bool {
+        let Ok(Some(feed)) = self.streams().homed().feed(id, term).await else {
+            return false;
+        };
+        // Before the groups are listed: one that was created before any of these messages is among them.
+        let kept = feed.kept_for_interest();
+        let Some((_, last)) = kept.last() else { return true };
+        let mut needed = Ranges::default();
+        for group in self.all() {
+            if group.stream().is_some_and(|(_, stream)| stream == id) {
+                needed.extend(group.needed(term, *last));
+            }
+        }
+        let unneeded = kept.iter().flat_map(|(first, last)| needed.missing(*first, *last));
+        let removed = feed.remove(&unneeded.collect()).await;
+        if let Err(err) = &removed {
+            tracing::warn!(target: LOG_TARGET, %err, "messages that no consumer needs cannot be removed from their stream: this is tried again");
+        }
+        removed.is_ok()
+    }
+}
