@@ -159,7 +159,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::event_types::{Schema, Version};
+    use crate::{Schema, Version};
 
     #[test]
     fn a_verdict_counts_for_its_own_payload_and_only_while_it_is_held() {

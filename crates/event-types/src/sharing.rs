@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use super::ahead::Verdicts;
 use super::records::{Author, Records};
-use super::{EventTypes, Schema, TypeError};
+use super::{EventTypes, LOG_TARGET, Schema, TypeError};
 
 /// Longest wait for the first join of this node before a change. Without others, this node knows all there is.
 const JOINED_WITHIN: Duration = Duration::from_secs(3);
@@ -53,7 +53,8 @@ pub(super) struct Shared {
 
 impl EventTypes {
     /// Reads the types from the disk, and begins to share them.
-    pub(crate) fn start(
+    #[doc(hidden)]
+    pub fn start(
         disk: Arc<dyn Disk>,
         data_dir: &Path,
         (broker, mesh): (&Broker, Option<&Mesh>),
@@ -62,7 +63,7 @@ impl EventTypes {
         let (may_block, folder) = (disk.may_block(), StateFolder::event_types(data_dir));
         let records = StoredRegister::new(Records::default(), disk, folder);
         if let Err(err) = records.load_if_there() {
-            tracing::error!(%err, "cannot read the event types: this node checks messages once others have sent them");
+            tracing::error!(target: LOG_TARGET, %err, "cannot read the event types: this node checks messages once others have sent them");
         }
         let has_types = records.read().types().next().is_some();
         let shared = Arc::new(Shared {
@@ -85,7 +86,8 @@ impl EventTypes {
     }
 
     /// Stores the last changes. Nothing is written afterwards: the data directory may belong to another node then.
-    pub(crate) async fn stop(&self) {
+    #[doc(hidden)]
+    pub async fn stop(&self) {
         self.0.is_stopping.store(true, Ordering::Release);
         let this = self.0.clone();
         if this.records.read().register().is_empty() {
@@ -179,7 +181,7 @@ impl Shared {
 
     async fn store_or_warn(&self) {
         if let Err(err) = self.records.store().await {
-            tracing::warn!(%err, "event types cannot be stored: after a restart, this node asks others for them");
+            tracing::warn!(target: LOG_TARGET, %err, "event types cannot be stored: after a restart, this node asks others for them");
         }
     }
 }

@@ -14,7 +14,7 @@ use bellwether_message::{NodeId, Pattern, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{EventType, MAX_TOTAL_BYTES, MAX_TYPES, MAX_VERSIONS, Schema, TypeError, Version};
+use super::{EventType, LOG_TARGET, MAX_TOTAL_BYTES, MAX_TYPES, MAX_VERSIONS, Schema, TypeError, Version};
 
 /// The node that makes a change, and its time.
 pub(super) type Author<'a> = (&'a NodeId, Timestamp);
@@ -178,11 +178,12 @@ impl Records {
             let known = before.iter().flat_map(|before| before.versions()).find(has_schema);
             if let Some(known) = known.filter(|known| known.number != number) {
                 tracing::warn!(
-                    event_type = name,
-                    before = known.number,
-                    now = number,
-                    "two nodes have added versions without knowing of each other: a schema has another number now"
-                );
+                target: LOG_TARGET,
+                                    event_type = name,
+                                    before = known.number,
+                                    now = number,
+                                    "two nodes have added versions without knowing of each other: a schema has another number now"
+                                );
             }
             // A known schema may be compiled already.
             let schema = known.map(|known| known.schema.clone());
