@@ -21,12 +21,11 @@
 //! A message is on disk before anything is answered, and before it can be read. A request that is repeated with its key
 //! is answered like the first one.
 
-mod alerts;
-
 use bellwether_catalogue::alert::mark_as_end;
 use bellwether_message::{Draft, Instance};
 use bellwether_reporting::ReportingNode;
-use bellwether_streams::Host;
+use bellwether_reporting::alerts::{Followed, OwnAlert};
+use bellwether_streams::{Host, KnownAlerts, ProblemWatch};
 use serde_json::json;
 
 #[doc(inline)]
@@ -47,7 +46,6 @@ pub use bellwether_streams::{Failover, ProblemKind, ProblemLevel, StreamProblem,
 #[doc(hidden)]
 pub use bellwether_work::rules::is_done_before;
 
-pub(crate) use self::alerts::report_problems;
 use crate::event_types::{CheckError, EventTypes};
 use crate::node::Node;
 
@@ -92,5 +90,49 @@ impl Host for HostOfStreams {
                 .integration()
                 .broadcast_alert(alert_type, "info", message, context);
         }
+    }
+}
+
+/// Raises and ends the alerts about problems of streams, for as long as the node runs.
+pub(crate) async fn report_problems(node: Node) {
+    let (mut watch, mut raised) = (ProblemWatch::default(), Followed::default());
+    let mut ticks = node.interval(ProblemWatch::PERIOD);
+    loop {
+        ticks.tick().await;
+        if !node.integration().enabled() {
+            continue;
+        }
+        let living = node.living().into_iter().map(|(member, _)| member).collect();
+        let known = AlertsOfNode(&node, &raised);
+        for found in watch.check(&node.streams().examine(), (node.id(), &living), &known) {
+            let alert = OwnAlert {
+                alert_type: found.alert_type,
+                subject: found.subject,
+                severity: found.severity,
+                message: found.message,
+                context: found.context,
+            };
+            let end = alert.message.clone();
+            alert.follow(&node, found.is_open, &mut raised, &end);
+        }
+    }
+}
+
+struct AlertsOfNode<'a>(&'a Node, &'a Followed);
+
+impl KnownAlerts for AlertsOfNode<'_> {
+    fn own_subjects(&self, alert_type: &str) -> Vec<String> {
+        let followed = self
+            .1
+            .keys()
+            .filter_map(|key| key.strip_prefix(alert_type)?.strip_prefix(':'));
+        followed
+            .map(str::to_owned)
+            .chain(self.0.subjects_to_end(alert_type))
+            .collect()
+    }
+
+    fn is_raised(&self, key: &str) -> bool {
+        self.0.alerts().is_raised(key)
     }
 }

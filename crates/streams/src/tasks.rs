@@ -1,6 +1,7 @@
 //! The tasks that keep streams on disk and copy them, and [`Streams`], by which programs use them.
 
 mod adopting;
+mod alerts;
 mod backup;
 mod bridge;
 mod buckets;
@@ -48,6 +49,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::adopting::Views;
+pub use self::alerts::{KnownAlerts, ProblemAlert, ProblemWatch};
 pub use self::backup::{BackupCursor, BackupPart, RestoreError};
 pub use self::bridge::origin_of;
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};

@@ -1,4 +1,4 @@
-//! Raises and ends the alerts about problems of streams.
+//! Decides when the alerts about problems of streams are raised and ended. Pure.
 //!
 //! A home reports on its own streams. All other nodes watch for a home that is away; the one with the lowest name
 //! reports it first, and the next ones if it has not.
@@ -7,14 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::{NodeId, Severity};
-use bellwether_reporting::alerts::{Followed, OwnAlert};
-use bellwether_streams::{Examination, ProblemKind, ProblemLevel, StreamProblem};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::node::Node;
+use super::Examination;
+use crate::rules::{ProblemKind, ProblemLevel, StreamProblem};
 
-/// Time between two checks.
-const PERIOD: Duration = Duration::from_secs(5);
 /// Checks in a row after which a stream that cannot be used is reported, and after which a stream counts as clear of a
 /// limit. A restart is quicker, and a queue that fills and empties keeps one alert.
 const STEADY_AFTER: usize = 3;
@@ -28,36 +25,53 @@ const OF_HOME: &str = "node:";
 /// The kind of a problem, and the subject of its alert.
 type Key = (ProblemKind, String);
 
+/// An alert about a problem, or its end.
+#[derive(Debug)]
+pub struct ProblemAlert {
+    /// `stream_` and the kind of the problem.
+    pub alert_type: String,
+    /// The stream, or the home of several.
+    pub subject: String,
+    /// False if the problem is over.
+    pub is_open: bool,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// The problem and its remedy, or that it is over.
+    pub message: String,
+    /// The same for programs.
+    pub context: Value,
+}
+
+/// What a node knows about alerts.
+pub trait KnownAlerts {
+    /// The subjects of the alerts of this type that the node follows, or has to end.
+    fn own_subjects(&self, alert_type: &str) -> Vec<String>;
+    /// Whether any node has raised the alert with this key.
+    fn is_raised(&self, key: &str) -> bool;
+}
+
+/// For how many checks in a row each problem has been there, and has been gone.
 #[derive(Debug, Default)]
-struct Watch {
-    /// For how many checks in a row each problem has been there, and has been gone.
+pub struct ProblemWatch {
     seen: BTreeMap<Key, usize>,
     gone: BTreeMap<Key, usize>,
-    raised: Followed,
 }
 
-pub(crate) async fn report_problems(node: Node) {
-    let (mut watch, mut ticks) = (Watch::default(), node.interval(PERIOD));
-    loop {
-        ticks.tick().await;
-        if node.integration().enabled() {
-            watch.check(&node);
-        }
-    }
-}
+impl ProblemWatch {
+    /// Time between two checks.
+    pub const PERIOD: Duration = Duration::from_secs(5);
 
-impl Watch {
-    fn check(&mut self, node: &Node) {
-        let streams = node.streams().examine();
-        let (found, own) = (alerts_of(&streams), self.own_alerts(node));
-        let living: BTreeSet<NodeId> = node.living().into_iter().map(|(member, _)| member).collect();
-        let turn = living
-            .iter()
-            .take(MAX_TURN)
-            .filter(|member| *member < node.id())
-            .count();
+    /// The alerts that a node has to keep raised, or to end.
+    pub fn check(
+        &mut self,
+        streams: &[Examination],
+        (node, living): (&NodeId, &BTreeSet<NodeId>),
+        known: &impl KnownAlerts,
+    ) -> Vec<ProblemAlert> {
+        let (found, own, mut alerts) = (alerts_of(streams), own_alerts(known), Vec::new());
+        let turn = living.iter().take(MAX_TURN).filter(|member| *member < node).count();
         self.seen = counted(&self.seen, found.keys());
-        let is_over = |key: &&Key| !found.contains_key(key) && is_decided(key, &streams, node.id(), &living);
+        let is_over = |key: &&Key| !found.contains_key(key) && is_decided(key, streams, node, living);
         self.gone = counted(&self.gone, own.iter().filter(is_over));
         for (key, alert) in found {
             let due = match key.0 {
@@ -67,38 +81,37 @@ impl Watch {
             };
             // After a move, the former home ends its alert first.
             let is_of_former_home =
-                key.0 != ProblemKind::Away && !own.contains(&key) && node.alerts().is_raised(&alert_key(&key));
+                key.0 != ProblemKind::Away && !own.contains(&key) && known.is_raised(&alert_key(&key));
             if self.seen.get(&key).is_some_and(|seen| *seen >= due) && !is_of_former_home {
-                alert.follow(node, true, &mut self.raised, "");
+                alerts.push(alert);
             }
         }
         for ((kind, subject), gone) in &self.gone {
             if *gone >= STEADY_AFTER || !matches!(kind, ProblemKind::NearLimit | ProblemKind::LowSpace) {
-                let over = OwnAlert {
-                    alert_type: alert_type(*kind),
+                let alert_type = alert_type(*kind);
+                alerts.push(ProblemAlert {
+                    message: format!("{alert_type} of {subject} is over"),
+                    alert_type,
                     subject: subject.clone(),
+                    is_open: false,
                     severity: Severity::Info,
-                    message: String::new(),
                     context: json!({}),
-                };
-                let words = format!("{} of {subject} is over", over.alert_type);
-                over.follow(node, false, &mut self.raised, &words);
+                });
             }
         }
+        alerts
     }
+}
 
-    /// The alerts that this node follows, or has to end.
-    fn own_alerts(&self, node: &Node) -> BTreeSet<Key> {
-        let mut own = BTreeSet::new();
-        for kind in ProblemKind::ALL.into_iter().filter(|kind| is_reported_here(*kind)) {
-            let prefix = alert_key(&(kind, String::new()));
-            let followed = self.raised.keys().filter_map(|key| key.strip_prefix(&prefix));
-            own.extend(followed.map(|subject| (kind, subject.to_owned())));
-            let to_end = node.subjects_to_end(&alert_type(kind));
-            own.extend(to_end.into_iter().map(|subject| (kind, subject)));
-        }
-        own
-    }
+fn own_alerts(known: &impl KnownAlerts) -> BTreeSet<Key> {
+    let kinds = ProblemKind::ALL.into_iter().filter(|kind| is_reported_here(*kind));
+    let of_kind = |kind| {
+        known
+            .own_subjects(&alert_type(kind))
+            .into_iter()
+            .map(move |subject| (kind, subject))
+    };
+    kinds.flat_map(of_kind).collect()
 }
 
 /// The rule of replication knows when missing copies are overdue, and raises that alert itself.
@@ -134,7 +147,7 @@ fn is_decided((kind, subject): &Key, streams: &[Examination], own: &NodeId, livi
 }
 
 /// The alerts that the problems of these streams call for.
-fn alerts_of(streams: &[Examination]) -> BTreeMap<Key, OwnAlert> {
+fn alerts_of(streams: &[Examination]) -> BTreeMap<Key, ProblemAlert> {
     let mut alike: BTreeMap<_, Vec<(&Examination, &StreamProblem)>> = BTreeMap::new();
     for stream in streams {
         let problems = stream.problems.iter().flatten();
@@ -160,7 +173,7 @@ fn alerts_of(streams: &[Examination]) -> BTreeMap<Key, OwnAlert> {
 }
 
 /// The alert about a stream, and about this number of others of its home.
-fn alert(subject: String, stream: &Examination, problem: &StreamProblem, others: usize) -> OwnAlert {
+fn alert(subject: String, stream: &Examination, problem: &StreamProblem, others: usize) -> ProblemAlert {
     let StreamProblem { words, remedy, .. } = problem;
     let mut context = json!({"node": stream.info.home, "stream": stream.info.name, "remedy": remedy});
     let (kind, name) = stream.info.known_as();
@@ -171,9 +184,10 @@ fn alert(subject: String, stream: &Examination, problem: &StreamProblem, others:
         0 => String::new(),
         _ => format!(" (likewise {others} more: `bellwether top --view streams`)"),
     };
-    OwnAlert {
+    ProblemAlert {
         alert_type: alert_type(problem.kind),
         subject,
+        is_open: true,
         severity: match (problem.kind, problem.level) {
             (ProblemKind::Lost | ProblemKind::Damaged, _) => Severity::Critical,
             (_, ProblemLevel::Critical) => Severity::Error,
