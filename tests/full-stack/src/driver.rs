@@ -14,7 +14,7 @@ use crate::net::{Condition, HostSockets, Hosts, Impairment, address_of};
 use crate::plan::{PROBE_TOPIC, PROBES, name};
 use crate::subscriber::Pace;
 use crate::world::{NodeSlot, World};
-use crate::{elections, outage, streams};
+use crate::{elections, outage, scenes, streams};
 
 /// Time after the last fault within which all nodes must agree on the membership.
 pub(crate) const VIEWS_WITHIN: Duration = Duration::from_secs(10);
@@ -101,6 +101,7 @@ pub async fn run(world: &Arc<World>) -> Duration {
         while faults.join_next().await.is_some() {}
         while starting.join_next().await.is_some() {}
         elections::run(world).await;
+        scenes::run(world).await;
         for fault in last {
             tokio::time::sleep(FOUND_WITHIN + SPARE).await;
             run_fault(world, fault).await;
@@ -148,7 +149,7 @@ async fn finish(world: &Arc<World>) -> Duration {
             + (TASKS_PER_NODE + TASKS_PER_COPY * copies) * nodes
             + TASKS_PER_ZONE * nodes * world.plan.zones.len() as u64
             + TASKS_PER_WORKLOAD * workloads * nodes
-            + world.plan.stream.map_or(0, |_| TASKS_PER_STREAM),
+            + TASKS_PER_STREAM * u64::from(world.plan.stream.is_some() || world.plan.scene.is_some()),
     });
     world.record.driver_event(Kind::Quiet {});
     world

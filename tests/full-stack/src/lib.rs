@@ -17,6 +17,7 @@ pub mod publisher;
 pub mod randomness;
 pub mod record;
 pub mod rng;
+pub mod scenes;
 pub mod seeds;
 pub mod simulation;
 pub mod streams;

@@ -10,8 +10,9 @@ use anyhow::{Context, Result};
 use bellwether_full_stack::fault::{Damage, Fault};
 use bellwether_full_stack::outcome::Outcome;
 use bellwether_full_stack::plan::{
-    FIRST_WITH_ELECTIONS, FIRST_WITH_WORKLOADS, FIRST_WITH_ZONES, Plan, WorkloadKind, WorkloadPlan,
+    FIRST_WITH_ELECTIONS, FIRST_WITH_SCENES, FIRST_WITH_WORKLOADS, FIRST_WITH_ZONES, Plan, WorkloadKind, WorkloadPlan,
 };
+use bellwether_full_stack::scenes::Scene;
 use bellwether_full_stack::simulation::simulate;
 use bellwether_full_stack::{clock, marker, seeds};
 use bellwether_message::planted::{Planted, plant};
@@ -36,7 +37,7 @@ struct Arguments {
     #[arg(long, default_value_t = REACHES_ALL, conflicts_with = "seed")]
     seeds: u64,
     /// First seed; from 1000000 on, the nodes are in zones; from 2000000 on, they run buckets, queues and processes; from
-    /// 3000000 on, they elect the homes of streams
+    /// 3000000 on, they elect the homes of streams; from 4000000 on, voters fail in an exact order
     #[arg(long, default_value_t = 1, conflicts_with = "seed")]
     from: u64,
     /// Number of seeds to run at the same time
@@ -131,7 +132,9 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
         // Runs with zones do not have all kinds of faults.
         FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => (&marker::OF_ONE_MESH[..], u64::MAX),
         FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => (&marker::OF_WORKLOADS[..], REACHES_ALL_OF_WORKLOADS),
-        FIRST_WITH_ELECTIONS.. => (&marker::OF_ELECTIONS[..], REACHES_ALL_OF_ELECTIONS),
+        FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES => (&marker::OF_ELECTIONS[..], REACHES_ALL_OF_ELECTIONS),
+        // A scene fails by itself if it does not reach its situation.
+        FIRST_WITH_SCENES.. => (&[][..], 0),
     };
     for marker in markers {
         let count = outcome.markers.count(marker);
@@ -151,6 +154,14 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
     let has_fault = |shows: fn(&Fault) -> bool| plan.faults.iter().any(|planned| shows(&planned.fault));
     let has_workload = |kind| plan.workloads.iter().any(|workloads| workloads.kinds.contains(&kind));
     match bug {
+        Planted::LongestLogWins | Planted::CountsBeforeTerm => plan.scene == Some(Scene::LongerOldLog),
+        Planted::ReadNotConfirmed => plan.scene == Some(Scene::ReadAtOldHome),
+        Planted::TermBeforeMessages => plan.scene == Some(Scene::HalfFilledHolder),
+        Planted::VoteNotSynced => plan.scene == Some(Scene::PowerFailsAfterVote),
+        Planted::EarlierDefinitionGetsVote => plan.scene == Some(Scene::FormerVotersMeet),
+        Planted::VotersChangedAlone => plan.scene == Some(Scene::HomeAmongSpares),
+        Planted::TwoVotersAtOnce => plan.scene == Some(Scene::CutDuringChange),
+        Planted::EmptiedCopyKeepsId => plan.scene == Some(Scene::EmptiedVoter),
         Planted::ReadAcrossWrite => has_workload(WorkloadKind::Registers),
         Planted::WaitingWorkDropped => has_workload(WorkloadKind::JobsInMemory),
         Planted::RewindRepeated => has_workload(WorkloadKind::JobsOfStream),
@@ -198,6 +209,7 @@ fn find_planted(from: u64) -> Result<ExitCode> {
         (&of_one_mesh[..], from..FIRST_WITH_ZONES),
         (&Planted::ZONES, from.max(FIRST_WITH_ZONES)..FIRST_WITH_WORKLOADS),
         (&Planted::SILENT, from.max(FIRST_WITH_WORKLOADS)..FIRST_WITH_ELECTIONS),
+        (&Planted::ELECTIONS, from.max(FIRST_WITH_SCENES)..u64::MAX),
     ];
     let ranges = ranges.iter().filter(|(_, seeds)| !seeds.is_empty());
     for (bug, seeds) in ranges.flat_map(|(bugs, seeds)| bugs.iter().map(|bug| (*bug, seeds.clone()))) {

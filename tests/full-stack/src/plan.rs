@@ -13,6 +13,7 @@ use crate::fault::{Fault, FaultPlan, REPLACEMENT};
 use crate::net::Path;
 use crate::outage::Outage;
 use crate::rng::Rng;
+use crate::scenes::Scene;
 
 /// Instance on which probes are published. Its limits are never reduced.
 pub const PROBES: Instance = Instance::Health;
@@ -20,10 +21,12 @@ pub const PROBES: Instance = Instance::Health;
 pub const PROBE_TOPIC: &str = "probe";
 /// The first of the seeds whose nodes are all in zones.
 pub const FIRST_WITH_ZONES: u64 = 1_000_000;
-/// The first seed with [workloads](crate::workloads). All later seeds have them, too.
+/// The first seed with [workloads](crate::workloads).
 pub const FIRST_WITH_WORKLOADS: u64 = 2_000_000;
-/// The first seed with [elections](crate::elections). All later seeds have them, too.
+/// The first seed with [elections](crate::elections).
 pub const FIRST_WITH_ELECTIONS: u64 = 3_000_000;
+/// The first seed with a [scene](crate::scenes). All later seeds have one, too.
+pub const FIRST_WITH_SCENES: u64 = 4_000_000;
 /// In one of this many seeds with zones, a zone is behind NAT.
 const NAT_EVERY: u64 = 4;
 /// Sizes of their zones.
@@ -78,6 +81,8 @@ pub struct Plan {
     pub faults: Vec<FaultPlan>,
     /// The faults of voters. If there are any, all nodes may vote.
     pub elections: Vec<Round>,
+    /// Faults of voters in an exact order. With these, too, all nodes may vote.
+    pub scene: Option<Scene>,
     /// What fails after all other faults are over.
     pub outage: Option<Outage>,
     /// A stream with a home, if there is one.
@@ -178,8 +183,14 @@ impl Plan {
             ..FIRST_WITH_ZONES => Self::of_one_mesh(seed),
             FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => Self::with_zones(seed),
             FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => Self::with_workloads(seed),
-            FIRST_WITH_ELECTIONS.. => Self::with_elections(seed),
+            FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES => Self::with_elections(seed),
+            FIRST_WITH_SCENES.. => Self::with_scene(seed),
         }
+    }
+
+    /// Whether its nodes may vote.
+    pub fn has_votes(&self) -> bool {
+        !self.elections.is_empty() || self.scene.is_some()
     }
 
     /// Keeps the times and the network of the plan for one mesh, and draws nodes in zones with faults of their relays.
@@ -284,6 +295,7 @@ impl Plan {
             stream,
             workloads: None,
             elections: Vec::new(),
+            scene: None,
             outage,
             nodes,
             on_disk,

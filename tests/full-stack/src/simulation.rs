@@ -77,7 +77,7 @@ async fn run(plan: Plan, directory: &Path, keep_packets: bool) -> Simulated {
     if packets.totals().doubled > 0 {
         markers.reached("packet duplicated");
     }
-    let is_calm = world.plan.faults.is_empty() && world.plan.elections.is_empty();
+    let is_calm = world.plan.faults.is_empty() && !world.plan.has_votes();
     if is_calm && markers.has("link lost to a member that is not down") {
         violations.push("a link was lost in a run without faults".to_owned());
     }

@@ -176,7 +176,7 @@ impl World {
             .listen(address_of(host))
             .gossip_interval(self.plan.gossip_interval)
             .drain_timeout(self.plan.drain_timeout)
-            .stream_votes(!self.plan.elections.is_empty())
+            .stream_votes(self.plan.has_votes())
             .host(Host {
                 sockets: Arc::new(sockets.clone()),
                 clock: clock::of(host),

@@ -1,4 +1,5 @@
-//! Draws the plans of runs with [elections](crate::elections): a stream and a bucket, each with three voters.
+//! Draws the plans of runs with [elections](crate::elections): a stream and a bucket, each with three voters; and those
+//! with a [scene](crate::scenes).
 
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bellwether::Instance;
 use super::{NodePlan, Plan, StreamPlan, WorkloadKind, WorkloadPlan};
 use crate::elections::Round;
 use crate::rng::Rng;
+use crate::scenes::Scene;
 
 /// Number of rounds of faults in a run.
 const ROUNDS: usize = 5;
@@ -15,17 +17,8 @@ impl Plan {
     /// Keeps the times and the network of the plan with workloads.
     pub(super) fn with_elections(seed: u64) -> Self {
         let rng = &mut Rng::of(seed, "elections");
-        let numbers = 1..=*rng.pick(&[3, 3, 4]);
-        let node = |number: usize| NodePlan {
-            number,
-            starts_after: Duration::ZERO,
-            seeds: numbers.clone().filter(|seed| *seed != number).collect(),
-            limits: Vec::new(),
-            publishers: Vec::new(),
-            subscriptions: Vec::new(),
-        };
         Self {
-            nodes: numbers.clone().map(node).collect(),
+            nodes: idle_nodes(*rng.pick(&[3, 3, 4])),
             zones: Vec::new(),
             faults: Vec::new(),
             elections: (0..ROUNDS).map(|_| Round::draw(rng)).collect(),
@@ -49,4 +42,30 @@ impl Plan {
             ..Self::with_workloads(seed)
         }
     }
+
+    /// Keeps the times and the network of the plan with elections.
+    pub(super) fn with_scene(seed: u64) -> Self {
+        let scene = Scene::ALL[(seed % Scene::ALL.len() as u64) as usize];
+        Self {
+            nodes: idle_nodes(scene.nodes()),
+            elections: Vec::new(),
+            scene: Some(scene),
+            stream: None,
+            workloads: None,
+            ..Self::with_elections(seed)
+        }
+    }
+}
+
+/// Nodes without publishers and subscribers, which all know each other's addresses.
+fn idle_nodes(count: usize) -> Vec<NodePlan> {
+    let node = |number: usize| NodePlan {
+        number,
+        starts_after: Duration::ZERO,
+        seeds: (1..=count).filter(|seed| *seed != number).collect(),
+        limits: Vec::new(),
+        publishers: Vec::new(),
+        subscriptions: Vec::new(),
+    };
+    (1..=count).map(node).collect()
 }

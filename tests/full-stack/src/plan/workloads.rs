@@ -130,6 +130,7 @@ impl Plan {
             load: LOAD,
             faults: draw_restarts(rng, &established, home, newcomer, LOAD),
             elections: Vec::new(),
+            scene: None,
             outage: None,
             stream: None,
             workloads: Some(WorkloadPlan {
