@@ -54,6 +54,7 @@ impl ApiError {
         "consumer cannot have both FilterSubject and FilterSubjects specified",
     );
     pub(crate) const EMPTY_FILTER: Self = Self::new(400, 10139, "consumer filter in FilterSubjects cannot be empty");
+    pub(crate) const NO_TTL: Self = Self::new(400, 10166, "per-message TTL is disabled");
     pub(crate) const NO_PURGE: Self = Self::new(500, 10110, "stream purge not permitted");
     pub(crate) const NO_DELETE: Self = Self::new(500, 10057, "message delete not permitted");
     pub(crate) const NO_ATOMIC: Self = Self::new(400, 10174, "atomic publish is disabled");

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{Instance, MessageId, Timestamp};
+use bellwether::{Instance, MessageId, Timestamp, Topic};
 use tokio::time::timeout;
 
 use super::super::{Client, Hold, Outcome};
@@ -96,7 +96,10 @@ impl Client {
                 .map(|token| if is_valid(token) { token } else { "_" });
             let subject = tokens.collect::<Vec<_>>().join(".");
             match naming.place_of(subject.as_bytes()) {
-                Err(SubjectError::TooLong) => Some((Instance::Events, naming.long_topic(subject.as_bytes())?)),
+                Err(SubjectError::TooLong) => match naming.instance_in(&subject) {
+                    Some((instance, tokens)) => Some((instance, beginning_of(tokens)?)),
+                    None => Some((Instance::Events, naming.long_topic(subject.as_bytes())?)),
+                },
                 place => place.ok(),
             }
         };
@@ -129,4 +132,12 @@ impl Client {
 /// Whether a message is only for a stream in a certain state.
 pub(in crate::client) fn has_condition(message: &Publish<'_>) -> bool {
     message.headers_contain(b"\nNats-Expected-")
+}
+
+/// A topic that matches the same patterns as these tokens, which are too long for one, unless the patterns are long, too.
+fn beginning_of(tokens: &str) -> Option<Topic> {
+    const TOKENS: usize = 7;
+    const BYTES: usize = 32;
+    let short = |token| level(token).filter(|level| level.len() <= BYTES).unwrap_or("_".into());
+    Topic::new(&tokens.split('.').take(TOKENS).map(short).collect::<Vec<_>>().join(":")).ok()
 }

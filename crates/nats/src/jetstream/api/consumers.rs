@@ -5,7 +5,7 @@ use std::future::poll_fn;
 
 use bellwether::audit::Change;
 use bellwether::streams::{StreamName, WhenDone};
-use bellwether::work::{GroupBegin, GroupFigures, GroupName, GroupSettings};
+use bellwether::work::{GroupBegin, GroupFigures, GroupName, GroupSettings, OrderKey};
 use bellwether::{Pattern, Timestamp};
 use bellwether_delivery::{ReadySet, may_receive_all};
 use serde_json::{Value, json};
@@ -21,6 +21,7 @@ use crate::jetstream::readers::Reader;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::sequence::sequence;
 use crate::server_context::WORK_GROUP;
+use crate::subject::Naming;
 use crate::subject_pattern::overlap;
 
 impl Call {
@@ -190,7 +191,11 @@ impl Call {
             (Some(_), Some(earlier)) if earlier.config.deliver_policy != config.deliver_policy => {
                 return Err(ApiError::consumer_config("deliver policy can not be updated"));
             }
-            (Some(_), Some(earlier)) if config.only_reads() && earlier.config.ack_policy != AckPolicy::None => {
+            // Released versions take another policy for a durable consumer.
+            (Some(_), Some(earlier))
+                if earlier.config.ack_policy != config.ack_policy
+                    && (config.only_reads() || self.server.naming == Naming::Own) =>
+            {
                 return Err(ApiError::consumer_config("ack policy can not be updated"));
             }
             // With the same settings, another node may just have created it for its client. But a work group must not
@@ -256,6 +261,8 @@ impl Call {
     ) -> Result<GroupSettings, ApiError> {
         let mut settings = config.settings(home.instance, patterns, GroupBegin::Earliest);
         settings.stream = Some(home.name.clone());
+        // Clients keep the order in this way, so no message may overtake one that waits for its next delivery.
+        settings.order_by = (settings.max_unacknowledged == 1).then_some(OrderKey::TopicLevel(1));
         if config.filters().is_empty() {
             settings.patterns.clear();
         }

@@ -14,7 +14,7 @@ use crate::jetstream::home::config::HomeConfig;
 use crate::jetstream::pull::{MAX_WAITING, PullLimits};
 use crate::jetstream::subjects::is_name;
 use crate::jetstream::view::sequence::time_of;
-use crate::subject::Naming;
+use crate::subject::{Naming, SubjectError};
 use crate::subject_pattern::{is_subset, overlap};
 
 /// Default time after which an unused consumer is deleted if it is not durable.
@@ -182,6 +182,10 @@ impl ConsumerConfig {
         }
         if config.deliver_subject.is_none() && (config.flow_control || config.deliver_group.is_some()) {
             return refused("flow_control and deliver_group need deliver_subject");
+        }
+        let is_too_long = |filter: &String| patterns_of_filter(filter, naming) == Err(SubjectError::TooLong);
+        if config.filters().iter().any(is_too_long) {
+            return refused("a filter with wildcards, or below an instance, has at most 240 bytes and 15 tokens");
         }
         let is_inside = |filter: &String| {
             let mut subjects = subjects.iter();

@@ -44,6 +44,8 @@ pub(crate) struct Target {
     is_sealed: bool,
     denies_purge: bool,
     has_max_age: bool,
+    /// Whether `Nats-TTL` is refused. Otherwise, without `allow_msg_ttl`, it limits how long a message waits for a worker.
+    denies_ttl: bool,
     pub(super) allows_atomic: bool,
     pub(super) allows_fast: bool,
 }
@@ -139,6 +141,7 @@ impl Targets {
                 is_sealed: config.flag("sealed"),
                 denies_purge: config.flag("deny_purge"),
                 has_max_age: config.flag("allow_msg_ttl") && config.number("max_age") > 0,
+                denies_ttl: server.naming == Naming::Own && !config.flag("allow_msg_ttl"),
                 allows_atomic: config.flag("allow_atomic"),
                 allows_fast: config.flag("allow_batched"),
             });
@@ -273,6 +276,8 @@ impl Target {
             } else if line.is_named(SUBJECTS) {
                 let patterns = patterns_of_filter(value, self.naming);
                 requested.subjects = Some(patterns.map_err(|err| ApiError::bad_request(format!("{name}: {err}")))?);
+            } else if line.is_named(TTL) && self.denies_ttl {
+                return Err(ApiError::NO_TTL);
             } else if line.is_named(TTL) && value == "never" && self.has_max_age {
                 return Err(ApiError::bad_request(
                     "Nats-TTL cannot be `never` in a stream with max_age, which removes all older messages",

@@ -120,6 +120,10 @@ async fn with_own_subjects_the_instances_lie_below_a_prefix_and_nothing_is_added
     let audit = json!({"name": "AUDIT", "subjects": ["audit.>", "security.>", "plain"]});
     assert_eq!(wire.ask("STREAM.CREATE.AUDIT", &audit).await["did_create"], true);
     assert_eq!(wire.publish("security.login", "X: y").await["seq"], 1);
+    assert_eq!(
+        wire.publish("security.login", "Nats-TTL: 5").await["error"]["err_code"],
+        10166
+    );
 }
 
 #[tokio::test]
@@ -142,4 +146,17 @@ async fn a_message_that_is_only_traced_is_reported_and_not_stored() {
         .await;
     assert_eq!(wire.json().await["events"][1]["stream"], "ORDERS");
     assert_eq!(wire.publish("orders.1", "X: y").await["seq"], 1);
+}
+
+#[tokio::test]
+async fn a_subject_that_is_too_long_for_its_instance_gets_the_reason() {
+    let server = TestServer::single().await;
+    asking(&server).await.create_stream("EVENTS", "events.>").await;
+    for rest in ["k".repeat(300), ["a"; 20].join(".")] {
+        let refused = asking(&server).await.publish(&format!("events.{rest}"), "X: y").await;
+        assert!(
+            refused["error"]["description"].as_str().unwrap().contains("240 bytes"),
+            "{refused}"
+        );
+    }
 }

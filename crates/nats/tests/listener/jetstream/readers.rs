@@ -125,3 +125,17 @@ async fn subscribers_can_watch_pull_requests_and_answers() {
     wire.pull("ORDERS.billing", r#"{"batch":1,"no_wait":true}"#).await;
     wire.expect_status("404 No Messages").await;
 }
+
+#[tokio::test]
+async fn with_one_pending_message_none_overtakes_one_that_is_delayed() {
+    let server = TestServer::single().await;
+    let mut wire = with_orders(&server, 2).await;
+    let config = json!({"durable_name": "billing", "ack_policy": "explicit", "max_ack_pending": 1});
+    wire.create_consumer("billing", config).await;
+    for (payload, answer) in [("0", "-NAK 200ms"), ("0", "+ACK"), ("1", "+ACK")] {
+        wire.pull("ORDERS.billing", ONE).await;
+        let message = wire.message().await;
+        assert_eq!(message.payload, payload);
+        wire.answer(&message, answer).await;
+    }
+}
