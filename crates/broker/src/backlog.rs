@@ -19,7 +19,8 @@ const COPY_BELOW_BYTES: usize = 4 * 1024;
 ///
 /// Messages are stored in batches of up to 16 KiB, framed as they are sent to peers that want all of them. The newest
 /// batch stays open for further messages until it is full, or is read while it holds at least [`COPY_BELOW_BYTES`], or
-/// the next message differs in time or signing key. Large messages get a batch of their own.
+/// the next message differs in time or signing key. Large messages get a batch of their own, or share it
+/// with up to three that are published together with them.
 ///
 /// Seqs are consecutive, so the place of a message follows from its seq. The time is passed in by the broker; there is
 /// no clock here.
@@ -127,16 +128,59 @@ impl Backlog {
         if self.open_at != now || is_large || !self.open.is_signed_by(sealer.key()) {
             self.close();
         }
-        let seq = self.head + 1;
-        let cost = sealer.seal(absorbed, draft, seq, time, &mut self.open)?;
-        self.open_at = now;
-        self.head = seq;
-        self.len += 1;
-        self.bytes += cost;
+        let seq = self.add((sealer, absorbed), (draft, &draft.payload), (now, time))?;
         self.enforce_bounds(settings);
         if is_large || self.open.is_full() {
             self.close();
         }
+        Ok(seq)
+    }
+
+    /// Seals and retains one of several messages that are published together, with `payload` in place of the draft's.
+    /// Evicts nothing, so that all can still be read: [enforce the bounds](Self::enforce_bounds) after the last one.
+    pub(crate) fn publish_with_others(
+        &mut self,
+        sealer: &Sealer,
+        (draft, payload): (&Draft, &[u8]),
+        (now, time): (Duration, Timestamp),
+    ) -> Result<u64, SealError> {
+        let is_medium = BatchBuilder::is_medium(payload);
+        let is_alone = !is_medium && BatchBuilder::is_large(payload);
+        let fits = !is_alone && (!is_medium || self.open.fits_medium(payload));
+        if !fits || self.open_at != now || !self.open.is_signed_by(sealer.key()) {
+            self.close();
+            if is_medium {
+                self.open.reserve_medium(payload);
+            }
+        }
+        let absorbed = if is_alone {
+            sealer.absorb(payload)
+        } else {
+            Absorbed::default()
+        };
+        let seq = self.add((sealer, absorbed), (draft, payload), (now, time))?;
+        let is_full = match is_medium {
+            true => !self.open.fits_medium(payload),
+            false => is_alone || self.open.is_full(),
+        };
+        if is_full {
+            self.close();
+        }
+        Ok(seq)
+    }
+
+    #[inline]
+    fn add(
+        &mut self,
+        (sealer, absorbed): (&Sealer, Absorbed),
+        (draft, payload): (&Draft, &[u8]),
+        (now, time): (Duration, Timestamp),
+    ) -> Result<u64, SealError> {
+        let seq = self.head + 1;
+        self.bytes += sealer.seal_with((absorbed, payload), draft, (seq, time), &mut self.open)?;
+        self.open_at = now;
+        self.head = seq;
+        self.len += 1;
         Ok(seq)
     }
 

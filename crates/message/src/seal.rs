@@ -177,6 +177,21 @@ impl Sealer {
         time: Timestamp,
         batch: &mut BatchBuilder,
     ) -> Result<usize, SealError> {
+        self.seal_with((absorbed, &draft.payload), draft, (seq, time), batch)
+    }
+
+    /// [Seals](Self::seal) a message that has `payload` in place of the draft's. With the default for `absorbed`, a
+    /// payload of any size is copied to the batch, and hashed with its neighbours.
+    ///
+    /// # Errors
+    /// As [`seal`](Self::seal).
+    pub fn seal_with(
+        &self,
+        (absorbed, payload): (Absorbed, &[u8]),
+        draft: &Draft,
+        (seq, time): (u64, Timestamp),
+        batch: &mut BatchBuilder,
+    ) -> Result<usize, SealError> {
         let head = Head::new(draft, seq, self.source.epoch, time);
         let mut scratch = [0; HEAD_SCRATCH_BYTES];
         let mut long = Vec::new();
@@ -186,7 +201,7 @@ impl Sealer {
             seq,
             at: 0,
             framing: 0,
-            payload_len: u32::try_from(draft.payload.len()).map_err(|_| too_long())?,
+            payload_len: u32::try_from(payload.len()).map_err(|_| too_long())?,
             head_len: u16::try_from(encoded.len()).map_err(|_| too_long())?,
             topic_at: u16::try_from(head.topic_at()).map_err(|_| too_long())?,
             topic_len: u8::try_from(head.topic.len()).map_err(|_| too_long())?,
@@ -206,14 +221,14 @@ impl Sealer {
                     reserved.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
                 }
                 let signature = (mac, at + absorbed);
-                finish(signature, draft.payload.len(), encoded, FrameKind::Message, memory);
+                finish(signature, payload.len(), encoded, FrameKind::Message, memory);
                 batch.add_signed(record, self.key());
             }
             None => {
                 let memory = batch.begin(usize::from(framing.len) + record.body_len());
                 framing.put(memory);
                 record.at = memory.len() as u32;
-                memory.extend_from_slice(&draft.payload);
+                memory.extend_from_slice(payload);
                 memory.extend_from_slice(encoded);
                 memory.extend_from_slice(&record.head_len.to_le_bytes());
                 if self.signing.is_some() {

@@ -11,6 +11,9 @@ use crate::{Envelope, Source};
 pub(crate) const SEGMENT_BYTES: usize = 16 * 1024;
 /// Size in bytes from which a message gets memory of its own.
 pub(crate) const LARGE_MESSAGE_BYTES: usize = SEGMENT_BYTES / 4;
+/// Size in bytes up to which large messages that arrive together are *medium*: a few share memory, so that they are
+/// hashed side by side.
+pub(crate) const MEDIUM_MESSAGE_BYTES: usize = 33 * 1024;
 
 /// A piece of memory that messages share, identified by its address. Keeping one message of it keeps all its bytes
 /// allocated.

@@ -20,6 +20,8 @@ use crate::client::Client;
 const TICK: Duration = Duration::from_millis(500);
 /// Buffer space for one read; a larger message gets as much as it needs.
 const READ_BYTES: usize = 64 * 1024;
+/// The same for a client that sends faster than it is read: large messages are then signed side by side.
+const BUSY_READ_BYTES: usize = 3 * READ_BYTES;
 /// An empty input buffer with more capacity than this is replaced, so that one large message does not keep its memory.
 const MAX_KEPT_BYTES: usize = 4 * READ_BYTES;
 /// Time limit for sending the remaining output when the connection is closed.
@@ -45,6 +47,7 @@ pub(crate) async fn serve<R, W>(
         read,
         write,
         input: BytesMut::with_capacity(READ_BYTES),
+        has_more_input: false,
         is_flushed: true,
         is_blocked: false,
         events: Events::new(urls, stop, disconnect_after),
@@ -70,6 +73,8 @@ struct Connection<R, W> {
     read: R,
     write: W,
     input: BytesMut,
+    /// Whether the last read has filled the buffer.
+    has_more_input: bool,
     is_flushed: bool,
     /// Whether the socket takes no more output. Deliveries then still move to the client's own buffer, up to its limit,
     /// so that the node's buffers stay empty.
@@ -122,13 +127,19 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
         if self.input.is_empty() && self.input.capacity() > MAX_KEPT_BYTES {
             self.input = BytesMut::with_capacity(READ_BYTES);
         }
-        if self.input.capacity() - self.input.len() < READ_BYTES / 4 {
-            self.input.reserve(READ_BYTES);
+        let wanted = if self.has_more_input {
+            BUSY_READ_BYTES
+        } else {
+            READ_BYTES
+        };
+        if self.input.capacity() - self.input.len() < wanted / 2 {
+            self.input.reserve(wanted);
         }
         let read = pin!(self.read.read_buf(&mut self.input)).poll(context);
         match read {
             Poll::Ready(Ok(0)) => Err(ErrorKind::UnexpectedEof.into()),
             Poll::Ready(Ok(_)) => {
+                self.has_more_input = self.input.len() == self.input.capacity();
                 self.client.on_read();
                 Ok(true)
             }

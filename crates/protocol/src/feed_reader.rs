@@ -157,9 +157,12 @@ impl FrameReader {
         body: &[u8],
         broker: &Broker,
     ) -> Result<(), ReceiveError> {
-        let is_large = BatchBuilder::is_large(body);
-        if is_large {
+        let (is_large, is_medium) = (BatchBuilder::is_large(body), BatchBuilder::is_medium(body));
+        if is_large && !(is_medium && self.batch.fits_medium(body)) {
             self.flush(feed, broker)?;
+            if is_medium {
+                self.batch.reserve_medium(body);
+            }
         }
         if !self.next_chosen.is_empty() {
             let index = self.unverified.len();
@@ -167,9 +170,13 @@ impl FrameReader {
                 .extend(self.next_chosen.drain(..).map(|group| (index, group)));
         }
         let at = self.batch.append(body);
+        let is_full = match is_medium {
+            true => !self.batch.fits_medium(body),
+            false => is_large || self.batch.is_full(),
+        };
         let body = at..at + body.len();
         self.unverified.push(Unverified { delta, body });
-        if is_large || self.batch.is_full() {
+        if is_full {
             self.flush(feed, broker)?;
         }
         Ok(())

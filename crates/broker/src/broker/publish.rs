@@ -6,7 +6,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Absorbed, BatchBuilder, Draft, DraftError, Instance, MessageId, SealError, Timestamp};
+use bellwether_message::{
+    Absorbed, BatchBuilder, Draft, DraftError, Envelope, Instance, MessageId, SealError, Timestamp,
+};
 
 use super::state::{State, list_if_filling};
 use super::{Broker, Exchange, NotPublished, StorageProblem};
@@ -139,7 +141,7 @@ impl Exchange {
                 .publish(signed, draft, (now, time), &state.settings)
                 .map_err(|source: SealError| PublishError::Seal { source })?;
             self.counters.published.add_locked(1);
-            let has_left = self.deliver_newest(state, draft.topic.as_str(), seq, &mut wake);
+            let has_left = self.deliver_own(state, draft.topic.as_str(), (seq, None), &mut wake);
             (seq, has_left, state.raise_signals())
         };
         self.notify_readers(has_left, wake, &raised);
@@ -156,9 +158,16 @@ impl Exchange {
         raised.iter().for_each(|signal| signal.notify());
     }
 
-    /// Adds the newest message to the buffers of the matching subscriptions, and chooses its receiver in each queue
-    /// group. Returns whether one of them has left its queue group, because it has got all that it wanted.
-    pub(super) fn deliver_newest(&self, state: &mut State, topic: &str, seq: u64, wake: &mut Vec<Waker>) -> bool {
+    /// Adds a message of this node to the buffers of the matching subscriptions, and chooses its receiver in each queue
+    /// group. Without `envelope`, it is the newest message. Returns whether a subscription has left its queue group,
+    /// because it has got all that it wanted.
+    pub(super) fn deliver_own(
+        &self,
+        state: &mut State,
+        topic: &str,
+        (seq, envelope): (u64, Option<Envelope>),
+        wake: &mut Vec<Waker>,
+    ) -> bool {
         let route = state.routes.lookup(topic.as_bytes(), 1);
         if let Some(watches) = &route.watches {
             state.watches.on_match(watches, seq);
@@ -166,7 +175,7 @@ impl Exchange {
         if route.is_empty() {
             return false;
         }
-        let Some(envelope) = state.backlog.newest(&mut state.segment) else {
+        let Some(envelope) = envelope.or_else(|| state.backlog.newest(&mut state.segment)) else {
             return false;
         };
         let mut lost = 0;

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
+use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_message::{Draft, Instance, Timestamp};
+use bellwether_message::{Draft, DraftError, Instance, Timestamp};
 
 use super::state::State;
 use super::{Broker, Exchange, PublishError};
@@ -16,11 +17,12 @@ impl Broker {
     /// no further payload is taken. Returns the seqs of the published messages, and the reason for the refusal.
     ///
     /// The messages share the lock of the instance, a reading of the clock, and the wake-ups of their readers.
-    /// `payloads` is read under that lock. So pass a few dozen small ones, and do not use the broker to produce them.
+    /// `payloads` is read under that lock. So pass a few dozen small ones or a few large ones, and do not use the broker
+    /// to produce them.
     pub fn publish_many<'a>(
         &self,
         instance: Instance,
-        draft: &mut Draft,
+        draft: &Draft,
         payloads: impl Iterator<Item = &'a [u8]>,
     ) -> (Range<u64>, Result<(), PublishError>) {
         self.exchange(instance).publish_many(draft, payloads, self.now())
@@ -30,27 +32,25 @@ impl Broker {
 impl Exchange {
     fn publish_many<'a>(
         &self,
-        draft: &mut Draft,
+        draft: &Draft,
         mut payloads: impl Iterator<Item = &'a [u8]>,
         now: Duration,
     ) -> (Range<u64>, Result<(), PublishError>) {
         let max_payload = self.max_payload_bytes.load(Ordering::Relaxed);
-        let (mut wake, mut has_left) = (Vec::new(), false);
+        let mut wake = Vec::new();
+        let has_left;
         let (seqs, outcome, raised) = {
             let mut locked = self.lock();
             let state = &mut *locked;
             // Read here, so that the times of the feed rise.
             let times = (now, (self.clock)());
             let first = state.backlog.head() + 1;
-            let outcome: Result<(), PublishError> = payloads.try_for_each(|payload| {
-                draft.payload.clear();
-                draft.payload.extend_from_slice(payload);
-                draft.check(max_payload)?;
-                let seq = state.append(draft, times)?;
-                has_left |= self.deliver_newest(state, draft.topic.as_str(), seq, &mut wake);
-                Ok(())
-            });
+            let checked = draft.check(usize::MAX).map_err(PublishError::from);
+            let outcome = checked
+                .and_then(|()| payloads.try_for_each(|payload| state.append((draft, payload), max_payload, times)));
             let seqs = first..state.backlog.head() + 1;
+            has_left = self.deliver_all(state, draft.topic.as_str(), seqs.clone(), &mut wake);
+            state.backlog.enforce_bounds(&state.settings);
             self.counters.published.add_locked(seqs.end - seqs.start);
             (seqs, outcome, state.raise_signals())
         };
@@ -60,14 +60,36 @@ impl Exchange {
         }
         (seqs, outcome)
     }
+
+    /// [Delivers](Self::deliver_own) the newest messages. They are read only now, so that they are signed side by side,
+    /// and the subscriptions share the memory of the backlog.
+    fn deliver_all(&self, state: &mut State, topic: &str, seqs: Range<u64>, wake: &mut Vec<Waker>) -> bool {
+        let mut envelopes = Vec::new();
+        if !seqs.is_empty() && !state.routes.lookup(topic.as_bytes(), 0).is_empty() {
+            envelopes.reserve_exact((seqs.end - seqs.start) as usize);
+            envelopes.extend(state.backlog.envelopes_from(seqs.start));
+        }
+        let mut envelopes = envelopes.into_iter();
+        seqs.fold(false, |has_left, seq| {
+            has_left | self.deliver_own(state, topic, (seq, envelopes.next()), wake)
+        })
+    }
 }
 
 impl State {
     /// Seals and retains the next message of the feed.
-    fn append(&mut self, draft: &Draft, times: (Duration, Timestamp)) -> Result<u64, PublishError> {
+    fn append(
+        &mut self,
+        (draft, payload): (&Draft, &[u8]),
+        limit: usize,
+        times: (Duration, Timestamp),
+    ) -> Result<(), PublishError> {
+        if payload.len() > limit {
+            let bytes = payload.len();
+            return Err(DraftError::PayloadTooLarge { bytes, limit }.into());
+        }
         self.check_open()?;
-        let signed = (&*self.sealer, self.sealer.absorb(&draft.payload));
-        let appended = self.backlog.publish(signed, draft, times, &self.settings);
-        appended.map_err(|source| PublishError::Seal { source })
+        let appended = self.backlog.publish_with_others(&self.sealer, (draft, payload), times);
+        appended.map(drop).map_err(|source| PublishError::Seal { source })
     }
 }

@@ -86,11 +86,11 @@ fn messages_published_together_end_with_one_that_is_refused() {
     publish(&broker, "a");
     let large = vec![0; DEFAULT_MAX_PAYLOAD_BYTES + 1];
     let mut payloads = [&b"1"[..], b"2", &large[..], b"3"].into_iter();
-    let mut draft = draft("a");
-    let (published, outcome) = broker.publish_many(Alerts, &mut draft, &mut payloads);
+    let draft = draft("a");
+    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads);
     assert_eq!(published, 2..4);
     assert!(matches!(outcome, Err(PublishError::Draft(_))), "{outcome:?}");
-    let (published, outcome) = broker.publish_many(Alerts, &mut draft, &mut payloads);
+    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads);
     assert_eq!((published, outcome.is_ok()), (4..5, true));
     let received = std::iter::from_fn(|| all.try_next()).map(|delivery| match delivery {
         Delivery::Message(envelope) => (envelope.seq(), envelope.payload().to_vec()),
@@ -101,6 +101,17 @@ fn messages_published_together_end_with_one_that_is_refused() {
     let counters = broker.counters(Alerts);
     assert_eq!(counters.published.value(), 4);
     assert_eq!(counters.dropped(DropReason::Refused).value(), 1);
+}
+
+#[test]
+fn messages_published_together_reach_subscriptions_although_the_backlog_keeps_fewer() {
+    let mut settings = Instance::ALL.map(InstanceSettings::default_for);
+    settings[Alerts.index()].backlog_messages = 4;
+    let broker = Broker::new("test", (*samples::source("a")).clone(), None, &settings);
+    let mut all = subscribe(&broker, "*");
+    let (published, _) = broker.publish_many(Alerts, &draft("a"), std::iter::repeat_n(&b"{}"[..], 20));
+    assert!(published.eq(1..=20) && seqs(&mut all).into_iter().eq(1..=20));
+    assert_eq!(broker.backlog_size(Alerts).0, 4);
 }
 
 #[test]

@@ -6,8 +6,13 @@ use std::sync::Arc;
 use super::{Batch, Inner};
 use crate::mac::{self, HASHED_AT_ONCE, Input, Mac};
 use crate::record::Record;
-use crate::segment::{LARGE_MESSAGE_BYTES, SEGMENT_BYTES, Segment};
+use crate::segment::{LARGE_MESSAGE_BYTES, MEDIUM_MESSAGE_BYTES, SEGMENT_BYTES, Segment};
 use crate::{Envelope, KeyId, Source, Verified};
+
+/// Medium messages in one batch: as many as the SHA instructions hash in turns.
+const MEDIUM_MESSAGES: usize = 4;
+/// Space in bytes for the framing, the head and the tag of a medium message. With a longer head, the memory grows.
+const MEDIUM_SPARE_BYTES: usize = 256;
 
 /// Collects messages of one feed, in order, into batches.
 ///
@@ -104,6 +109,22 @@ impl BatchBuilder {
         body.len() >= LARGE_MESSAGE_BYTES
     }
 
+    /// Whether a [large](Self::is_large) body may share a batch with a few like it that arrive together with it.
+    pub fn is_medium(body: &[u8]) -> bool {
+        (LARGE_MESSAGE_BYTES..=MEDIUM_MESSAGE_BYTES).contains(&body.len())
+    }
+
+    /// Reserves the memory of an empty batch for a few medium messages like this one.
+    pub fn reserve_medium(&mut self, body: &[u8]) {
+        self.memory
+            .reserve_exact(MEDIUM_MESSAGES * (body.len() + MEDIUM_SPARE_BYTES));
+    }
+
+    /// Whether a medium message fits into the reserved memory. Otherwise, finish the batch.
+    pub fn fits_medium(&self, body: &[u8]) -> bool {
+        self.memory.capacity() - self.memory.len() >= body.len() + MEDIUM_SPARE_BYTES / 2
+    }
+
     /// Whether a message signed with this key may be added. All messages of a batch are signed with the same key.
     pub fn is_signed_by(&self, key: Option<KeyId>) -> bool {
         self.key == key || self.records.is_empty()
@@ -137,7 +158,7 @@ impl BatchBuilder {
         let mut records = std::mem::take(&mut self.records);
         let topic_starts = std::mem::take(&mut self.topic_starts);
         // Memory was reserved for as much as the last batch needed, which may be far more than this batch has.
-        if memory.len() < memory.capacity() / 2 {
+        if memory.capacity() - memory.len() > memory.len().min(SEGMENT_BYTES) {
             memory.shrink_to_fit();
             records.shrink_to_fit();
         }

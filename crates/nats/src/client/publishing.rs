@@ -27,11 +27,12 @@ use crate::subject::{Naming, SubjectError};
 /// A message that is held back by the rate limit is tried again after this time at the latest: the limit may have
 /// changed.
 const MAX_RATE_PAUSE: Duration = Duration::from_secs(1);
-/// Maximum number of messages that are published together. This takes ten or twenty microseconds, in which nothing else
-/// can be published in their instance.
-const TOGETHER: usize = 32;
-/// Largest payload of such a message in bytes. Larger ones are published one by one.
-const TOGETHER_BYTES: usize = 1024;
+/// Maximum number of messages that are published together. Meanwhile, nothing else can be published in their instance.
+const TOGETHER: usize = 64;
+/// No message is added to them once they have this many bytes. Signing these takes some tens of microseconds.
+const TOGETHER_BYTES: usize = 60 * 1024;
+/// Largest payload of such a message in bytes. Larger ones are published one by one, and signed outside of the lock.
+const TOGETHER_PAYLOAD_BYTES: usize = 32 * 1024;
 
 impl Client {
     pub(super) fn on_publish(&mut self, message: &Publish<'_>) -> Result<Outcome, Fault> {
@@ -222,7 +223,7 @@ impl Client {
         let Some(instance) = self.drafts.repeatable(self.rights.version) else {
             return 0;
         };
-        let max_payload = self.announced_payload.min(TOGETHER_BYTES);
+        let max_payload = self.announced_payload.min(TOGETHER_PAYLOAD_BYTES);
         if self.hold.is_some() || self.is_closing || self.options.verbose || self.rights.has_limit_for(max_payload) {
             return 0;
         }
@@ -238,8 +239,9 @@ impl Client {
         let (mut used, mut last) = (0, None);
         loop {
             let (subject, draft) = self.drafts.repeat();
+            let until = used + TOGETHER_BYTES;
             let mut payloads = iter::from_fn(|| {
-                if self.turn.is_over() || self.capacity.is_due() {
+                if used >= until || self.turn.is_over() || self.capacity.is_due() {
                     return None;
                 }
                 let (payload, length) = parse_publish_to(input.get(used..)?, subject, max_payload)?;

@@ -262,3 +262,35 @@ fn a_queue_group_mark_must_name_a_queue_group() {
         assert!(matches!(taken, Err(ReceiveError::Order(_))), "{pattern:?}: {taken:?}");
     }
 }
+
+#[test]
+fn messages_of_any_size_that_are_signed_and_verified_together_keep_their_order() {
+    let keyring = keyring(&[SECRET]);
+    let (a, b) = (broker("a", &keyring), broker("b", &keyring));
+    let pattern = Pattern::new("t").unwrap();
+    let mut subscriptions = [&a, &b].map(|node| node.subscribe(INSTANCE, [pattern.clone()]).unwrap());
+    let slot = b.attach(a.source().clone(), true);
+    let mut outgoing = OutgoingFeed::new(INSTANCE, 1, 0);
+    outgoing.replace_patterns(vec![(pattern, 1, 1)], 0);
+    let sizes = [9_000, 9_000, 9_000, 9_000, 9_000, 10, 5_000, 30_000, 40_000, 5_000, 10];
+    let mut published: Vec<String> = (1..)
+        .zip(sizes)
+        .map(|(seq, size)| format!("<{seq}>{}", "x".repeat(size)))
+        .collect();
+    let draft = Draft::new(Topic::new("t").unwrap(), "e");
+    a.publish_many(INSTANCE, &draft, published.iter().map(String::as_bytes))
+        .1
+        .unwrap();
+    assert!(texts(&mut subscriptions[0]) == published);
+
+    let chunks = std::iter::repeat_with(|| sent(&mut outgoing, &a)).take_while(|chunk| !chunk.is_empty());
+    let mut stream = chunks.collect::<Vec<_>>().concat();
+    flip_bit(&mut stream, b"<2>");
+    published[1] = "gap 2-2 unverified".to_owned();
+    let mut feed = IncomingFeed::from_start();
+    let mut reader = begin(&a.sealer(INSTANCE), &keyring, slot, &mut feed).unwrap();
+    reader
+        .take(stream.chunks(8_900).map(Bytes::copy_from_slice), &mut feed, &b)
+        .unwrap();
+    assert!(texts(&mut subscriptions[1]) == published);
+}
