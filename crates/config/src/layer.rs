@@ -202,6 +202,13 @@ layer! {
         at_restart: true,
     };
 
+    /// Threads on which a busy node serves its clients, up to 64. With 0, as many as it may use cores, up to 4. With 1, a
+    /// client that floods delays the others by up to a millisecond.
+    client_threads: usize = 0 => client_threads {
+        range: within(0, 64, "threads"),
+        at_restart: true,
+    };
+
     // More than 20 rounds per second cost without a benefit; with less than one in 10 s, failures are found too late.
     /// Milliseconds between gossip rounds, 50 to 10000. A shorter interval detects failures sooner and costs more.
     gossip_interval_ms: u64 = 200 => gossip_interval {

@@ -134,6 +134,8 @@ pub struct Config {
     pub nats_origin_headers: bool,
     /// Whether every NATS subject is the user's own, and the instances lie below `$BW`. Default false.
     pub nats_own_subjects: bool,
+    /// Threads on which a busy `bellwether start` serves its clients. Default 0: as many as it may use cores, up to 4.
+    pub client_threads: usize,
     /// Host names that HTTP clients may use for this node in addition to its addresses and `localhost`. Default none.
     pub http_hosts: Vec<String>,
     /// Origins of web pages that may use this node, such as `http://localhost:5173`. Default none.
@@ -197,6 +199,7 @@ impl Config {
             tls: None,
             nats_origin_headers: true,
             nats_own_subjects: false,
+            client_threads: 0,
             insecure_doors: false,
             http_hosts: Vec::new(),
             http_origins: Vec::new(),

@@ -12,6 +12,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use crate::log_throttle::LogThrottle;
+use crate::threads::serve_client;
 
 /// Default number of connections of a listener without a session: their clients have not identified themselves yet, or
 /// are between two requests. `[limits] connections` counts the others.
@@ -86,10 +87,10 @@ impl Connections {
                 accepted = poll_fn(&mut accept_next), if has_capacity => match accepted {
                     Ok(client) => {
                         let extra = self.is_full().then(|| self.extra.clone());
-                        let serving = serve(client, extra.is_some());
+                        let serving = Box::pin(serve(client, extra.is_some()));
                         let place = (OPEN.clone(), extra);
                         self.tasks.spawn(async move {
-                            serving.await;
+                            serve_client(serving).await;
                             drop(place);
                         });
                     }

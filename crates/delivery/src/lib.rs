@@ -1,8 +1,9 @@
 //! The layer under all client protocols: HTTP, WebSocket, Phoenix channels and NATS. A listener only translates.
 //!
 //! - **Connections.** [`Connections`] accepts clients, within limits. [`Transport`] is the way in which a client is
-//!   connected. Each has its [`Turn`], since one thread serves all of them, and a [`SessionWatch`], which notices when
-//!   it has lost its access. A connection that leaves HTTP continues in a [`Handover`], as a [`ClientSocket`].
+//!   connected. Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
+//!   lost its access. [`serve_on_threads`] moves busy clients to further threads. A connection that leaves HTTP
+//!   continues in a [`Handover`], as a [`ClientSocket`].
 //! - **Publishing.** [`Publication`] checks a message and publishes it. [`PublishOptions`] are the conditions that its
 //!   publisher asks for, such as confirmations by peers. [`PendingPublishes`] has the unfinished publications of one
 //!   client. [`append()`] adds messages to a stream.
@@ -18,6 +19,7 @@ mod connections;
 mod handover;
 mod log_throttle;
 mod session_watch;
+mod threads;
 mod transport;
 mod turn;
 
@@ -68,5 +70,6 @@ pub use self::publish_receipt::PublishReceipt;
 pub use self::ready_set::ReadySet;
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::SessionWatch;
+pub use self::threads::serve_on_threads;
 pub use self::transport::Transport;
 pub use self::turn::Turn;

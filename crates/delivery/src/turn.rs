@@ -1,4 +1,4 @@
-//! Turns of the clients of a node, which one thread serves together.
+//! Turns of the clients that share a thread.
 
 use std::hint::black_box;
 use std::pin::pin;

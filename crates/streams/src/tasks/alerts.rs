@@ -177,8 +177,10 @@ fn alert(subject: String, stream: &Examination, problem: &StreamProblem, others:
     let StreamProblem { words, remedy, .. } = problem;
     let mut context = json!({"node": stream.info.home, "stream": stream.info.name, "remedy": remedy});
     let (kind, name) = stream.info.known_as();
-    if kind == "bucket" {
-        context[kind] = name.into();
+    if kind == "bucket"
+        && let Some(context) = context.as_object_mut()
+    {
+        context.insert(kind.to_owned(), name.into());
     }
     let likewise = match others {
         0 => String::new(),

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread::available_parallelism;
 
 use bellwether::config::NatsAdvertise;
 use bellwether::{Config, Node};
@@ -19,6 +20,9 @@ use super::refusals;
 use super::revoked_file::RevokedFile;
 use crate::stderr;
 
+/// Threads for clients on a host with many cores. All messages of an instance pass one lock, so more rarely help.
+const DEFAULT_THREADS: usize = 4;
+
 /// The listeners, bound but not serving yet.
 pub(super) struct Listeners {
     gateway: Option<Gateway>,
@@ -26,6 +30,8 @@ pub(super) struct Listeners {
     /// The access control of all listeners.
     pub(super) access: Access,
     revoked: watch::Receiver<Option<RevokedFile>>,
+    /// The greatest number of threads that serve their clients.
+    pub(super) threads: usize,
 }
 
 impl Listeners {
@@ -55,6 +61,10 @@ impl Listeners {
             nats: config.nats.map(|listen| nats(config, listen, nats_tls)).transpose()?,
             access: access.clone(),
             revoked,
+            threads: match config.client_threads {
+                0 => available_parallelism().map_or(1, |cores| cores.get().min(DEFAULT_THREADS)),
+                threads => threads,
+            },
         };
         let live_settings = LiveSettings {
             access,
@@ -104,6 +114,7 @@ impl Listeners {
             nats,
             access,
             mut revoked,
+            ..
         } = self;
         let nats = async {
             if let Some(nats) = nats {

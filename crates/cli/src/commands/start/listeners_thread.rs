@@ -4,6 +4,7 @@ use std::thread::{self, JoinHandle};
 
 use anyhow::Context;
 use bellwether::Node;
+use bellwether_delivery::serve_on_threads;
 use bellwether_outside::Endpoints;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -35,7 +36,8 @@ impl ListenersThread {
         let move_clients = (leaving.clone(), moved_sender);
         let runtime = runtime::current_thread()?;
         let serve = move || {
-            let outcome = runtime.block_on(listeners.serve(node, endpoints, stop, move_clients));
+            let threads = listeners.threads;
+            let outcome = serve_on_threads(&runtime, threads, listeners.serve(node, endpoints, stop, move_clients));
             // The receiver is gone if the node has failed meanwhile.
             let _ = outcome_sender.send(outcome);
         };

@@ -1,0 +1,163 @@
+//! Decides on which thread a client is served, by the time that its polls take.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A poll of this length delays the other clients of its thread noticeably.
+const LONG_POLL: Duration = Duration::from_micros(100);
+/// A client floods if it has this many long polls in one [`WINDOW`], and they are a quarter of its polls. Any poll can
+/// be long because the thread was interrupted.
+const LONG_POLLS: u32 = 8;
+/// The time over which polls are counted.
+const WINDOW: Duration = Duration::from_millis(250);
+/// A node is busy once the clients that do not flood take this part of a core, in percent.
+const BUSY_FROM: u32 = 80;
+/// It stays busy until they take less than this, so that clients do not move back and forth.
+const BUSY_UNTIL: u32 = 40;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    /// The thread of the listeners.
+    First,
+    Further,
+}
+
+/// The recent polls of one client.
+#[derive(Debug)]
+pub(super) struct Usage {
+    since: Instant,
+    polls: u32,
+    long_polls: u32,
+    floods: bool,
+    /// Whether it is among the clients that leave the first thread of a busy node.
+    is_spread: bool,
+}
+
+impl Usage {
+    pub(super) fn new(now: Instant, is_spread: bool) -> Self {
+        Self {
+            since: now,
+            polls: 0,
+            long_polls: 0,
+            floods: false,
+            is_spread,
+        }
+    }
+
+    /// Counts a poll, and returns the place for the next one.
+    pub(super) fn on_poll(&mut self, poll: Range<Instant>, load: &mut Load) -> Place {
+        let took = poll.end - poll.start;
+        if poll.start - self.since >= WINDOW {
+            // After a whole window without a poll, the counts say nothing about the present.
+            self.floods = self.has_flooded() && poll.start - self.since < 2 * WINDOW;
+            (self.since, self.polls, self.long_polls) = (poll.start, 0, 0);
+        }
+        self.polls += 1;
+        self.long_polls += u32::from(took >= LONG_POLL);
+        self.floods |= self.has_flooded();
+        let is_busy = !self.floods && load.add(took, poll.end);
+        match self.floods || (is_busy && self.is_spread) {
+            true => Place::Further,
+            false => Place::First,
+        }
+    }
+
+    fn has_flooded(&self) -> bool {
+        self.long_polls >= LONG_POLLS && self.long_polls >= self.polls / 4
+    }
+}
+
+/// The recent polls of all clients that do not flood.
+#[derive(Debug)]
+pub(super) struct Load {
+    since: Instant,
+    took: Duration,
+    is_busy: bool,
+}
+
+impl Load {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            took: Duration::ZERO,
+            is_busy: false,
+        }
+    }
+
+    /// Counts a poll, and returns whether the node is busy.
+    fn add(&mut self, took: Duration, now: Instant) -> bool {
+        self.took += took;
+        let passed = now - self.since;
+        if passed >= WINDOW {
+            self.is_busy = self.took * 100 >= passed * if self.is_busy { BUSY_UNTIL } else { BUSY_FROM };
+            (self.since, self.took) = (now, Duration::ZERO);
+        }
+        self.is_busy
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Bench {
+        now: Instant,
+        usage: Usage,
+        load: Load,
+    }
+
+    impl Bench {
+        fn new(is_spread: bool) -> Self {
+            let now = Instant::now();
+            Self {
+                now,
+                usage: Usage::new(now, is_spread),
+                load: Load::new(now),
+            }
+        }
+
+        /// The place after `polls` polls that each take `took` µs, one every `every` µs.
+        fn poll(&mut self, polls: u32, took: u64, every: u64) -> Place {
+            let mut place = Place::First;
+            for _ in 0..polls {
+                self.now += Duration::from_micros(every);
+                let poll = self.now - Duration::from_micros(took)..self.now;
+                place = self.usage.on_poll(poll, &mut self.load);
+            }
+            place
+        }
+    }
+
+    #[test]
+    fn a_client_is_apart_from_its_eighth_long_poll_until_it_is_quiet() {
+        let mut bench = Bench::new(false);
+        assert_eq!(bench.poll(7, 500, 500), Place::First);
+        for _ in 0..2_000 {
+            assert_eq!(bench.poll(1, 500, 500), Place::Further);
+        }
+        assert_eq!(bench.poll(1, 10, 1_000_000), Place::First);
+    }
+
+    #[test]
+    fn interrupted_polls_and_rare_long_ones_move_no_client() {
+        let mut bench = Bench::new(true);
+        for _ in 0..1_000 {
+            bench.poll(20, 10, 100);
+            assert_eq!(bench.poll(1, 1_000, 1_000), Place::First);
+        }
+        assert_eq!(Bench::new(true).poll(100, 5_000, 100_000), Place::First);
+    }
+
+    #[test]
+    fn a_busy_node_spreads_its_clients_until_it_has_half_the_work() {
+        for (is_spread, busy) in [(true, Place::Further), (false, Place::First)] {
+            let mut bench = Bench::new(is_spread);
+            assert_eq!(bench.poll(10_000, 60, 100), Place::First);
+            assert_eq!(bench.poll(10_000, 90, 100), busy);
+            assert_eq!(bench.poll(10_000, 60, 100), busy);
+            assert_eq!(bench.poll(10_000, 30, 100), Place::First);
+        }
+    }
+}
