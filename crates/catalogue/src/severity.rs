@@ -46,7 +46,7 @@ pub fn severity_of(instance: Instance, topic: &str, event: &str, payload: &[u8])
 /// The severity that a text means: a [word](Severity::words), or a number of syslog and journald (0 to 7) or of pino and
 /// bunyan (10 to 60). `None` if it is unknown.
 pub fn read(text: &str) -> Option<Severity> {
-    Severity::from_word(text).or_else(|| match text.parse::<u64>().ok()? {
+    Severity::from_word(text).or_else(|| match text.trim().parse::<u64>().ok()? {
         0..=2 | 60 => Some(Severity::Critical),
         3 | 50 => Some(Severity::Error),
         4 | 40 => Some(Severity::Warning),

@@ -1,12 +1,13 @@
 //! The command line as a whole. Each command defines its own arguments.
 
 pub(crate) mod publishing;
+pub(crate) mod slips;
 pub(crate) mod values;
 
 use std::ffi::OsString;
 use std::fmt::Display;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser};
 
 use crate::commands::{Command, GROUPS};
@@ -39,8 +40,23 @@ struct Arguments {
 /// # Errors
 /// clap's usage errors; `--help` and `--version` are returned as errors too.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
-    let matches = program().try_get_matches_from(arguments)?;
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let matches = program().try_get_matches_from(&arguments).map_err(|mut err| {
+        if let Some(hint) = hint_for(arguments) {
+            err.remove(ContextKind::SuggestedSubcommand);
+            err.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
+        }
+        err
+    })?;
     Ok(Arguments::from_arg_matches(&matches)?.command)
+}
+
+fn hint_for(arguments: impl IntoIterator<Item = OsString>) -> Option<String> {
+    let words = arguments
+        .into_iter()
+        .skip(1)
+        .map(|word| word.to_string_lossy().into_owned());
+    slips::hint(&words.collect::<Vec<_>>())
 }
 
 /// The definition of the command line. The help of the program lists its commands in groups, which clap does not
@@ -95,6 +111,10 @@ pub(crate) fn error(message: impl Display) -> Failure {
         command = command.find_subcommand_mut(name).expect("clap has just found it");
         matches = inner;
     }
+    let message = match hint_for(std::env::args_os()) {
+        Some(hint) => format!("{message}\n\n  tip: {hint}"),
+        None => message.to_string(),
+    };
     let text = command.error(ErrorKind::ValueValidation, message).to_string();
     let text = text.strip_prefix("error: ").unwrap_or(&text).trim_end();
     Failure::usage(anyhow::Error::msg(text.to_owned()))

@@ -102,11 +102,17 @@ fn until(text: &str) -> Result<End, String> {
 fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let present = timestamp(now);
     let beginning_of = |date: Date| at_local(&date.to_string(), now);
+    let text = text.trim();
+    let on = |date: Date, time: &str| on_date(date, time.trim_start(), now);
     let time = match text {
         "now" => Some(present),
         "today" => beginning_of(now.date()),
         "yesterday" => now.date().yesterday().ok().and_then(beginning_of),
-        text => quantity::duration(text)
+        text if let Some(time) = text.strip_prefix("today ") => on(now.date(), time),
+        text if let Some(time) = text.strip_prefix("yesterday ") => {
+            on(now.date().yesterday().unwrap_or_default(), time)
+        }
+        text => quantity::duration(text.strip_suffix(" ago").unwrap_or(text))
             .map(|age| present.before(age))
             .or_else(|| at_time_of_day(text, now))
             .or_else(|| at_local(text, now))
@@ -121,14 +127,19 @@ fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
 
 /// When clocks have last shown this time of day, with or without seconds.
 fn at_time_of_day(text: &str, now: &Zoned) -> Option<Timestamp> {
-    // `9:30` is `09:30`.
-    let zero = if text.find(':') == Some(1) { "0" } else { "" };
-    let on = |date: Date| at_local(&format!("{date} {zero}{text}"), now);
+    let on = |date: Date| on_date(date, text, now);
     let today = on(now.date())?;
     match today <= timestamp(now) {
         true => Some(today),
         false => on(now.date().yesterday().ok()?),
     }
+}
+
+/// When clocks show this time of day on a date.
+fn on_date(date: Date, time: &str, now: &Zoned) -> Option<Timestamp> {
+    // `9:30` is `09:30`.
+    let zero = if time.find(':') == Some(1) { "0" } else { "" };
+    at_local(&format!("{date} {zero}{time}"), now)
 }
 
 /// When clocks show this date and time. Without a time it is midnight, and seconds may be missing.
@@ -168,6 +179,12 @@ mod tests {
             ("now", "2026-12-24T08:00:00Z"),
             ("8h", "2026-12-24T00:00:00Z"),
             ("1d 30m", "2026-12-23T07:30:00Z"),
+            ("8 hours ago", "2026-12-24T00:00:00Z"),
+            ("90 minutes ago", "2026-12-24T06:30:00Z"),
+            ("1 day ago", "2026-12-23T08:00:00Z"),
+            ("yesterday 22:00", "2026-12-23T21:00:00Z"),
+            ("yesterday 8:00", "2026-12-23T07:00:00Z"),
+            ("today 8:00", "2026-12-24T07:00:00Z"),
             ("today", "2026-12-23T23:00:00Z"),
             ("yesterday", "2026-12-22T23:00:00Z"),
             ("9:00", "2026-12-24T08:00:00Z"),
@@ -198,6 +215,7 @@ mod tests {
             ("23.12.2026", "not a past time"),
             ("26-12-23", "not a past time"),
             ("2026-02-30", "not a past time"),
+            ("today 22:00", "still to come"),
             ("2026-12-25", "still to come"),
             ("2026-12-24T08:00:01Z", "still to come"),
         ] {

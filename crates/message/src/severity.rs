@@ -37,9 +37,14 @@ impl Severity {
         }
     }
 
-    /// The severity that a word means, in any case. `None` if the word is unknown.
+    /// The severity that a word means, in any case and with any blanks around it. `None` if the word is unknown.
     pub fn from_word(word: &str) -> Option<Self> {
-        let means = |severity: &Self| severity.words().iter().any(|known| known.eq_ignore_ascii_case(word));
+        let means = |severity: &Self| {
+            severity
+                .words()
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(word.trim()))
+        };
         Self::ALL.into_iter().find(means)
     }
 }
@@ -70,6 +75,7 @@ mod tests {
         }
         for (word, severity) in [
             ("WARN", Some(Severity::Warning)),
+            (" warn\n", Some(Severity::Warning)),
             ("high", Some(Severity::Error)),
             ("Fatal", Some(Severity::Critical)),
             ("err", Some(Severity::Error)),

@@ -26,6 +26,7 @@ try {
 
   // Retained messages are shown first. Instance, pattern and origin filter them.
   await publish(a, 'events', 'orders:early', { n: 0 });
+  await untilShown('orders:early');
   await choose('events', 'orders:*');
   await untilShown('orders:early');
   await publish(a, 'events', 'stock:low', {});

@@ -1,12 +1,13 @@
 //! Values that several commands take, as arguments or from the environment.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 
 use bellwether_client::Beginning;
 use bellwether_message::{MAX_EVENT_BYTES, MAX_ID_BYTES, Pattern, Severity, SubscriptionScope};
 use bellwether_text::value::unquote;
 use bellwether_text::with_causes;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Arg, Command};
 
 use super::error;
 use crate::failure::Failure;
@@ -27,9 +28,26 @@ pub(crate) fn in_queue(pattern: Pattern, queue: Option<&str>) -> Result<Pattern,
 
 /// Parses a severity. Only the names are shown in the help.
 pub(crate) fn severity() -> impl TypedValueParser<Value = Severity> {
-    let values = Severity::ALL
-        .map(|severity| PossibleValue::new(severity.name()).aliases(severity.words().iter().copied().skip(1)));
-    PossibleValuesParser::new(values).map(|word| Severity::from_word(&word).expect("it is one of the words"))
+    SeverityParser(PossibleValuesParser::new(Severity::ALL.map(Severity::name)))
+}
+
+#[derive(Clone)]
+struct SeverityParser(PossibleValuesParser);
+
+impl TypedValueParser for SeverityParser {
+    type Value = Severity;
+
+    fn parse_ref(&self, command: &Command, argument: Option<&Arg>, value: &OsStr) -> Result<Severity, clap::Error> {
+        if let Some(severity) = value.to_str().and_then(Severity::from_word) {
+            return Ok(severity);
+        }
+        let name = self.0.parse_ref(command, argument, value)?;
+        Ok(Severity::from_word(&name).expect("it is one of the names"))
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        self.0.possible_values()
+    }
 }
 
 /// Parses the scope of a subscription.

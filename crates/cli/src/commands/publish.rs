@@ -18,10 +18,11 @@ use self::pace::Pace;
 use self::tally::{LineError, PUBLISHED_AS_BYTES, Tally};
 use crate::arguments::error;
 use crate::arguments::publishing::{AssuranceOptions, DraftOptions};
+use crate::arguments::slips::dots_warning;
 use crate::arguments::values::id;
 use crate::ask::NodeOptions;
 use crate::duration;
-use crate::failure::{Failure, print_stderr};
+use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::input::{Input, Lines};
 use crate::output::{self, Format};
 use crate::runtime::{StopSignals, block_on};
@@ -82,6 +83,7 @@ pub(crate) struct Publish {
 impl Publish {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let template = self.template()?;
+        print_warnings(dots_warning(&self.topic));
         block_on(async {
             match &self.lines {
                 Some(source) => self.publish_lines(&template, source.lines().await?).await,

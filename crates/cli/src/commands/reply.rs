@@ -1,6 +1,7 @@
 //! `bellwether reply`: answers requests.
 
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,7 @@ use crate::runtime::block_on;
 
 /// Event tag of the replies.
 const EVENT: &str = "reply";
+const CANNOT_READ: &str = "cannot read the output of the command";
 
 /// Answer requests until Ctrl-C
 #[derive(Debug, Args)]
@@ -183,25 +185,47 @@ async fn run(guard: &Guard, command: &str, time_limit: Duration, request: &Messa
     ended.map_err(|_| anyhow::anyhow!("the command did not end within {} s", time_limit.as_secs_f64()))?
 }
 
+/// Returns the output of the command once it has ended. A process that it has left behind may still have the pipes.
 async fn communicate(child: &mut Child, input: &[u8]) -> anyhow::Result<Bytes> {
-    let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
-    let reading = async {
-        let mut output = Vec::new();
-        if let Some(stdout) = stdout {
-            stdout
-                .take(MAX_PAYLOAD_BYTES as u64 + 1)
-                .read_to_end(&mut output)
-                .await?;
-        }
-        std::io::Result::Ok(output)
+    let mut writing = pin!(write_input(child.stdin.take(), input));
+    let mut stdout = child.stdout.take().context("the command has no output")?;
+    let (mut output, mut is_written, mut is_read) = (Vec::new(), false, false);
+    let check = |output: &[u8]| {
+        anyhow::ensure!(
+            output.len() <= MAX_PAYLOAD_BYTES,
+            "the output of the command has more than {MAX_PAYLOAD_BYTES} bytes"
+        );
+        Ok(())
     };
-    let ((), output) = tokio::join!(write_input(stdin, input), reading);
-    let output = output.context("cannot read the output of the command")?;
-    anyhow::ensure!(
-        output.len() <= MAX_PAYLOAD_BYTES,
-        "the output of the command has more than {MAX_PAYLOAD_BYTES} bytes"
-    );
-    let status = child.wait().await.context("cannot wait for the command")?;
+    let status = loop {
+        tokio::select! {
+            status = child.wait() => break status.context("cannot wait for the command")?,
+            () = &mut writing, if !is_written => is_written = true,
+            read = stdout.read_buf(&mut output), if !is_read => is_read = read.context(CANNOT_READ)? == 0,
+        }
+        check(&output)?;
+    };
     anyhow::ensure!(status.success(), "the command failed: {status}");
+    // All that the command has written is in the pipe by now.
+    let rest = rustix::io::ioctl_fionread(&stdout).context(CANNOT_READ)?;
+    stdout.take(rest).read_to_end(&mut output).await.context(CANNOT_READ)?;
+    check(&output)?;
     Ok(output.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::process::Command;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_is_answered_although_a_process_that_it_has_started_keeps_its_output() {
+        // `cat` ends with the test, which holds its input.
+        let (kept_open, _writer) = std::io::pipe().unwrap();
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "exec 3<&0; cat <&3 & head -c 200000 /dev/zero"]);
+        let mut child = command.stdin(kept_open).stdout(Stdio::piped()).spawn().unwrap();
+        assert_eq!(communicate(&mut child, b"").await.unwrap().len(), 200_000);
+    }
 }

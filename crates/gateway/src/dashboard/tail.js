@@ -72,7 +72,7 @@ export class Tail {
 
   #prepareTools() {
     const instance = byId('tail-instance');
-    instance.append(make('option', { value: 'signals' }, 'quiet instances'), make('option', { value: 'all' }, 'all instances'), ...ALL.map((name) => make('option', { value: name }, name)));
+    instance.append(make('option', { value: 'usual' }, 'events and quiet instances'), make('option', { value: 'signals' }, 'quiet instances'), make('option', { value: 'all' }, 'all instances'), ...ALL.map((name) => make('option', { value: name }, name)));
     setAttribute(instance, 'title', `Quiet instances: ${SIGNALS.join(', ')}. All nodes send the selected messages to this node.`);
     this.#origin.append(make('option', { value: '' }, 'any node'));
     instance.addEventListener('change', () => this.restart());
@@ -105,7 +105,7 @@ export class Tail {
 
   #listen(lastEventId = null) {
     const chosen = byId('tail-instance').value;
-    const group = { all: ALL, signals: SIGNALS }[chosen];
+    const group = { all: ALL, signals: SIGNALS, usual: ['events', ...SIGNALS] }[chosen];
     const instances = group && this.#isWithoutPrivate ? withoutPrivate(group) : (group ?? [chosen]);
     const pattern = byId('tail-pattern').value.trim() || '*';
     const query = instances.map((instance) => `pattern=${encodeURIComponent(`${instance}/${pattern}`)}`).join('&');
@@ -121,6 +121,11 @@ export class Tail {
         if (group && reason === 'denied' && !this.#isWithoutPrivate) {
           this.#isWithoutPrivate = true;
           this.#listen();
+          return;
+        }
+        if (chosen === 'usual' && reason === 'denied') {
+          byId('tail-instance').value = 'signals';
+          this.restart();
           return;
         }
         this.#state = state;
