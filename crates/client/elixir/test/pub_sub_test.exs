@@ -87,13 +87,21 @@ defmodule Bellwether.PubSubTest do
     node = one()
     [x, y, _z] = names = for name <- [:x@host, "y", "z"], do: pubsub(node, node_name: name, dispatchers: [Labelling])
     for {name, label} <- Enum.zip(names, [:x, :y, :z]), do: PubSub.subscribe(name, "t", metadata: label)
-    assert {PubSub.node_name(x), PubSub.node_name(y)} == {:x@host, "y"}
+    assert {PubSub.node_name(x), PubSub.node_name(y)} == {"x@host", "y"}
     adapter = Module.concat(x, "Adapter")
     for target <- [:x@host, "y"], do: :ok = Bellwether.PubSub.direct_broadcast(adapter, target, "t", :direct, Labelling)
     PubSub.broadcast(x, "t", :all, Labelling)
 
     assert Enum.sort(for _ <- 1..5, do: next()) ==
              [{:x, :none, :all}, {:x, :none, :direct}, {:y, :none, :all}, {:y, :none, :direct}, {:z, :none, :all}]
+  end
+
+  test "the dispatcher of the options also gets the messages of other languages" do
+    node = one()
+    name = pubsub(node, dispatcher: Labelling, group_by: :pid)
+    PubSub.subscribe(name, "t", metadata: :label)
+    publish(node, [%{instance: "events", topic: "t", text: "hello"}])
+    assert next() == {:label, :none, {:message, "hello"}}
   end
 
   test "other languages read a broadcast as event and JSON" do

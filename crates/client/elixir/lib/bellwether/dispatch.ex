@@ -24,7 +24,7 @@ defmodule Bellwether.Dispatch do
         cond do
           entries == [] and not Routes.escaped?(topic) -> mailboxes
           sender -> term(settings, mailboxes, message, names, entries)
-          true -> deliver(settings, mailboxes, entries, foreign(settings, message), Phoenix.PubSub)
+          true -> deliver(settings, mailboxes, entries, foreign(settings, message), settings.dispatcher)
         end
     end
   end
@@ -60,7 +60,8 @@ defmodule Bellwether.Dispatch do
         "#{inspect(settings.pubsub)}: #{inspect(pid)} has missed #{count} messages while its mailbox was full"
       )
 
-      if Registry.values(settings.pubsub, @notices, pid) != [], do: send(pid, notice(settings, :slow_subscriber, count))
+      entries = for metadata <- Enum.take(Registry.values(settings.pubsub, @notices, pid), 1), do: {pid, metadata}
+      dispatch(entries, notice(settings, :slow_subscriber, count), Phoenix.PubSub)
     end
 
     mailboxes
@@ -73,7 +74,7 @@ defmodule Bellwether.Dispatch do
 
   defp term(settings, mailboxes, %{"id" => id, "topic" => topic} = message, names, entries) do
     with {:ok, broadcast} <- Broadcast.decode(message),
-         {:here, true} <- {:here, broadcast.target == nil or broadcast.target == to_string(settings.node_name)},
+         {:here, true} <- {:here, broadcast.target == nil or broadcast.target == settings.node_name},
          {:allowed, true, _} <- {:allowed, broadcast.dispatcher in settings.dispatchers, broadcast.dispatcher} do
       entries = entries ++ entries(settings, unescaped(settings, topic, broadcast.topic) -- names)
       deliver(settings, mailboxes, entries, broadcast.message, broadcast.dispatcher)
@@ -122,8 +123,8 @@ defmodule Bellwether.Dispatch do
   end
 
   defp dispatch([], _message, _dispatcher), do: :ok
-  defp dispatch(entries, message, Phoenix.PubSub), do: Enum.each(entries, fn {pid, _} -> send(pid, message) end)
 
+  # Never by `send/2`: a subscription may name a sender of its own, which only `Phoenix.PubSub.dispatch/3` knows.
   defp dispatch(entries, message, dispatcher) do
     dispatcher.dispatch(entries, :none, message)
     :ok

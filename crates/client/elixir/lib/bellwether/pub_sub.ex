@@ -4,7 +4,8 @@ defmodule Bellwether.PubSub do
 
       {Phoenix.PubSub, name: :ex_esdb_health, adapter: Bellwether.PubSub}
 
-  The README of the package has the options, the forms in which messages arrive, and the notices about lost ones.
+  The page `elixir.md` in the reference of the manual has the options, the forms in which messages arrive, and the
+  notices about lost ones.
   """
 
   # The public functions but `subscribers/2` and `address/1` are the callbacks of `Phoenix.PubSub.Adapter`. That is not
@@ -73,7 +74,7 @@ defmodule Bellwether.PubSub do
   end
 
   @doc false
-  @spec node_name(atom()) :: atom() | String.t()
+  @spec node_name(atom()) :: String.t()
   def node_name(adapter), do: settings(adapter).node_name
 
   @doc false
@@ -93,7 +94,7 @@ defmodule Bellwether.PubSub do
     settings = settings(adapter)
     broadcast = %Broadcast{topic: topic, message: message, dispatcher: dispatcher, target: to_string(node_name)}
 
-    if broadcast.target == to_string(settings.node_name) do
+    if broadcast.target == settings.node_name do
       with {:ok, encoded} <- Broadcast.encode(broadcast, settings),
            do: Dispatch.local(settings, Enum.uniq([topic | names(settings, encoded)]), broadcast)
     else

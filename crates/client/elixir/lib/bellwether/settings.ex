@@ -7,13 +7,14 @@ defmodule Bellwether.Settings do
   @defaults [
     patterns: ["*"],
     secure_messages: false,
+    dispatcher: Phoenix.PubSub,
     dispatchers: [],
     max_mailbox: 100_000,
     max_outbox: 65_536,
     max_payload_bytes: 1024 * 1024
   ]
   @options [:instance, :node, :token, :token_file, :node_name | Keyword.keys(@defaults)]
-  @options_of_phoenix [:name, :adapter, :adapter_name, :pool_size, :registry_size, :broadcast_pool_size]
+  @options_of_phoenix [:name, :adapter, :adapter_name, :pool_size, :registry_size, :broadcast_pool_size, :group_by]
   # Of one subscription at a node.
   @max_patterns 256
 
@@ -26,9 +27,10 @@ defmodule Bellwether.Settings do
           instance: Catalogue.instance(),
           address: Address.t(),
           sender: String.t(),
-          node_name: atom() | String.t(),
+          node_name: String.t(),
           patterns: [String.t()],
           secure_messages: boolean(),
+          dispatcher: module(),
           dispatchers: [module()],
           max_mailbox: pos_integer(),
           max_outbox: pos_integer(),
@@ -48,8 +50,9 @@ defmodule Bellwether.Settings do
         instance: options[:instance] || instance!(name),
         address: Address.new!(options),
         sender: "#{Signature.vm_id()}.#{:erlang.phash2(name)}",
-        node_name: options[:node_name] || node_name()
-      ] ++ Keyword.update!(given, :dispatchers, &[Phoenix.PubSub, Phoenix.Channel.Server | &1])
+        # A string, since an atom would arrive as one in other VMs, and Phoenix.Tracker compares the two.
+        node_name: to_string(options[:node_name] || node_name())
+      ] ++ Keyword.update!(given, :dispatchers, &[given[:dispatcher], Phoenix.PubSub, Phoenix.Channel.Server | &1])
     )
   end
 
@@ -65,6 +68,7 @@ defmodule Bellwether.Settings do
   defp expect(:instance, value), do: {value in Catalogue.instances(), "one of #{list(Catalogue.instances())}"}
   defp expect(:node_name, value), do: {is_atom(value) or is_binary(value), "an atom or a string"}
   defp expect(:secure_messages, value), do: {is_boolean(value), "true or false"}
+  defp expect(:dispatcher, value), do: {is_atom(value) and value != nil, "a module"}
   defp expect(:dispatchers, value), do: {is_list(value) and Enum.all?(value, &is_atom/1), "a list of modules"}
 
   defp expect(:patterns, value) do
