@@ -1,63 +1,52 @@
-//! `bellwether demo`: three nodes in this process that find each other, publish and receive. One of them serves clients.
+//! `bellwether demo`: three nodes that find each other, publish and receive, and go on when one is killed.
 
+mod failure_scene;
 mod ledger;
 mod messages;
+mod nodes;
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::cell::RefCell;
 use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context;
-use bellwether::config::DEFAULT_HTTP;
-use bellwether::{
-    Config, Delivery, Instance, Member, MemberState, MessageId, MessageJson, Node, NodeId, Pattern, Secrets,
-    Subscription,
-};
-use bellwether_access::Access;
-use bellwether_gateway::{BindError, Gateway, ServeError};
+use bellwether::{Instance, Pattern};
+use bellwether_client::{Client, Delivery, Subscription};
 use clap::Args;
-use tempfile::TempDir;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
+use self::failure_scene::{KILLED, Progress};
 use self::ledger::Ledger;
-use crate::commands::secret;
+use self::nodes::Nodes;
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
 use crate::message_line;
 use crate::output::{Format, Output};
 use crate::runtime::{StopSignals, block_on};
 use crate::theme::{PrintOptions, Renderer};
-use crate::version::VERSION;
 
 /// Deliveries of all nodes that may wait to be printed. Further deliveries wait in the buffers of the subscriptions.
 const DELIVERIES_QUEUE: usize = 256;
 /// Time between two published messages.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
-/// Time limit for the nodes to find each other.
-const LINK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval between checks whether they have.
-const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Time limit for the last messages to arrive.
 const LAST_DELIVERIES_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time limit for the nodes to drain when they stop.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// The subscriptions of each node.
 const SUBSCRIPTIONS: [(Instance, &str); 3] = [
     (Instance::Alerts, "system_alerts:*"),
-    (Instance::Health, "*"),
+    (Instance::Health, "component_health:checkout"),
     (Instance::Events, "orders:*"),
 ];
 
-/// Shown while the nodes run, with the program for `PROGRAM` and the address for `URL`.
+/// Shown while the nodes run, with the program for `PROGRAM` and the addresses for `URL` and `ADDRESS`.
 const FOR_CLIENTS: &str = "
 Dashboard: URL/dashboard
+NATS clients: nats://ADDRESS
 In another terminal:
   PROGRAM --node URL sub alerts 'system_alerts:*'
   PROGRAM --node URL pub alerts system_alerts:critical --event critical_alert '{\"message\":\"disk full\"}'
@@ -65,7 +54,7 @@ In another terminal:
 
 /// Shown at the end, with the program for `PROGRAM`.
 const NEXT_STEPS: &str = "
-To do the same with three processes, start each in its own terminal after `export SECRET_KEY_BASE=...`:
+To do the same by hand, start each node in its own terminal after `export SECRET_KEY_BASE=...`:
   PROGRAM secret new                 generates the secret, the same for all three
   PROGRAM start --name a --listen 127.0.0.1:7400 --http 127.0.0.1:7480
   PROGRAM start --name b --listen 127.0.0.1:7401 --http 127.0.0.1:7481 --seed 127.0.0.1:7400
@@ -73,7 +62,7 @@ To do the same with three processes, start each in its own terminal after `expor
   PROGRAM --node http://127.0.0.1:7482 sub alerts 'system_alerts:*'
   PROGRAM --node http://127.0.0.1:7480 pub alerts system_alerts:critical '{\"message\":\"disk full\"}'";
 
-/// Run a demo mesh of three nodes in this process
+/// Run a demo mesh of three nodes, and kill one of them
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
     /// Run time, such as `5s` or `2m` [default: until Ctrl-C]
@@ -88,45 +77,50 @@ impl Demo {
         let (format, theme) = self.print.format_and_theme()?;
         block_on(async {
             let mut signals = StopSignals::new()?;
-            print_stderr(
-                "Three nodes, a, b and c, in this process: real gossip and real QUIC on 127.0.0.1, protected by a random \
-                 secret of their own.",
-            );
-            let nodes = Nodes::start().await?;
-            let server = Server::start(&nodes.all[0])?;
+            print_stderr("Three nodes, a, b and c, each a process on 127.0.0.1, with a random secret of their own.");
+            let mut nodes = Nodes::new()?;
             let printer = Printer {
                 format,
                 output: Output::stdout(),
                 renderer: theme.renderer(),
             };
-            let outcome = self.show(&nodes, &server.url, &mut signals, printer).await;
+            let outcome = self.show(&mut nodes, &mut signals, printer).await;
             nodes.stop().await;
-            server.stop().await;
             outcome
         })
     }
 
-    async fn show(
-        &self,
-        nodes: &Nodes,
-        url: &str,
-        signals: &mut StopSignals,
-        mut printer: Printer,
-    ) -> Result<(), Failure> {
+    async fn show(&self, nodes: &mut Nodes, signals: &mut StopSignals, mut printer: Printer) -> Result<(), Failure> {
+        let started = Instant::now();
         tokio::select! {
-            linked = nodes.wait_until_linked() => linked?,
+            linked = nodes.start_all() => linked?,
             _ = signals.next() => return Err(Failure::new("stopped before the nodes had found each other")),
         }
-        let mut deliveries = nodes.subscribe().await?;
+        let seconds = started.elapsed().as_secs_f64();
+        print_stderr(format_args!(
+            "b and c knew only the address of a. All found each other in {seconds:.1} s."
+        ));
+        let clients = nodes.clients.clone();
+        let mut deliveries = subscribe(&clients).await?;
         print_stderr(
             "They publish in turn, two messages per second, and every node receives all of them. Ctrl-C ends it.",
         );
         let typed = std::env::args_os().next().unwrap_or_else(|| "bellwether".into());
         let program = in_a_shell(Path::new(&typed));
-        print_stderr(FOR_CLIENTS.replace("URL", url).replace("PROGRAM", &program));
+        let for_clients = FOR_CLIENTS.replace("URL", &format!("http://{}", nodes.http[0]));
+        print_stderr(
+            for_clients
+                .replace("ADDRESS", &nodes.nats.to_string())
+                .replace("PROGRAM", &program),
+        );
 
         printer.print_titles()?;
-        let mut ledger = Ledger::new(nodes.all.len());
+        let progress = RefCell::new(Progress {
+            ledger: Ledger::new(NAMES.len()),
+            unbilled: None,
+            is_killed: false,
+        });
+        let mut scene = Box::pin(failure_scene::play(nodes, &progress));
         let mut ticks = interval(PUBLISH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut end = pin!(sleep(self.duration.unwrap_or(Duration::MAX)));
@@ -136,12 +130,22 @@ impl Demo {
                 biased;
                 _ = signals.next() => break,
                 () = &mut end => break,
-                Some(delivered) = deliveries.recv() => printer.on_delivered(delivered, &mut ledger)?,
+                Some(delivered) = deliveries.recv() => printer.on_delivered(delivered, &mut progress.borrow_mut().ledger)?,
+                // Nothing else runs meanwhile, so a message is recorded before it is seen, and its node is not killed.
                 _ = ticks.tick() => {
-                    ledger.on_published(nodes.publish(number)?);
+                    publish(&clients, number, &progress).await?;
                     number += 1;
                 }
+                Err(err) = &mut scene => return Err(err.into()),
             }
+        }
+        drop(scene);
+        let Progress {
+            mut ledger, is_killed, ..
+        } = progress.into_inner();
+        if is_killed {
+            print_stderr("\nNode c is not back yet. The messages that wait for it are not counted.");
+            ledger.excuse(KILLED);
         }
         let last_deliveries = async {
             while ledger.missing() > 0
@@ -163,144 +167,38 @@ impl Demo {
     }
 }
 
-/// The three nodes, and their data directory, which is removed with them.
-struct Nodes {
-    all: [Node; 3],
-    started: Instant,
-    _data: TempDir,
+/// Subscribes at each node and returns the deliveries of all of them, each with the index of its node.
+async fn subscribe(clients: &[Client; 3]) -> Result<mpsc::Receiver<(usize, Delivery)>, Failure> {
+    let (sender, deliveries) = mpsc::channel(DELIVERIES_QUEUE);
+    let patterns = SUBSCRIPTIONS
+        .map(|(instance, pattern)| (instance, Pattern::new(pattern).expect("the demo's patterns are valid")));
+    for (node, client) in clients.iter().enumerate() {
+        let subscribed = client.subscribe(patterns.clone()).open().await;
+        let subscription = subscribed.with_context(|| format!("cannot subscribe at {}", NAMES[node]))?;
+        tokio::spawn(forward(subscription, node, sender.clone()));
+    }
+    let patterns = patterns.map(|(instance, pattern)| format!("{instance} {pattern}"));
+    print_stderr(format_args!("Each has a subscriber of {}.", patterns.join(", ")));
+    Ok(deliveries)
 }
 
-impl Nodes {
-    async fn start() -> Result<Self, Failure> {
-        let started = Instant::now();
-        let data = TempDir::with_prefix("bellwether-demo-").context("cannot create a temporary directory")?;
-        let secret = secret::random()?;
-        let start = async |name: &str, seeds: Vec<String>| {
-            let mut config = Config::new(NodeId::new(name).expect("the demo's names are valid"));
-            config.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-            config.seeds = seeds;
-            config.secrets = Secrets::new([secret.as_str()])?;
-            config.data_dir = Some(data.path().join(name));
-            config.drain_timeout = DRAIN_TIMEOUT;
-            config.version = VERSION;
-            Node::start_without_spans(config)
-                .await
-                .with_context(|| format!("cannot start node {name}"))
+/// Publishes message `number` at the next running node in turn.
+async fn publish(clients: &[Client; 3], number: usize, progress: &RefCell<Progress>) -> Result<(), Failure> {
+    let node = number
+        % if progress.borrow().is_killed {
+            KILLED
+        } else {
+            NAMES.len()
         };
-        let a = start(NAMES[0], Vec::new()).await?;
-        let address = a.listen_addr().context("node a has no address")?;
-        let seeds = vec![address.to_string()];
-        let b = start(NAMES[1], seeds.clone()).await?;
-        let c = start(NAMES[2], seeds).await?;
-        print_stderr(format_args!("a listens on {address}; b and c know only that address."));
-        Ok(Self {
-            all: [a, b, c],
-            started,
-            _data: data,
-        })
+    let (instance, draft) = messages::message(number);
+    let published = clients[node].publish(instance, &draft).await;
+    let id = published.with_context(|| format!("cannot publish at {}", NAMES[node]))?;
+    let mut progress = progress.borrow_mut();
+    if let Some(unbilled) = progress.unbilled.as_mut().filter(|_| instance == Instance::Events) {
+        unbilled.insert(id.to_string());
     }
-
-    /// Waits until each node sees the others and is linked with them in both directions.
-    async fn wait_until_linked(&self) -> Result<(), Failure> {
-        let deadline = self.started + LINK_TIMEOUT;
-        while !self.all.iter().all(is_linked_with_all) {
-            if Instant::now() >= deadline {
-                return Err(self.not_linked());
-            }
-            sleep(LINK_CHECK_INTERVAL).await;
-        }
-        print_stderr(format_args!(
-            "They found each other by gossip in {:.1} s, and each is linked with the others.",
-            self.started.elapsed().as_secs_f64()
-        ));
-        Ok(())
-    }
-
-    fn not_linked(&self) -> Failure {
-        let views = self.all.iter().map(|node| {
-            let others = node.members().into_iter().filter(|member| member.node != *node.id());
-            let seen: Vec<_> = others.map(|member| member.node.to_string()).collect();
-            match seen.is_empty() {
-                true => format!("{} sees no other node", node.id()),
-                false => format!("{} sees {}", node.id(), seen.join(" and ")),
-            }
-        });
-        let views = views.collect::<Vec<_>>().join(", ");
-        let seconds = LINK_TIMEOUT.as_secs();
-        Failure::new(format!("the nodes did not find each other within {seconds} s: {views}"))
-            .hint("Does a firewall block UDP on 127.0.0.1? `BELLWETHER_LOG=debug bellwether demo` shows more.")
-    }
-
-    /// Subscribes on each node and returns the deliveries of all of them, each with the index of its node.
-    async fn subscribe(&self) -> Result<mpsc::Receiver<(usize, Delivery)>, Failure> {
-        let (sender, deliveries) = mpsc::channel(DELIVERIES_QUEUE);
-        let patterns = SUBSCRIPTIONS
-            .map(|(instance, pattern)| format!("{instance} {pattern}"))
-            .join(", ");
-        for (receiver, node) in self.all.iter().enumerate() {
-            let mut live = Vec::new();
-            for (instance, pattern) in SUBSCRIPTIONS {
-                let pattern = Pattern::new(pattern).expect("the demo's patterns are valid");
-                let subscribed = node.subscribe(instance, [pattern]).await;
-                let (subscription, report) =
-                    subscribed.with_context(|| format!("cannot subscribe on {}", node.id()))?;
-                live.push(format!("{} of {}", report.live, report.nodes));
-                tokio::spawn(forward(subscription, receiver, sender.clone()));
-            }
-            live.dedup();
-            print_stderr(format_args!(
-                "{} subscribes to {patterns}: live on {} nodes.",
-                node.id(),
-                live.join(", ")
-            ));
-        }
-        Ok(deliveries)
-    }
-
-    /// Publishes message `number` on the next node in turn.
-    fn publish(&self, number: usize) -> Result<MessageId, Failure> {
-        let turn = number % NAMES.len();
-        let names = self.all.each_ref().map(|node| node.id().clone());
-        let (instance, draft) = messages::message(number, &names, turn);
-        let published = self.all[turn].publish(instance, &draft);
-        Ok(published.with_context(|| format!("cannot publish on {}", NAMES[turn]))?)
-    }
-
-    async fn stop(&self) {
-        let [a, b, c] = &self.all;
-        tokio::join!(a.shutdown(), b.shutdown(), c.shutdown());
-    }
-}
-
-/// The HTTP listener of one node, with the dashboard.
-struct Server {
-    url: String,
-    stop: CancellationToken,
-    serving: JoinHandle<Result<(), ServeError>>,
-}
-
-impl Server {
-    /// Listens at the default address, where clients look for a node, or at another port if that is taken.
-    fn start(node: &Node) -> Result<Self, Failure> {
-        let gateway = match Gateway::bind(DEFAULT_HTTP) {
-            Err(BindError::InUse(taken)) => Gateway::bind(SocketAddr::new(taken.ip(), 0)),
-            bound => bound,
-        };
-        let gateway = gateway.context("cannot serve clients")?;
-        let address = gateway.local_addr().context("the HTTP listener has no address")?;
-        let stop = CancellationToken::new();
-        Ok(Self {
-            url: format!("http://{address}"),
-            serving: tokio::spawn(gateway.serve(node.clone(), Access::open(), stop.clone())),
-            stop,
-        })
-    }
-
-    async fn stop(self) {
-        self.stop.cancel();
-        // The process ends, whether or not all clients were served.
-        let _ = self.serving.await;
-    }
+    progress.ledger.on_published(id);
+    Ok(())
 }
 
 /// How to start a program in another terminal that was started as `typed`: by the same name, or by its whole path if it
@@ -318,19 +216,9 @@ fn in_a_shell(typed: &Path) -> String {
     }
 }
 
-fn is_linked_with_all(node: &Node) -> bool {
-    let members = node.members();
-    let linked = |member: &Member| match member.state {
-        MemberState::Own => true,
-        MemberState::Alive => member.inbound && member.outbound,
-        _ => false,
-    };
-    members.len() == NAMES.len() && members.iter().all(linked) && node.readiness().ready
-}
-
 /// Forwards the deliveries of a subscription until it ends or the receiver is gone.
 async fn forward(mut subscription: Subscription, node: usize, sender: mpsc::Sender<(usize, Delivery)>) {
-    while let Some(delivery) = subscription.next().await {
+    while let Some(Ok(delivery)) = subscription.next().await {
         if sender.send((node, delivery)).await.is_err() {
             return;
         }
@@ -354,8 +242,8 @@ impl Printer {
     }
 
     fn on_delivered(&mut self, (node, delivery): (usize, Delivery), ledger: &mut Ledger) -> Result<(), Failure> {
-        let envelope = match delivery {
-            Delivery::Message(envelope) => envelope,
+        let message = match delivery {
+            Delivery::Message(message) => message,
             Delivery::Gap(gap) => {
                 // The ledger goes on counting these messages as missing.
                 print_stderr(format_args!(
@@ -366,9 +254,12 @@ impl Printer {
             }
             _ => return Ok(()),
         };
-        ledger.on_delivered(node, &envelope.id());
-        let mut json = Vec::new();
-        MessageJson::new(&envelope).received_on(NAMES[node]).write(&mut json);
+        ledger.on_delivered(node, &message.id);
+        let fields = message
+            .as_json()
+            .strip_prefix(b"{")
+            .context("a message is no JSON object")?;
+        let json = [format!(r#"{{"received_on":"{}","#, NAMES[node]).as_bytes(), fields].concat();
         match self.format {
             Format::Json => self.output.line(json)?,
             Format::Text => {

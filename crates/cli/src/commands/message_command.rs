@@ -22,8 +22,9 @@ const GUARD: &str = r#"
     for group in $running; do kill -s KILL -- "-$group"; done"#;
 
 /// Runs commands that end with this program, also if it is killed: a shell beside it waits for its end. Cheap to clone.
-#[derive(Debug, Clone)]
-pub(super) struct Guard(Arc<Mutex<process::Child>>);
+/// The default has no such shell.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Guard(Arc<Mutex<Option<process::ChildStdin>>>);
 
 impl Guard {
     pub(super) fn start() -> anyhow::Result<Self> {
@@ -38,7 +39,7 @@ impl Guard {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         let shell = shell.spawn().context("cannot run /bin/sh")?;
-        Ok(Self(Arc::new(Mutex::new(shell))))
+        Ok(Self(Arc::new(Mutex::new(shell.stdin))))
     }
 
     /// Runs a command in a process group of its own, so that a Ctrl-C in the terminal does not reach it, and all of it
@@ -58,7 +59,7 @@ impl Guard {
     fn tell(&self, group: Option<u32>) {
         use std::io::Write;
 
-        if let (Some(group), Some(stdin)) = (group, &mut self.0.lock().stdin) {
+        if let (Some(group), Some(stdin)) = (group, &mut *self.0.lock()) {
             // Without the shell, commands still end with their `Running`.
             let _ = stdin.write_all(format!("{group}\n").as_bytes());
         }

@@ -71,11 +71,47 @@ fn the_commands_that_the_demo_prints_work_in_another_terminal() {
     assert_eq!(live.as_deref(), Some("subscribed, live on 3 of 3 nodes"));
     let published = Run::of(&mut terminal(&publish));
     let id = published.output().trim();
-    // The demo publishes alerts, too.
+    // The nodes may raise alerts, too.
     assert!(lines_of(subscriber.stdout.take()).any(|line| line.contains(id)));
+    let alerts = format!("{program} --node http://{address} alerts");
+    assert!(Run::of(&mut terminal(&alerts)).output().contains("disk full"));
     // Ends although a client is connected, which ends with it.
     let asked = Command::new("kill").arg(demo.id().to_string()).status();
     assert!(asked.unwrap().success() && demo.wait().unwrap().success());
     subscriber.kill().unwrap();
     subscriber.wait().unwrap();
+}
+
+#[test]
+fn the_demo_kills_a_node_and_loses_nothing() {
+    let mut demo = bellwether(&["demo"])
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut shown = lines_of(demo.stderr.take());
+    let mut told = Vec::new();
+    for line in shown
+        .by_ref()
+        .filter(|line| line.starts_with("==>") || line.starts_with("error"))
+    {
+        let is_last = line.contains("No message was lost");
+        told.push(line);
+        if is_last {
+            break;
+        }
+    }
+    let asked = Command::new("kill").arg(demo.id().to_string()).status();
+    told.extend(shown);
+    assert!(asked.unwrap().success() && demo.wait().unwrap().success(), "{told:#?}");
+    for words in [
+        "killed with SIGKILL",
+        "an alert is open",
+        "new home",
+        "shipping = free",
+        "c is back",
+        " 0 missing",
+    ] {
+        assert!(told.iter().any(|line| line.contains(words)), "{words}: {told:#?}");
+    }
 }

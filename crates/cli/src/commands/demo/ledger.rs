@@ -13,8 +13,8 @@ pub(super) struct Ledger {
     delivered: u64,
     /// Deliveries that came twice or out of order.
     disordered: u64,
-    /// Messages that some nodes have not received yet, with the number of nodes that have.
-    outstanding: BTreeMap<MessageId, usize>,
+    /// Messages that some nodes have not received yet, with the indexes of these nodes.
+    outstanding: BTreeMap<MessageId, Vec<usize>>,
     /// The last seq that each node has received of each feed.
     last: BTreeMap<(usize, Instance, NodeId, Epoch), u64>,
 }
@@ -29,7 +29,7 @@ impl Ledger {
 
     pub(super) fn on_published(&mut self, id: MessageId) {
         self.published += 1;
-        self.outstanding.insert(id, 0);
+        self.outstanding.insert(id, (0..self.receivers).collect());
     }
 
     /// Records a delivery to the node with index `receiver`. Messages that were not recorded as published are not
@@ -42,22 +42,27 @@ impl Ledger {
             return;
         }
         *last = id.seq;
-        let Some(received) = self.outstanding.get_mut(id) else {
+        let Some(lacking) = self.outstanding.get_mut(id) else {
             return;
         };
         self.delivered += 1;
-        *received += 1;
-        if *received == self.receivers {
+        lacking.retain(|node| *node != receiver);
+        if lacking.is_empty() {
             self.outstanding.remove(id);
         }
     }
 
+    /// Expects nothing more at this node, because it is down.
+    pub(super) fn excuse(&mut self, receiver: usize) {
+        self.outstanding.retain(|_, lacking| {
+            lacking.retain(|node| *node != receiver);
+            !lacking.is_empty()
+        });
+    }
+
     /// Number of deliveries that are still missing.
     pub(super) fn missing(&self) -> usize {
-        self.outstanding
-            .values()
-            .map(|received| self.receivers - received)
-            .sum()
+        self.outstanding.values().map(Vec::len).sum()
     }
 
     /// Whether every message reached every node, once and in order.
@@ -107,6 +112,9 @@ mod tests {
         assert!(!ledger.is_clean());
         ledger.on_delivered(1, &id(2));
         assert!(ledger.is_clean());
+        ledger.on_published(id(3));
+        ledger.excuse(1);
+        assert_eq!(ledger.missing(), 1);
     }
 
     #[test]
