@@ -3,8 +3,8 @@
 
     alerts.py PROGRAM FOLDER DOCUMENT...        needs PyYAML
 
-FOLDER contains alerts.yml, alerts_test.yml and RUNBOOKS.md. promtool tests the rules themselves; this script only checks that
-nothing is missing. Every `bellwether …` in RUNBOOKS.md and in each DOCUMENT must be a command of PROGRAM.
+FOLDER contains alerts.yml and alerts_test.yml. promtool tests the rules themselves; this script only checks that
+nothing is missing. Every `bellwether …` in the runbooks and in each DOCUMENT must be a command of PROGRAM.
 Each figure for 30 days in FOLDER/availability.yml must have an expected value in both of its test files.
 """
 
@@ -16,11 +16,13 @@ from pathlib import Path
 
 import yaml
 
+RUNBOOKS = Path(__file__).resolve().parents[2] / "crates/manual/operations/runbooks.md"
+
 
 def problems(folder):
     groups = yaml.safe_load((folder / "alerts.yml").read_text())["groups"]
     rules = {rule["alert"]: rule for group in groups for rule in group["rules"]}
-    headings = set(re.findall(r"^## (\w+)$", (folder / "RUNBOOKS.md").read_text(), re.M))
+    headings = set(re.findall(r"^## (\w+)$", RUNBOOKS.read_text(), re.M))
     for name in sorted(rules.keys() - headings):
         yield f"{name} has no runbook"
     for name in sorted(headings - rules.keys()):
@@ -32,7 +34,7 @@ def problems(folder):
     for name, rule in rules.items():
         if name not in fires or name not in quiet:
             yield f"{name}: no test in which it {'fires' if name not in fires else 'does not fire'}"
-        wanted = f"deploy/prometheus/RUNBOOKS.md#{name.lower()}"
+        wanted = f"crates/manual/operations/runbooks.md#{name.lower()}"
         if rule["annotations"].get("runbook") != wanted:
             yield f"{name}: the annotation `runbook` is not {wanted}"
         if not rule["annotations"].get("summary") or not rule["labels"].get("severity"):
@@ -73,7 +75,7 @@ def main():
     folder = Path(folder)
     found = list(problems(folder))
     found += untested_figures(folder)
-    found += unknown_commands(program, [folder / "RUNBOOKS.md", *map(Path, documents)])
+    found += unknown_commands(program, [RUNBOOKS, *map(Path, documents)])
     if found:
         sys.exit("\n".join(found))
 

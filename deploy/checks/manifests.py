@@ -3,7 +3,7 @@
 
     manifests.py MANIFEST...        needs PyYAML and kubernetes-validate
 
-Unknown fields are errors. Uses the schemas of the oldest version that deploy/README.md supports, and of the newest version that
+Unknown fields are errors. Uses the schemas of the oldest version that crates/manual/operations/installation.md supports, and of the newest version that
 kubernetes-validate contains.
 """
 

@@ -29,7 +29,7 @@ import yaml
 # The pods' addresses. They are reserved for documentation, and only exist on the namespace's loopback interface.
 ADDRESSES = ["192.0.2.1", "192.0.2.2"]
 WITHIN_S = 60
-README = Path(__file__).resolve().parents[1] / "README.md"
+INSTALLATION = Path(__file__).resolve().parents[2] / "crates/manual/operations/installation.md"
 TOOLS = ["unshare", "ip", "bwrap", "setpriv", "openssl"]
 # Folders of this machine that the image provides, too: they contain the C library, but no programs.
 IMAGE = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"]
@@ -265,12 +265,12 @@ def check_mesh(pods, token, ca):
 
 
 def make_secrets(program, documents, scratch):
-    """Creates the cluster secret, the certificate and the token for Prometheus, as deploy/README.md describes."""
+    """Creates the cluster secret, the certificate and the token for Prometheus, as crates/manual/operations/installation.md describes."""
     namespace = next(d for d in documents if d["kind"] in ("DaemonSet", "StatefulSet"))["metadata"].get("namespace", "default")
     service = next(d for d in documents if d["kind"] == "Service" and d["spec"].get("clusterIP") != "None")
     secret = subprocess.run([program, "secret", "new"], check=True, capture_output=True, text=True).stdout
     key, certificate = scratch / "tls.key", scratch / "tls.crt"
-    recipe = re.search(r"^openssl req .*?^END$", README.read_text(), re.M | re.S)[0]
+    recipe = re.search(r"^openssl req .*?^END$", INSTALLATION.read_text(), re.M | re.S)[0]
     names = f"DNS:{service['metadata']['name']}.{namespace}.svc"
     subprocess.run(["sh", "-c", f"names={names}\n{recipe}\n"], check=True, capture_output=True, cwd=scratch)
     environment = os.environ | {"SECRET_KEY_BASE": secret.strip()}

@@ -1,5 +1,5 @@
 # Three nodes on one host, configured as on three hosts, with Prometheus and Grafana. Create the file `secret` first, see
-# deploy/README.md.
+# crates/manual/operations/installation.md.
 #
 #   node   mesh address       HTTP for programs on this host
 #   a      172.28.0.11:7400   http://127.0.0.1:7481

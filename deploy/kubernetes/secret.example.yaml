@@ -1,4 +1,4 @@
-# The secrets that the pods need, in addition to `kubectl apply -k`. The commands in deploy/README.md create them without this file.
+# The secrets that the pods need, in addition to `kubectl apply -k`. The commands in crates/manual/operations/installation.md create them without this file.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -1,4 +1,4 @@
-# Alerts for Bellwether. RUNBOOKS.md explains what each means and what to do; alerts_test.yml tests that each fires, and that it
+# Alerts for Bellwether. The runbooks of the manual explain what each means and what to do; alerts_test.yml tests that each fires, and that it
 # does not fire without a reason. The label `instance` is one of the ten instances, `node` the node that reports the metric
 # (added by prometheus.yml).
 #
@@ -14,7 +14,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.node }} cannot be scraped"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethernodedown
+          runbook: crates/manual/operations/runbooks.md#bellwethernodedown
 
       - alert: BellwetherNodeNotReady
         expr: bellwether_ready == 0
@@ -23,7 +23,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has not joined the mesh"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethernodenotready
+          runbook: crates/manual/operations/runbooks.md#bellwethernodenotready
 
       - alert: BellwetherNodeRestarts
         expr: changes(process_start_time_seconds{job="bellwether"}[15m]) > 2
@@ -31,7 +31,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} restarted {{ $value }} times in 15 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethernoderestarts
+          runbook: crates/manual/operations/runbooks.md#bellwethernoderestarts
 
       - alert: BellwetherMemberDown
         expr: max by (mesh, job) (bellwether_members{state="down"}) > 0
@@ -40,7 +40,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} members are down"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethermemberdown
+          runbook: crates/manual/operations/runbooks.md#bellwethermemberdown
 
       - alert: BellwetherNodeMissing
         expr: max by (mesh, job) (bellwether_missing_nodes) > 0
@@ -49,7 +49,7 @@ groups:
           severity: warning
         annotations:
           summary: "nodes that have failed and not returned: {{ $value }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethernodemissing
+          runbook: crates/manual/operations/runbooks.md#bellwethernodemissing
 
       - alert: BellwetherMeshesJoined
         expr: max by (mesh, job) (bellwether_foreign_nodes) > 0
@@ -57,7 +57,7 @@ groups:
           severity: critical
         annotations:
           summary: "two meshes have joined: {{ $value }} nodes came from another one"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethermeshesjoined
+          runbook: crates/manual/operations/runbooks.md#bellwethermeshesjoined
 
       - alert: BellwetherViewsDiffer
         expr: |
@@ -68,7 +68,7 @@ groups:
           severity: critical
         annotations:
           summary: "nodes see different members: some see {{ $value }}, others fewer"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherviewsdiffer
+          runbook: crates/manual/operations/runbooks.md#bellwetherviewsdiffer
 
       - alert: BellwetherLinkHalfUp
         expr: sum by (mesh, node, peer) (bellwether_link_up) == 1
@@ -77,7 +77,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} and {{ $labels.peer }} are linked in one direction only"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinkhalfup
+          runbook: crates/manual/operations/runbooks.md#bellwetherlinkhalfup
 
       - alert: BellwetherLinkDown
         expr: sum by (mesh, node, peer) (bellwether_link_up) == 0
@@ -86,7 +86,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has no link with {{ $labels.peer }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinkdown
+          runbook: crates/manual/operations/runbooks.md#bellwetherlinkdown
 
       - alert: BellwetherInterestUnconfirmed
         expr: max by (mesh, node, peer) (bellwether_interest_unconfirmed) > 0
@@ -95,7 +95,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} has not confirmed the subscriptions of {{ $labels.node }} in {{ $value }} instances"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherinterestunconfirmed
+          runbook: crates/manual/operations/runbooks.md#bellwetherinterestunconfirmed
 
       - alert: BellwetherSlowSubscriber
         expr: sum by (mesh, node, instance) (increase(bellwether_messages_dropped_total{reason="slow_subscriber"}[5m])) > 0
@@ -103,7 +103,7 @@ groups:
           severity: warning
         annotations:
           summary: "subscriptions of {{ $labels.instance }} on {{ $labels.node }} lost {{ printf \"%.0f\" $value }} messages in 5 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherslowsubscriber
+          runbook: crates/manual/operations/runbooks.md#bellwetherslowsubscriber
 
       - alert: BellwetherSubscriptionsDisconnected
         expr: sum by (mesh, node, instance) (increase(bellwether_subscriptions_disconnected_total[5m])) > 0
@@ -111,7 +111,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} disconnected {{ printf \"%.0f\" $value }} slow subscriptions of {{ $labels.instance }} in 5 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethersubscriptionsdisconnected
+          runbook: crates/manual/operations/runbooks.md#bellwethersubscriptionsdisconnected
 
       - alert: BellwetherQueueNearlyFull
         expr: bellwether_fullest_queue_ratio > 0.8
@@ -120,7 +120,7 @@ groups:
           severity: warning
         annotations:
           summary: "a subscription of {{ $labels.instance }} on {{ $labels.node }} has filled {{ $value | humanizePercentage }} of its buffer"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherqueuenearlyfull
+          runbook: crates/manual/operations/runbooks.md#bellwetherqueuenearlyfull
 
       - alert: BellwetherLinkLosesMessages
         expr: sum by (mesh, node, instance, reason) (increase(bellwether_messages_dropped_total{reason=~"link_overrun|backlog_overrun"}[5m])) > 0
@@ -128,7 +128,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} missed {{ printf \"%.0f\" $value }} messages of {{ $labels.instance }} in 5 minutes ({{ $labels.reason }})"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinklosesmessages
+          runbook: crates/manual/operations/runbooks.md#bellwetherlinklosesmessages
 
       - alert: BellwetherUnverified
         expr: sum by (mesh, node, instance) (increase(bellwether_messages_dropped_total{reason="unverified"}[5m])) > 0
@@ -136,7 +136,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.node }} refused {{ printf \"%.0f\" $value }} frames of {{ $labels.instance }} that were not signed with the cluster secret"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherunverified
+          runbook: crates/manual/operations/runbooks.md#bellwetherunverified
 
       - alert: BellwetherPublishRefused
         expr: sum by (mesh, node, instance) (rate(bellwether_messages_dropped_total{reason="refused"}[5m])) > 0
@@ -145,7 +145,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} keeps refusing messages published on {{ $labels.instance }}: it is stopping, they exceed a limit, or they cannot be stored"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherpublishrefused
+          runbook: crates/manual/operations/runbooks.md#bellwetherpublishrefused
 
       - alert: BellwetherDeliverySlow
         # Of fewer than 100 messages, the slowest 1 % is a single one, such as what a node published while it joined.
@@ -158,7 +158,7 @@ groups:
           severity: warning
         annotations:
           summary: "messages of {{ $labels.instance }} reach {{ $labels.node }} late: p99 {{ $value | humanizeDuration }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdeliveryslow
+          runbook: crates/manual/operations/runbooks.md#bellwetherdeliveryslow
 
       - alert: BellwetherNotStored
         expr: max by (mesh, node, instance) (bellwether_storage_problem) == 1
@@ -167,7 +167,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.node }} cannot store or read messages of {{ $labels.instance }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethernotstored
+          runbook: crates/manual/operations/runbooks.md#bellwethernotstored
 
       - alert: BellwetherDiskSlow
         expr: |
@@ -178,7 +178,7 @@ groups:
           severity: warning
         annotations:
           summary: "the disk of {{ $labels.node }} takes {{ $value | humanizeDuration }} to store messages of {{ $labels.instance }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdiskslow
+          runbook: crates/manual/operations/runbooks.md#bellwetherdiskslow
 
       - alert: BellwetherGroupLosesMessages
         expr: sum by (mesh, group) (increase(bellwether_group_deleted_messages_total[10m])) > 0
@@ -186,7 +186,7 @@ groups:
           severity: critical
         annotations:
           summary: "up to {{ printf \"%.0f\" $value }} messages were deleted before the work group {{ $labels.group }} had worked on them"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethergrouplosesmessages
+          runbook: crates/manual/operations/runbooks.md#bellwethergrouplosesmessages
 
       - alert: BellwetherGroupBehind
         expr: max by (mesh, group) (bellwether_group_retention_used_ratio) > 0.5
@@ -195,7 +195,7 @@ groups:
           severity: warning
         annotations:
           summary: "the oldest message of the work group {{ $labels.group }} has used {{ $value | humanizePercentage }} of its retention"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethergroupbehind
+          runbook: crates/manual/operations/runbooks.md#bellwethergroupbehind
 
       - alert: BellwetherGroupIdle
         expr: |
@@ -206,7 +206,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} messages wait for the work group {{ $labels.group }}, and none was done for 10 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethergroupidle
+          runbook: crates/manual/operations/runbooks.md#bellwethergroupidle
 
       - alert: BellwetherDeadLetters
         expr: sum by (mesh, group) (increase(bellwether_group_dead_letters_total[15m])) > 0
@@ -214,7 +214,7 @@ groups:
           severity: warning
         annotations:
           summary: "workers of {{ $labels.group }} could not finish {{ printf \"%.0f\" $value }} messages in 15 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdeadletters
+          runbook: crates/manual/operations/runbooks.md#bellwetherdeadletters
 
       - alert: BellwetherStreamLost
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem=~"lost|failed"}) > 0
@@ -223,7 +223,7 @@ groups:
           severity: critical
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} is lost, or its files cannot be opened"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamlost
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamlost
 
       - alert: BellwetherStreamAway
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="away"}) > 0
@@ -232,7 +232,7 @@ groups:
           severity: critical
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} cannot be used: its home is away"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamaway
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamaway
 
       - alert: BellwetherStreamNoMajority
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="no_majority"}) > 0
@@ -241,7 +241,7 @@ groups:
           severity: critical
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} cannot be used: most of its voters are away"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnomajority
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamnomajority
 
       - alert: BellwetherStreamDamaged
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="damaged"}) > 0
@@ -249,7 +249,7 @@ groups:
           severity: critical
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} has damaged messages that no copy has mended"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamdamaged
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamdamaged
 
       - alert: BellwetherStreamFull
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="near_limit",level="critical"}) > 0
@@ -258,7 +258,7 @@ groups:
           severity: critical
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} is at its limit, and refuses appends"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamfull
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamfull
 
       - alert: BellwetherStreamNearLimit
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="near_limit",level="warning"}) > 0
@@ -267,7 +267,7 @@ groups:
           severity: warning
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} is near its limit"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnearlimit
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamnearlimit
 
       - alert: BellwetherStreamCopiesMissing
         expr: max by (mesh, home, kind, name) (bellwether_stream_problem{problem="copies_missing"}) > 0
@@ -276,7 +276,7 @@ groups:
           severity: warning
         annotations:
           summary: "the {{ $labels.kind }} {{ $labels.name }} on {{ $labels.home }} has fewer copies than it should"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamcopiesmissing
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamcopiesmissing
 
       - alert: BellwetherStreamsOutOfSpace
         expr: max by (mesh, home) (bellwether_stream_problem{problem="low_space",level="critical"}) > 0
@@ -285,7 +285,7 @@ groups:
           severity: critical
         annotations:
           summary: "the streams of {{ $labels.home }} have no space left, and refuse appends"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamsoutofspace
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamsoutofspace
 
       - alert: BellwetherStreamsLowOnSpace
         expr: max by (mesh, home) (bellwether_stream_problem{problem="low_space",level="warning"}) > 0
@@ -294,7 +294,7 @@ groups:
           severity: warning
         annotations:
           summary: "the streams of {{ $labels.home }} are near their common limit, or the end of the disk"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamslowonspace
+          runbook: crates/manual/operations/runbooks.md#bellwetherstreamslowonspace
 
       - alert: BellwetherSubscriptionFailed
         # Every node reports all subscriptions of the mesh. `for` must stay well below the 5 minutes after which nodes
@@ -305,7 +305,7 @@ groups:
           severity: warning
         annotations:
           summary: "failed subscriptions of the store {{ $labels.store }}: {{ $value }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethersubscriptionfailed
+          runbook: crates/manual/operations/runbooks.md#bellwethersubscriptionfailed
 
       - alert: BellwetherBreakerOpen
         # Not `state="open"`: each probe makes the breaker half open, which would restart `for`.
@@ -315,7 +315,7 @@ groups:
           severity: warning
         annotations:
           summary: "the circuit breaker of {{ $labels.service }} on {{ $labels.node }} has not closed for 5 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherbreakeropen
+          runbook: crates/manual/operations/runbooks.md#bellwetherbreakeropen
 
       - alert: BellwetherCopiesMissing
         expr: max by (mesh, node, instance) (bellwether_copies_wanted - bellwether_copies) > 0
@@ -324,7 +324,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} copies of the messages of {{ $labels.node }} on {{ $labels.instance }} are missing or incomplete"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethercopiesmissing
+          runbook: crates/manual/operations/runbooks.md#bellwethercopiesmissing
 
       - alert: BellwetherStrangers
         # Tolerates a few: a member whose handshake takes too long, or that stops during it, is counted, too.
@@ -333,7 +333,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} refused {{ printf \"%.0f\" $value }} connections in 10 minutes: no cluster secret, or a handshake that took too long"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstrangers
+          runbook: crates/manual/operations/runbooks.md#bellwetherstrangers
 
       - alert: BellwetherForeignDatagrams
         expr: sum by (mesh, node) (rate(bellwether_foreign_datagrams_total[5m])) > 1
@@ -342,7 +342,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} receives {{ printf \"%.0f\" $value }} foreign datagrams per second on the mesh port"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherforeigndatagrams
+          runbook: crates/manual/operations/runbooks.md#bellwetherforeigndatagrams
 
       - alert: BellwetherBroadcastsFail
         expr: sum by (mesh, node) (increase(bellwether_broadcasts_failed_total[15m])) > 0
@@ -350,7 +350,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ printf \"%.0f\" $value }} broadcasts failed on {{ $labels.node }} in 15 minutes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherbroadcastsfail
+          runbook: crates/manual/operations/runbooks.md#bellwetherbroadcastsfail
 
       - alert: BellwetherAlertsOpen
         # `of` is the severity of the mesh's alerts: the label `severity` is that of this rule.
@@ -363,7 +363,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} alerts of the mesh ({{ $labels.of }}) are not acknowledged"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetheralertsopen
+          runbook: crates/manual/operations/runbooks.md#bellwetheralertsopen
 
       - alert: BellwetherFileDescriptors
         expr: process_open_fds{job="bellwether"} / process_max_fds{job="bellwether"} > 0.8
@@ -372,7 +372,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherfiledescriptors
+          runbook: crates/manual/operations/runbooks.md#bellwetherfiledescriptors
 
       - alert: BellwetherCertificateExpires
         expr: bellwether_certificate_expires_timestamp_seconds - time() < 14 * 86400
@@ -380,7 +380,7 @@ groups:
           severity: warning
         annotations:
           summary: "the certificate of {{ $labels.node }} is valid for {{ $value | humanizeDuration }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethercertificateexpires
+          runbook: crates/manual/operations/runbooks.md#bellwethercertificateexpires
 
       - alert: BellwetherTokenExpires
         # Clients may use a token at several nodes.
@@ -389,7 +389,7 @@ groups:
           severity: warning
         annotations:
           summary: "a token of {{ $labels.principal }} is valid for {{ $value | humanizeDuration }}"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwethertokenexpires
+          runbook: crates/manual/operations/runbooks.md#bellwethertokenexpires
 
       - alert: BellwetherClockDrifts
         expr: abs(bellwether_clock_ahead_seconds) > 1
@@ -398,7 +398,7 @@ groups:
           severity: warning
         annotations:
           summary: "the clock of {{ $labels.node }} differs by {{ printf \"%.1f\" $value }} s from those of most nodes"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherclockdrifts
+          runbook: crates/manual/operations/runbooks.md#bellwetherclockdrifts
 
       - alert: BellwetherVersionsDiffer
         expr: count by (mesh, job) (count by (mesh, job, version) (bellwether_build_info)) > 1
@@ -407,4 +407,4 @@ groups:
           severity: info
         annotations:
           summary: "{{ $value }} versions run in one mesh"
-          runbook: deploy/prometheus/RUNBOOKS.md#bellwetherversionsdiffer
+          runbook: crates/manual/operations/runbooks.md#bellwetherversionsdiffer

@@ -20,7 +20,7 @@ tests:
               instance: 192.0.2.11:7480
             exp_annotations:
               summary: 'a cannot be scraped'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethernodedown
+              runbook: crates/manual/operations/runbooks.md#bellwethernodedown
   - name: BellwetherNodeDown does not fire
     interval: 1m
     input_series:
@@ -45,7 +45,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'a has not joined the mesh'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethernodenotready
+              runbook: crates/manual/operations/runbooks.md#bellwethernodenotready
   - name: BellwetherNodeNotReady does not fire
     interval: 1m
     input_series:
@@ -70,7 +70,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'a restarted 3 times in 15 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethernoderestarts
+              runbook: crates/manual/operations/runbooks.md#bellwethernoderestarts
   - name: BellwetherNodeRestarts does not fire
     interval: 1m
     input_series:
@@ -96,7 +96,7 @@ tests:
               job: bellwether
             exp_annotations:
               summary: '1 members are down'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethermemberdown
+              runbook: crates/manual/operations/runbooks.md#bellwethermemberdown
   - name: BellwetherMemberDown does not fire
     interval: 1m
     input_series:
@@ -128,7 +128,7 @@ tests:
               job: bellwether
             exp_annotations:
               summary: 'nodes see different members: some see 3, others fewer'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherviewsdiffer
+              runbook: crates/manual/operations/runbooks.md#bellwetherviewsdiffer
   - name: BellwetherViewsDiffer does not fire
     interval: 1m
     input_series:
@@ -180,7 +180,7 @@ tests:
               peer: b
             exp_annotations:
               summary: 'a and b are linked in one direction only'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinkhalfup
+              runbook: crates/manual/operations/runbooks.md#bellwetherlinkhalfup
   - name: BellwetherLinkHalfUp does not fire
     interval: 1m
     input_series:
@@ -209,7 +209,7 @@ tests:
               peer: b
             exp_annotations:
               summary: 'a has no link with b'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinkdown
+              runbook: crates/manual/operations/runbooks.md#bellwetherlinkdown
   - name: BellwetherLinkDown does not fire
     interval: 1m
     input_series:
@@ -243,7 +243,7 @@ tests:
               peer: b
             exp_annotations:
               summary: 'a has no link with b'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinkdown
+              runbook: crates/manual/operations/runbooks.md#bellwetherlinkdown
   - name: BellwetherInterestUnconfirmed fires
     interval: 1m
     input_series:
@@ -259,7 +259,7 @@ tests:
               peer: b
             exp_annotations:
               summary: 'b has not confirmed the subscriptions of a in 2 instances'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherinterestunconfirmed
+              runbook: crates/manual/operations/runbooks.md#bellwetherinterestunconfirmed
   - name: BellwetherInterestUnconfirmed does not fire
     interval: 1m
     input_series:
@@ -284,7 +284,7 @@ tests:
               instance: events
             exp_annotations:
               summary: 'subscriptions of events on a lost 50 messages in 5 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherslowsubscriber
+              runbook: crates/manual/operations/runbooks.md#bellwetherslowsubscriber
   - name: BellwetherSlowSubscriber does not fire
     interval: 1m
     input_series:
@@ -311,7 +311,7 @@ tests:
               instance: events
             exp_annotations:
               summary: 'a disconnected 5 slow subscriptions of events in 5 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethersubscriptionsdisconnected
+              runbook: crates/manual/operations/runbooks.md#bellwethersubscriptionsdisconnected
   - name: BellwetherSubscriptionsDisconnected does not fire
     interval: 1m
     input_series:
@@ -337,7 +337,7 @@ tests:
               instance: events
             exp_annotations:
               summary: 'a subscription of events on a has filled 90% of its buffer'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherqueuenearlyfull
+              runbook: crates/manual/operations/runbooks.md#bellwetherqueuenearlyfull
   - name: BellwetherQueueNearlyFull does not fire
     interval: 1m
     input_series:
@@ -363,7 +363,7 @@ tests:
               reason: backlog_overrun
             exp_annotations:
               summary: 'a missed 10 messages of events in 5 minutes (backlog_overrun)'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherlinklosesmessages
+              runbook: crates/manual/operations/runbooks.md#bellwetherlinklosesmessages
   - name: BellwetherLinkLosesMessages does not fire
     interval: 1m
     input_series:
@@ -392,7 +392,7 @@ tests:
               instance: events
             exp_annotations:
               summary: 'a refused 5 frames of events that were not signed with the cluster secret'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherunverified
+              runbook: crates/manual/operations/runbooks.md#bellwetherunverified
   - name: BellwetherUnverified does not fire
     interval: 1m
     input_series:
@@ -417,7 +417,7 @@ tests:
               instance: events
             exp_annotations:
               summary: 'a keeps refusing messages published on events: it is stopping, they exceed a limit, or they cannot be stored'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherpublishrefused
+              runbook: crates/manual/operations/runbooks.md#bellwetherpublishrefused
   - name: BellwetherPublishRefused does not fire
     interval: 1m
     input_series:
@@ -446,7 +446,7 @@ tests:
               instance: alerts
             exp_annotations:
               summary: 'messages of alerts reach a late: p99 995ms'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdeliveryslow
+              runbook: crates/manual/operations/runbooks.md#bellwetherdeliveryslow
   - name: BellwetherDeliverySlow does not fire
     interval: 1m
     input_series:
@@ -487,7 +487,7 @@ tests:
               instance: audit
             exp_annotations:
               summary: 'a cannot store or read messages of audit'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethernotstored
+              runbook: crates/manual/operations/runbooks.md#bellwethernotstored
   - name: BellwetherNotStored does not fire
     interval: 1m
     input_series:
@@ -514,7 +514,7 @@ tests:
               instance: audit
             exp_annotations:
               summary: 'the disk of a takes 500ms to store messages of audit'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdiskslow
+              runbook: crates/manual/operations/runbooks.md#bellwetherdiskslow
   - name: BellwetherDiskSlow does not fire
     interval: 1m
     input_series:
@@ -540,7 +540,7 @@ tests:
               group: mail
             exp_annotations:
               summary: 'up to 7 messages were deleted before the work group mail had worked on them'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethergrouplosesmessages
+              runbook: crates/manual/operations/runbooks.md#bellwethergrouplosesmessages
   - name: BellwetherGroupLosesMessages does not fire
     interval: 1m
     input_series:
@@ -566,7 +566,7 @@ tests:
               group: mail
             exp_annotations:
               summary: 'the oldest message of the work group mail has used 75% of its retention'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethergroupbehind
+              runbook: crates/manual/operations/runbooks.md#bellwethergroupbehind
   - name: BellwetherGroupBehind does not fire
     interval: 1m
     input_series:
@@ -594,7 +594,7 @@ tests:
               group: mail
             exp_annotations:
               summary: '5 messages wait for the work group mail, and none was done for 10 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethergroupidle
+              runbook: crates/manual/operations/runbooks.md#bellwethergroupidle
   - name: BellwetherGroupIdle does not fire
     interval: 1m
     input_series:
@@ -620,7 +620,7 @@ tests:
               group: mail
             exp_annotations:
               summary: 'workers of mail could not finish 2 messages in 15 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherdeadletters
+              runbook: crates/manual/operations/runbooks.md#bellwetherdeadletters
   - name: BellwetherDeadLetters does not fire
     interval: 1m
     input_series:
@@ -646,7 +646,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a is lost, or its files cannot be opened'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamlost
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamlost
   - name: BellwetherStreamLost does not fire
     interval: 1m
     input_series:
@@ -674,7 +674,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a cannot be used: its home is away'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamaway
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamaway
   - name: BellwetherStreamAway does not fire
     interval: 1m
     input_series:
@@ -702,7 +702,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a cannot be used: most of its voters are away'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnomajority
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamnomajority
   - name: BellwetherStreamNoMajority does not fire
     interval: 1m
     input_series:
@@ -728,7 +728,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a has damaged messages that no copy has mended'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamdamaged
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamdamaged
   - name: BellwetherStreamDamaged does not fire
     interval: 1m
     input_series:
@@ -754,7 +754,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a is at its limit, and refuses appends'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamfull
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamfull
   - name: BellwetherStreamFull does not fire
     interval: 1m
     input_series:
@@ -780,7 +780,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a is near its limit'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamnearlimit
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamnearlimit
   - name: BellwetherStreamNearLimit does not fire
     interval: 1m
     input_series:
@@ -806,7 +806,7 @@ tests:
               name: flags
             exp_annotations:
               summary: 'the bucket flags on a has fewer copies than it should'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamcopiesmissing
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamcopiesmissing
   - name: BellwetherStreamCopiesMissing does not fire
     interval: 1m
     input_series:
@@ -832,7 +832,7 @@ tests:
               home: a
             exp_annotations:
               summary: 'the streams of a have no space left, and refuse appends'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamsoutofspace
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamsoutofspace
   - name: BellwetherStreamsOutOfSpace does not fire
     interval: 1m
     input_series:
@@ -858,7 +858,7 @@ tests:
               home: a
             exp_annotations:
               summary: 'the streams of a are near their common limit, or the end of the disk'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstreamslowonspace
+              runbook: crates/manual/operations/runbooks.md#bellwetherstreamslowonspace
   - name: BellwetherStreamsLowOnSpace does not fire
     interval: 1m
     input_series:
@@ -884,7 +884,7 @@ tests:
               store: main
             exp_annotations:
               summary: 'failed subscriptions of the store main: 2'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethersubscriptionfailed
+              runbook: crates/manual/operations/runbooks.md#bellwethersubscriptionfailed
   - name: BellwetherSubscriptionFailed does not fire
     interval: 1m
     input_series:
@@ -915,7 +915,7 @@ tests:
               service: rates
             exp_annotations:
               summary: 'the circuit breaker of rates on a has not closed for 5 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherbreakeropen
+              runbook: crates/manual/operations/runbooks.md#bellwetherbreakeropen
   - name: BellwetherBreakerOpen does not fire
     interval: 1m
     input_series:
@@ -946,7 +946,7 @@ tests:
               instance: audit
             exp_annotations:
               summary: '1 copies of the messages of a on audit are missing or incomplete'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethercopiesmissing
+              runbook: crates/manual/operations/runbooks.md#bellwethercopiesmissing
   - name: BellwetherCopiesMissing does not fire
     interval: 1m
     input_series:
@@ -972,7 +972,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'a refused 60 connections in 10 minutes: no cluster secret, or a handshake that took too long'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherstrangers
+              runbook: crates/manual/operations/runbooks.md#bellwetherstrangers
   - name: BellwetherStrangers does not fire
     interval: 1m
     input_series:
@@ -996,7 +996,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'a receives 10 foreign datagrams per second on the mesh port'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherforeigndatagrams
+              runbook: crates/manual/operations/runbooks.md#bellwetherforeigndatagrams
   - name: BellwetherForeignDatagrams does not fire
     interval: 1m
     input_series:
@@ -1020,7 +1020,7 @@ tests:
               node: a
             exp_annotations:
               summary: '15 broadcasts failed on a in 15 minutes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherbroadcastsfail
+              runbook: crates/manual/operations/runbooks.md#bellwetherbroadcastsfail
   - name: BellwetherBroadcastsFail does not fire
     interval: 1m
     input_series:
@@ -1049,7 +1049,7 @@ tests:
               of: critical
             exp_annotations:
               summary: '2 alerts of the mesh (critical) are not acknowledged'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetheralertsopen
+              runbook: crates/manual/operations/runbooks.md#bellwetheralertsopen
   - name: BellwetherAlertsOpen does not fire
     interval: 1m
     input_series:
@@ -1080,7 +1080,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'a uses 90% of its file descriptors'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherfiledescriptors
+              runbook: crates/manual/operations/runbooks.md#bellwetherfiledescriptors
   - name: BellwetherFileDescriptors does not fire
     interval: 1m
     input_series:
@@ -1108,7 +1108,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'the certificate of a is valid for 10d 0h 0m 0s'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethercertificateexpires
+              runbook: crates/manual/operations/runbooks.md#bellwethercertificateexpires
   - name: BellwetherCertificateExpires does not fire
     interval: 1m
     input_series:
@@ -1135,7 +1135,7 @@ tests:
               principal: web
             exp_annotations:
               summary: 'a token of web is valid for 10d 0h 0m 0s'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethertokenexpires
+              runbook: crates/manual/operations/runbooks.md#bellwethertokenexpires
   - name: BellwetherTokenExpires does not fire
     interval: 1m
     input_series:
@@ -1159,7 +1159,7 @@ tests:
               job: bellwether
             exp_annotations:
               summary: 'nodes that have failed and not returned: 1'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethernodemissing
+              runbook: crates/manual/operations/runbooks.md#bellwethernodemissing
   - name: BellwetherNodeMissing does not fire
     interval: 1m
     input_series:
@@ -1183,7 +1183,7 @@ tests:
               job: bellwether
             exp_annotations:
               summary: 'two meshes have joined: 2 nodes came from another one'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwethermeshesjoined
+              runbook: crates/manual/operations/runbooks.md#bellwethermeshesjoined
   - name: BellwetherMeshesJoined does not fire
     interval: 1m
     input_series:
@@ -1208,7 +1208,7 @@ tests:
               node: a
             exp_annotations:
               summary: 'the clock of a differs by 5.0 s from those of most nodes'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherclockdrifts
+              runbook: crates/manual/operations/runbooks.md#bellwetherclockdrifts
   - name: BellwetherClockDrifts does not fire
     interval: 1m
     input_series:
@@ -1234,7 +1234,7 @@ tests:
               job: bellwether
             exp_annotations:
               summary: '2 versions run in one mesh'
-              runbook: deploy/prometheus/RUNBOOKS.md#bellwetherversionsdiffer
+              runbook: crates/manual/operations/runbooks.md#bellwetherversionsdiffer
   - name: BellwetherVersionsDiffer does not fire
     interval: 1m
     input_series:

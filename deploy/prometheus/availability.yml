@@ -1,4 +1,4 @@
-# Recording rules for availability and the p99 over 30 days. ../README.md defines the figures, and alerts.yml explains
+# Recording rules for availability and the p99 over 30 days. The manual defines the figures, and alerts.yml explains
 # the labels. Prometheus must keep its data for more than 30 days: --storage.tsdb.retention.time=35d.
 #
 # Only the rules of the last group divide or take quantiles. They read sums, because an average of ratios or of

@@ -5,7 +5,7 @@ use bellwether_access::{Grant, Permission};
 use crate::table::rows;
 
 /// The page with the table.
-pub const PAGE: &str = include_str!("../../crates/access/RIGHTS.md");
+pub const PAGE: &str = include_str!("../../crates/manual/reference/rights.md");
 const RIGHTS: [&str; 6] = [
     "publish",
     "receive",

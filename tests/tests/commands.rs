@@ -3,9 +3,11 @@
 // With the attribute, clippy treats the shared code of the tests as test code.
 #[cfg(test)]
 mod commands {
+    mod links;
     mod markdown;
     mod pages;
     mod reader;
+    mod tutorial;
     mod web_socket;
 }
 

@@ -11,7 +11,7 @@ use bellwether_tests::{Lab, NodeCommand, Process, embedded};
 use serde_json::Value;
 use tokio::time::sleep;
 
-const RUNBOOKS: &str = include_str!("../../deploy/prometheus/RUNBOOKS.md");
+const RUNBOOKS: &str = include_str!("../../crates/manual/operations/runbooks.md");
 
 /// Publishes a message on a node, optionally as the consequence of another, `cause`. Returns its id.
 async fn publish(node: &Process, instance: &str, cause: Option<&str>) -> String {

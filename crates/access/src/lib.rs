@@ -59,7 +59,7 @@ pub use self::session::{Permit, Session};
 pub use self::token::{MAX_TOKEN_BYTES, TOKEN_PREFIX, TokenError, TokenKeys};
 pub use self::tokens_in_use::TokenInUse;
 
-/// Compiles the examples of the crate's page.
+/// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../manual/reference/access.md")]
 struct Readme;

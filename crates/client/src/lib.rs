@@ -114,12 +114,12 @@ pub use bellwether_message::{
     SubscriptionScope, SubscriptionScopeError, Timestamp, Topic, TopicError,
 };
 
-/// Compiles the examples of the crate's page.
+/// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../manual/reference/rust-client.md")]
 struct Readme;
 
-/// Compiles the examples of the page about streams.
+/// Compiles the examples of the recipes.
 #[cfg(doctest)]
-#[doc = include_str!("../../streams/README.md")]
-struct StreamsReadme;
+#[doc = include_str!("../../manual/recipes.md")]
+struct Recipes;

@@ -1,5 +1,5 @@
-//! `POST /v1/publish` with lines of JSON: many messages in one request, each answered by a line. The page of this crate
-//! (`README.md`) describes the lines.
+//! `POST /v1/publish` with lines of JSON: many messages in one request, each answered by a line. The manual
+//! (`reference/http.md`) describes the lines.
 //!
 //! Memory holds only the current line, the messages that wait for confirmations, and the answers that the client has
 //! not [read](unread) yet, so a body may have any length. An idle client may stay as long as its connection.

@@ -2,7 +2,7 @@
 //!
 //! It only translates: requests become calls of a [`Node`](bellwether::Node), and deliveries become lines of JSON. It
 //! stores no messages and decides nothing about them, so stopping or flooding it does not harm the mesh. No handler
-//! blocks its thread. The page of this crate (`README.md`) has the paths, and an example.
+//! blocks its thread. The manual (`reference/http.md`) has the paths, and an example.
 
 mod connection;
 mod gateway;
@@ -81,7 +81,7 @@ pub use self::socket::check_socket_frames;
 pub use self::socket_file::SocketError;
 pub use bellwether_delivery::{Beginning, BeginningError, ResumeTokenError};
 
-/// Compiles the examples of the crate's page.
+/// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../manual/reference/http.md")]
 struct Readme;

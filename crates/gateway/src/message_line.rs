@@ -1,5 +1,5 @@
 //! The JSON format of a message to publish: a line of a [batch](crate::batch), a frame of a [socket](crate::socket), or
-//! an event that is [appended](crate::streams::append) to a stream. The page of this crate (`README.md`) lists the
+//! an event that is [appended](crate::streams::append) to a stream. The manual (`reference/http.md`) lists the
 //! fields.
 
 use std::borrow::Cow;

@@ -1,4 +1,4 @@
-//! Phoenix channels, serializer V2, for programs on the host and for browsers. `PHOENIX.md` has
+//! Phoenix channels, serializer V2, for programs on the host and for browsers. `manual/reference/phoenix.md` has
 //! the protocol.
 //!
 //! [`router`] opens a socket, over a WebSocket or by long polling. `socket` is the task that serves one, and `channels`

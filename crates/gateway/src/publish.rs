@@ -10,7 +10,7 @@
 //! | `application/cloudevents-batch+json` | `/v1/publish` | is a list of CloudEvents: [`cloud_event_list`] |
 //! | `application/x-ndjson` | `/v1/publish` | is a message per line: [`batch`] |
 //!
-//! The page of this crate (`README.md`) lists the parameters and answers.
+//! The manual (`reference/http.md`) lists the parameters and answers.
 
 use std::num::NonZeroU16;
 

@@ -1,5 +1,5 @@
-//! `GET /v1/socket`: publishing, subscribing and working over one WebSocket, in text frames of JSON. The page of this
-//! crate (`README.md`) lists the frames and the close codes.
+//! `GET /v1/socket`: publishing, subscribing and working over one WebSocket, in text frames of JSON. The manual
+//! (`reference/http.md`) lists the frames and the close codes.
 //!
 //! - The sub-protocol `bellwether.v1` is selected if the client offers it, and also used if the client offers none.
 //! - When the credit of a subscription is used up, messages wait in its bounded buffer, whose overflow is reported as a

@@ -188,7 +188,7 @@ pub use {
     },
 };
 
-/// Compiles the examples of the crate's page.
+/// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../manual/reference/rust-node.md")]
 struct Readme;

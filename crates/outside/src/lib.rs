@@ -31,7 +31,7 @@ pub use self::settings::Settings;
 pub use self::trial::Tested;
 pub use self::view::EndpointView;
 
-/// Compiles the examples of the crate's page.
+/// Compiles the examples of the crate's page in the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../manual/reference/webhooks.md")]
 struct Readme;

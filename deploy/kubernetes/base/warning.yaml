@@ -7,4 +7,4 @@ metadata:
 data:
   warning: |
     These pods have no volumes. Streams, buckets, processes and messages on disk are deleted with their pods, and streams do not fail over.
-    For a new installation, apply deploy/kubernetes/persistent. For a running one, see "Add volumes" in deploy/KUBERNETES.md.
+    For a new installation, apply deploy/kubernetes/persistent. For a running one, see "Add volumes" in crates/manual/operations/kubernetes.md.

@@ -46,7 +46,7 @@ def read_connect(path):
     assert config.keys() == {"input", "output"}
     check_connect(config["input"])
     check_connect(config["output"])
-    for part in (path.parent / "README.md").read_text().split("```yaml\n")[1:]:
+    for part in (path.parents[2] / "crates/manual/operations/pipelines.md").read_text().split("```yaml\n")[1:]:
         check_connect(yaml.safe_load(part.split("```")[0])["output"])
     source = config["input"]["nats_jetstream"]
     assert source["bind"], "otherwise it would create a consumer"

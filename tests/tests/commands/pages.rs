@@ -12,7 +12,8 @@ use super::reader::Reader;
 async fn the_examples_of_all_pages_work() {
     let lab = Lab::default();
     let nodes = lab.three().await;
-    let pages = RefCell::new(pages().into_iter());
+    // The tutorial starts nodes of its own.
+    let pages = RefCell::new(pages().into_iter().filter(|page| !page.ends_with("tutorial.md")));
     let next_page = || pages.borrow_mut().next();
     // One reader at each node, since some commands take seconds, such as `top`.
     let read = async |node| {
@@ -33,7 +34,7 @@ async fn the_examples_of_all_pages_work() {
 }
 
 /// Returns the paths of all pages.
-fn pages() -> Vec<PathBuf> {
+pub(super) fn pages() -> Vec<PathBuf> {
     let mut pages = vec![root().join("README.md")];
     let mut folders = vec![root().join("crates"), root().join("deploy")];
     while let Some(folder) = folders.pop() {

@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
                 "json" | "text" => self.compare(&at, block, &printed),
                 "toml" => self.configure(&at, &block.code).await,
                 // Documentation tests compile Rust; the others run with the tests of clients.
-                "rust" | "python" | "js" | "elixir" => {}
+                "rust" | "python" | "js" | "go" | "elixir" => {}
                 // A part of Prometheus' configuration; `scripts/check-deploy` checks the whole.
                 "yaml" => {}
                 other => self.report(&at, &format!("no test knows examples in `{other}`")),
@@ -338,7 +338,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The quotation with which an example's comment begins: the output of the command.
-fn quotation(example: &Example) -> &str {
+pub(super) fn quotation(example: &Example) -> &str {
     let quotes = ['"', '`'];
     let quoted = example.comment.strip_prefix(quotes);
     quoted.and_then(|text| text.split(quotes).next()).unwrap_or_default()

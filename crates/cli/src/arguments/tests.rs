@@ -54,7 +54,7 @@ fn every_command_has_examples_in_its_help() {
 #[test]
 fn the_program_lists_every_command_in_its_group_on_one_line() {
     let help = program().render_help().to_string();
-    let manual = include_str!("../../README.md");
+    let manual = include_str!("../../../manual/reference/commands.md");
     let mut rest = &*help;
     for command in program().get_subcommands() {
         let (name, about) = (command.get_name(), command.get_about().unwrap());
@@ -95,6 +95,13 @@ fn refusal(line: &str) -> String {
 /// Command lines that are refused, each with a part of its error.
 const REFUSED: &str = "\
 pub alert a x => did you mean `alerts`
+pub orders:new hi => `bellwether pub events 'orders:new'`
+sub events/orders:* => `bellwether sub events 'orders:*'`
+sub orders:* => `bellwether sub events 'orders:*'`
+kv put flags a b => use `bellwether kv set`
+streams ls => use `bellwether streams list`
+ls => `bellwether members` lists the nodes
+sub events * --severity purple => [possible values: info, warning, error, critical]
 pub alerts a::b x => level 2 is empty
 pub alerts a:* x => wildcard
 pub alerts a x --lines - => cannot be used with

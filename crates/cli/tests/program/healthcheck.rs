@@ -59,7 +59,7 @@ fn the_node_that_is_named_is_checked() {
 /// The recipe for a certificate in the documentation, as a user would run it.
 #[test]
 fn clients_accept_the_certificate_that_the_documentation_creates() {
-    let page = include_str!("../../../../deploy/README.md");
+    let page = include_str!("../../../manual/operations/installation.md");
     let (_, recipe) = page.split_once("\nnames=").expect("the recipe sets the names first");
     let (recipe, _) = recipe.split_once("\nEND\n").expect("the recipe ends with its settings");
     let (_, command) = recipe.split_once('\n').unwrap();

@@ -4,7 +4,7 @@ defmodule Bellwether.PageTest do
   import Bellwether.Test.Lab
   import ExUnit.CaptureLog
 
-  test "the examples of the README run as they are printed" do
+  test "the examples of the reference run as they are printed" do
     node = one()
     Application.put_env(:bellwether, :node, node.url)
     Application.put_env(:ex_esdb_gater, :secret_key_base, "of the application")
@@ -15,7 +15,7 @@ defmodule Bellwether.PageTest do
     end)
 
     [["elixir", dependency] | blocks] =
-      Regex.scan(~r/^```(\w+)\n(.*?)^```/ms, File.read!("README.md"), capture: :all_but_first)
+      Regex.scan(~r/^```(\w+)\n(.*?)^```/ms, File.read!("../../manual/reference/elixir.md"), capture: :all_but_first)
 
     assert {{:bellwether, path: "../bellwether/" <> path}, []} = Code.eval_string(dependency)
     assert Path.expand("../../../" <> path) == File.cwd!()
@@ -39,6 +39,15 @@ defmodule Bellwether.PageTest do
     assert log =~ "ex_esdb_alerts has missed 1 messages: unreadable"
   end
 
+  test "the page about Elixir runs as it is printed" do
+    node = one()
+    page = File.read!("../../manual/languages/elixir.md") |> String.replace("http://127.0.0.1:7480", node.url)
+    [_dependency | blocks] = Regex.scan(~r/^```elixir\n(.*?)^```/ms, page, capture: :all_but_first)
+    host = Bellwether.Test.Host.start()
+    printed = "ExUnit.start(autorun: false); ExUnit.CaptureIO.capture_io(fn -> Code.eval_string(source) end)"
+    assert Bellwether.Test.Host.run(host, printed, source: Enum.join(blocks)) == "seen 1\nbilled 1\n"
+  end
+
   defp run(["elixir", "config " <> _ = source], env, _node) do
     config = Config.Reader.eval!("config.exs", "import Config\n" <> source)
     assert [_ | _] = Bellwether.HealthMonitoring.messages!(config[:ex_esdb][:health_monitoring])
@@ -54,9 +63,6 @@ defmodule Bellwether.PageTest do
 
     env
   end
-
-  # These tests themselves, and the benchmark.
-  defp run(["sh", "mix test" <> _], env, _node), do: env
 
   defp run(["sh", line], env, node) do
     assert {_, 0} = System.shell(line, env: [{"BELLWETHER_NODE", node.url}], stderr_to_stdout: true)

@@ -135,7 +135,7 @@ fn the_table_has_each_route_and_no_other() {
         served.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
     }
     let different: Vec<&String> = listed.symmetric_difference(&served).collect();
-    assert!(different.is_empty(), "crates/access/RIGHTS.md: {different:?}");
+    assert!(different.is_empty(), "crates/manual/reference/rights.md: {different:?}");
 }
 
 #[tokio::test]

@@ -248,7 +248,7 @@ mod tests {
         for (request, _) in Kind::ALL {
             assert!(
                 listed.iter().any(|entry| entry.request == *request),
-                "crates/access/RIGHTS.md lacks {request}"
+                "crates/manual/reference/rights.md lacks {request}"
             );
         }
     }

@@ -22,7 +22,7 @@ has, and gets the default only if the cluster says that it does not exist yet.
     {{- $class = $class | default (first .).spec.storageClassName -}}
   {{- else -}}
     {{- if not (has $size (list "" "none")) -}}
-      {{- fail (printf "storage.size: Kubernetes cannot add volume claims to the StatefulSet %s; leave it empty, or see \"Add volumes\" in deploy/KUBERNETES.md" $name) -}}
+      {{- fail (printf "storage.size: Kubernetes cannot add volume claims to the StatefulSet %s; leave it empty, or see \"Add volumes\" in crates/manual/operations/kubernetes.md" $name) -}}
     {{- end -}}
   {{- end -}}
 {{- else if not $size -}}
@@ -56,7 +56,7 @@ These pods have no volumes. Streams, buckets, processes and messages on disk are
 {{- if eq .Values.kind "DaemonSet" }}
 To keep streams, install with `kind: StatefulSet`.
 {{- else }}
-For a new installation, set `storage.size`. For a running one, see "Add volumes" in deploy/KUBERNETES.md.
+For a new installation, set `storage.size`. For a running one, see "Add volumes" in crates/manual/operations/kubernetes.md.
 {{- end }}
 {{- if not (or (include "bellwether.hasVotes" .) (include "bellwether.setsVotes" .)) }}
 If `bellwether config show --example` of this image lists `stream_votes`, add `stream_votes = false` to `settings`.

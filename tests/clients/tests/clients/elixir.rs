@@ -2,25 +2,13 @@
 
 use std::path::Path;
 
-use bellwether_tests::environment::skip;
 use bellwether_tests::program::shell;
 
-use crate::program::{installed, target};
+use crate::program::{installed, is_installed_from_conda, target};
 
 #[tokio::test]
 async fn the_package_is_formatted_has_no_warnings_and_passes_its_tests() {
-    // Written once the installation is complete.
-    if !installed().join("elixir.txt").is_file() {
-        let reason = "Elixir is not installed; scripts/install-clients installs it with micromamba";
-        // `skip` fails in CI, which is right only where the tests could have run.
-        let has_micromamba = std::process::Command::new("micromamba")
-            .arg("--version")
-            .output()
-            .is_ok();
-        match has_micromamba {
-            true => skip(reason),
-            false => println!("skipped: {reason}"),
-        }
+    if !is_installed_from_conda("elixir") {
         return;
     }
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/client/elixir");

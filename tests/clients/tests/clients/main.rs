@@ -19,6 +19,7 @@ mod dashboard;
 mod elixir;
 mod event_types;
 mod jetstream;
+mod languages;
 mod nats_js;
 mod nats_nodes;
 mod nats_py;

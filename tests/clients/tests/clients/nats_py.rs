@@ -17,7 +17,7 @@ async fn common_operations_work_across_nodes() {
 async fn the_examples_of_the_page_work() {
     let lab = Lab::default();
     let node = lab.node("a").nats("127.0.0.1:0").start().await;
-    let page = include_str!("../../../../crates/nats/README.md");
+    let page = include_str!("../../../../crates/manual/reference/nats.md");
     let examples = page.split("```").filter_map(|block| block.strip_prefix("python\n"));
     let [whole, jetstream] = examples.collect::<Vec<_>>()[..] else {
         panic!("the page has a program in Python, and lines for one with JetStream");
@@ -34,7 +34,7 @@ async fn the_examples_of_the_page_work() {
         let answer = http.call(request).await;
         assert!(answer.status.is_success(), "{request}: {answer:?}");
     }
-    let streams = include_str!("../../../../crates/streams/README.md");
+    let streams = include_str!("../../../../crates/manual/recipes.md");
     let with_streams = streams.split("```").filter_map(|block| block.strip_prefix("python\n"));
     let (begin, rest) = whole.split_once("    alerts = ").expect("it has connected before");
     let (_, end) = rest

@@ -27,7 +27,7 @@ async fn long_polling_works_where_no_web_socket_can_be_opened() {
 async fn the_examples_of_the_page_work() {
     let lab = Lab::default();
     let node = lab.node("a").start().await;
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/gateway/PHOENIX.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/reference/phoenix.md");
     node_js("phoenix_page.cjs", &[page, &node.url()]).await;
 }
 

@@ -158,3 +158,18 @@ pub(crate) fn programs() -> PathBuf {
 pub(crate) fn installed() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("installed")
 }
+
+/// Whether `scripts/install-clients` has installed a language from conda-forge. If not, prints that the test is skipped.
+pub(crate) fn is_installed_from_conda(name: &str) -> bool {
+    // Written once the installation is complete.
+    if installed().join(format!("{name}.txt")).is_file() {
+        return true;
+    }
+    let reason = format!("{name} is not installed; scripts/install-clients installs it with micromamba");
+    // `skip` fails in CI, which is right only where the tests could have run.
+    match find_installed("micromamba") {
+        Some(_) => skip(reason),
+        None => println!("skipped: {reason}"),
+    }
+    false
+}

@@ -1,5 +1,5 @@
 //! What a request that changes a stream or a consumer needs beyond the right to receive. The table of all operations is
-//! in `crates/access/RIGHTS.md`.
+//! in `crates/manual/reference/rights.md`.
 
 use std::time::Duration;
 

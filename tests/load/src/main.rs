@@ -1,0 +1,158 @@
+//! A client for `scripts/bench listeners` that takes little processor time, so that the servers are measured.
+//!
+//! `load MODE SECONDS BYTES CLIENTS SUBJECT ADDRESS [OTHER]` prints one line of JSON. The modes:
+//!
+//! - `stream`: one publisher at ADDRESS, and subscribers at OTHER, of whom it is at most 2 MiB or 8,192 messages ahead.
+//! - `flood`: one publisher that waits for nothing.
+//! - `request`: each client waits for its reply: from a stream, or from a further client at OTHER.
+//! - `http`, `websocket`: one client publishes on `events`, and waits for each answer.
+
+mod nats;
+mod web;
+
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+use tokio::task::{JoinSet, LocalSet};
+
+use self::nats::Nats;
+
+/// Time for subscriptions to reach the other servers.
+const SETTLE: Duration = Duration::from_millis(300);
+/// A publisher writes about this many bytes at once.
+const WRITTEN_BYTES: usize = 64 * 1024;
+
+/// What the clients have got so far.
+#[derive(Default)]
+struct Tally {
+    /// Messages of each subscriber.
+    received: RefCell<Vec<usize>>,
+    has_received: Notify,
+    waits: RefCell<Vec<Duration>>,
+}
+
+impl Tally {
+    fn slowest(&self) -> usize {
+        self.received.borrow().iter().copied().min().unwrap_or(0)
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [mode, seconds, bytes, clients, subject, address, other @ ..] = &arguments[..] else {
+        return Err("usage: load MODE SECONDS BYTES CLIENTS SUBJECT ADDRESS [OTHER]".into());
+    };
+    let duration = Duration::try_from_secs_f64(seconds.parse()?)?;
+    let (payload, clients): (String, usize) = ("x".repeat(bytes.parse()?), clients.parse()?);
+    let (tally, local, mut tasks) = (Rc::new(Tally::default()), LocalSet::new(), JoinSet::new());
+    match (mode.as_str(), other) {
+        ("stream", [_]) | ("flood", []) => {
+            for other in other.iter().cycle().take(clients) {
+                tasks.spawn_local_on(count(Nats::connect(other, Some(subject)).await?, tally.clone()), &local);
+            }
+            let message = nats::message(subject, "", &payload);
+            tasks.spawn_local_on(
+                publish(Nats::connect(address, None).await?, message, tally.clone()),
+                &local,
+            );
+        }
+        ("request", _) => {
+            for other in other {
+                tasks.spawn_local_on(echo(Nats::connect(other, Some(subject)).await?), &local);
+            }
+            for client in 0..clients {
+                let inbox = format!("_INBOX.{}.{client}", std::process::id());
+                let (client, message) = (
+                    Nats::connect(address, Some(&inbox)).await?,
+                    nats::message(subject, &inbox, &payload),
+                );
+                tasks.spawn_local_on(request(client, message, tally.clone()), &local);
+            }
+        }
+        ("http" | "websocket", []) => {
+            let (mut client, tally) = (
+                web::Web::connect(address, mode == "websocket", subject, &payload).await?,
+                tally.clone(),
+            );
+            tasks.spawn_local_on(
+                async move { time_each(&tally, async || client.publish().await).await },
+                &local,
+            );
+        }
+        _ => return Err(format!("unknown mode `{mode}`, or a wrong number of addresses").into()),
+    }
+    tokio::time::sleep(SETTLE).await;
+    if let Ok(Some(ended)) = local.run_until(tokio::time::timeout(duration, tasks.join_next())).await {
+        ended??;
+    }
+    let mut waits = tally.waits.take();
+    waits.sort();
+    let count = waits.len() + tally.slowest() * clients;
+    let [p50, p99] = [50, 99].map(|percent| waits.get(waits.len() * percent / 100).map_or(0, Duration::as_micros));
+    let rate = count as f64 / duration.as_secs_f64();
+    println!(r#"{{"count":{count},"rate":{rate:.0},"p50_us":{p50},"p99_us":{p99}}}"#);
+    Ok(())
+}
+
+async fn count(mut subscriber: Nats, tally: Rc<Tally>) -> io::Result<()> {
+    let own = tally.received.borrow().len();
+    tally.received.borrow_mut().push(0);
+    loop {
+        let messages = subscriber.receive(|_, _| ()).await?;
+        tally.received.borrow_mut()[own] += messages;
+        tally.has_received.notify_one();
+    }
+}
+
+async fn publish(mut publisher: Nats, message: String, tally: Rc<Tally>) -> io::Result<()> {
+    let together = WRITTEN_BYTES / message.len() + 1;
+    let (batch, ahead) = (message.repeat(together), ((2 << 20) / message.len()).min(8_192));
+    let mut sent = 0;
+    loop {
+        while !tally.received.borrow().is_empty() && sent > tally.slowest() + ahead {
+            tally.has_received.notified().await;
+        }
+        publisher.send(batch.as_bytes()).await?;
+        sent += together;
+        // Subscribers read in turns with it.
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn echo(mut service: Nats) -> io::Result<()> {
+    let mut replies = String::new();
+    loop {
+        replies.clear();
+        let reply = |to: &str, payload: &[u8]| replies += &nats::message(to, "", &String::from_utf8_lossy(payload));
+        service.receive(reply).await?;
+        service.send(replies.as_bytes()).await?;
+    }
+}
+
+async fn request(mut client: Nats, message: String, tally: Rc<Tally>) -> io::Result<()> {
+    time_each(&tally, async || {
+        client.send(message.as_bytes()).await?;
+        let mut error = None;
+        let mut check = |_: &str, reply: &[u8]| {
+            error = reply
+                .starts_with(br#"{"error""#)
+                .then(|| String::from_utf8_lossy(reply).into_owned());
+        };
+        while client.receive(&mut check).await? == 0 {}
+        error.map_or(Ok(()), |error| Err(io::Error::other(error)))
+    })
+    .await
+}
+
+/// Repeats a round trip, and notes how long each takes.
+async fn time_each(tally: &Tally, mut round_trip: impl AsyncFnMut() -> io::Result<()>) -> io::Result<()> {
+    loop {
+        let began = Instant::now();
+        round_trip().await?;
+        tally.waits.borrow_mut().push(began.elapsed());
+    }
+}
