@@ -202,7 +202,7 @@ layer! {
         at_restart: true,
     };
 
-    /// Threads on which a busy node serves its clients, up to 64. With 0, as many as it may use cores, up to 4. With 1, a
+    /// Threads on which a busy node serves its clients, 0 to 64. With 0, one for each core, up to 4. With 1, a
     /// client that floods delays the others by up to a millisecond.
     client_threads: usize = 0 => client_threads {
         range: within(0, 64, "threads"),

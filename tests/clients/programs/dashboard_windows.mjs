@@ -4,7 +4,7 @@ import { memberIs, open, publish, text, until } from './dashboard_page.mjs';
 
 const WINDOWS = 3;
 /** Instances that the tail shows at first, each with a subscription. */
-const SUBSCRIPTIONS = 4;
+const SUBSCRIPTIONS = 5;
 
 const [a] = process.argv.slice(2);
 const { browser, watch } = await open(a);

@@ -113,7 +113,7 @@ async fn kill_and_start(nodes: &mut Nodes, progress: &RefCell<Progress>) -> anyh
 async fn alert_about_c(client: &Client) -> Option<String> {
     let alerts: Vec<Value> = client.get("/v1/alerts").await.ok()?;
     let alert = alerts.iter().find(|alert| alert["key"] == "node_failure:c")?;
-    Some(alert["message"].as_str()?.to_owned())
+    Some(alert["title"].as_str()?.to_owned())
 }
 
 async fn bill(client: &Client, progress: &RefCell<Progress>) -> anyhow::Result<Infallible> {
