@@ -24,7 +24,7 @@ use crate::disk::Disk;
 use crate::format::{Link, Record};
 use crate::groups::READ_BYTES;
 use crate::log::FeedLog;
-use crate::stream_log::{IntactGroup, Rewrites, StreamLog, StreamRewriter, StreamScan, file_bytes};
+use crate::stream_log::{IntactGroup, Rewrites, StreamLog, StreamRewriter, StreamScan, next_file_at};
 use crate::writer::{FeedWriter, Group};
 
 /// Appends the groups of another node to a log. After an error, it has to be opened again.
@@ -265,7 +265,9 @@ impl StreamCopy {
                 self.writer.continue_from(first.before, first.latest);
             }
             let groups: Vec<Group<'_>> = groups.iter().map(Copied::group).collect();
-            let written = self.writer.append_all(&groups, file_bytes(max_bytes));
+            let written = self
+                .writer
+                .append_all(&groups, next_file_at(max_bytes, self.log.bytes()));
             written.map_err(io::Error::other)?;
             self.set_last(last.last);
         }

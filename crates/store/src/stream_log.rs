@@ -504,7 +504,7 @@ impl StreamWriter {
             latest,
             frames: &frames,
         };
-        self.writer.append(&group, file_bytes(max_bytes))?;
+        self.writer.append(&group, next_file_at(max_bytes, self.log.bytes()))?;
         self.log.set_last(group.last);
         let mut at = self.writer.position() - frames.iter().map(|frames| frames.len() as u64).sum::<u64>();
         let mut places = Vec::new();
@@ -555,7 +555,14 @@ impl StreamWriter {
     }
 }
 
-/// Size in bytes from which on the next file begins, in a stream with this limit.
+/// Size in bytes from which on the next file begins, in a stream whose files have `all_bytes`. While a file is rewritten,
+/// it is on the disk twice, so no file is a large part of a stream.
+pub(crate) fn next_file_at(max_bytes: Option<u64>, all_bytes: u64) -> u64 {
+    const LEAST_BYTES: u64 = 8 * 1024 * 1024;
+    file_bytes(max_bytes).min(LEAST_BYTES.max(all_bytes / 8))
+}
+
+/// Size in bytes from which on the next file begins at the latest, in a stream with this limit.
 pub fn file_bytes(max_bytes: Option<u64>) -> u64 {
     let limits = Retention {
         bytes: max_bytes.unwrap_or(u64::MAX),

@@ -122,6 +122,13 @@ fn numbers_go_on_over_restarts_and_each_message_is_found_by_its_place() {
 }
 
 #[test]
+fn files_grow_with_their_stream() {
+    let sizes = [0, 64, 128, 10_000].map(|all| next_file_at(None, all << 20) >> 20);
+    assert_eq!(sizes, [8, 8, 16, 32]);
+    assert_eq!(next_file_at(Some(1), 1 << 30), 1 << 20);
+}
+
+#[test]
 fn files_stay_open_until_they_are_unused_or_deleted() {
     let disk = RecordedDisk::default();
     let mut stream = Open::new(&disk);
