@@ -16,6 +16,10 @@ pub(super) fn hint(words: &[String]) -> Option<String> {
         ["ls" | "list", ..] => Some(
             "`bellwether members` lists the nodes; `streams`, `kv`, `groups` and `alerts` list the others".to_owned(),
         ),
+        ["nodes", ..] => instead("members"),
+        ["status", ..] => instead("doctor"),
+        ["groups", "create" | "add", ..] => instead("groups set"),
+        [command @ ("streams" | "groups"), "info", ..] => instead(&format!("{command} show")),
         ["publish", ..] => instead("pub"),
         ["subscribe", ..] => instead("sub"),
         ["kv", "put", ..] => instead("kv set"),
