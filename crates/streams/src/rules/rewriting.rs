@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,12 @@ const SLACK_BYTES: u64 = 1024 * 1024;
 const SHORT_SLACK_BYTES: u64 = 16 * 1024;
 /// Topics whose newest versions a sieve remembers, in 200 MB. The replaced messages of further topics stay.
 const MAX_TOPICS: usize = 7_000_000;
+/// A node passes up to this many messages on to the home of a stream, and sends no more until they are answered or
+/// given up. So once as many later ones are committed, it never repeats a message, and the key that it has given that
+/// message needs no stub.
+pub const MAX_FORWARDED: usize = 32 * 1024;
+/// Beginning of these keys.
+const FORWARDED: &str = "forwarded-";
 /// After an erasure, the next one waits for this multiple of its time, so that purges share their passes.
 const PAUSE_FACTOR: u32 = 4;
 /// Longest such pause.
@@ -82,6 +89,8 @@ pub struct Stored<'a> {
     pub is_stub: bool,
     /// Whether it has an idempotency key.
     pub has_key: bool,
+    /// The [node that has given it that key](forwarder_of), if it was not its publisher.
+    pub forwarder: Option<NonZeroU64>,
     /// Whether it has the id of a published message.
     pub is_captured: bool,
     /// Whether it is a recent marker, which watchers get although it is replaced.
@@ -99,8 +108,11 @@ pub struct Noted {
     is_purged: bool,
     /// Whether it has the version of its topic, if it is the last one there.
     has_version: bool,
-    /// Whether a stub has to stay, for its key or its id.
-    needs_stub: bool,
+    /// Whether a stub has to stay for its key.
+    needs_key: bool,
+    forwarder: Option<NonZeroU64>,
+    /// Whether a stub has to stay for its id.
+    needs_id: bool,
     /// Whether somebody may still get it, although it is removed.
     is_awaited: bool,
 }
@@ -124,7 +136,7 @@ impl Noted {
 
     /// Whether something keeps it that soon ends.
     pub fn may_go_later(&self) -> bool {
-        self.needs_stub || self.is_awaited
+        self.needs_key || self.needs_id || self.is_awaited
     }
 
     /// Whether it has a payload that an erasure has to take.
@@ -142,6 +154,8 @@ pub struct Sieve<'a> {
     hashers: [RandomState; 2],
     /// The newest version of each topic that was judged, by its digest.
     newest: HashMap<[u64; 2], u64, foldhash::fast::RandomState>,
+    /// Number of judged messages of each forwarder. Only those whose keys still count are in it, which bounds it.
+    forwarded: HashMap<NonZeroU64, usize>,
 }
 
 impl<'a> Sieve<'a> {
@@ -152,6 +166,7 @@ impl<'a> Sieve<'a> {
             removed,
             hashers: Default::default(),
             newest: HashMap::default(),
+            forwarded: HashMap::new(),
         }
     }
 
@@ -175,7 +190,9 @@ impl<'a> Sieve<'a> {
             is_stub: message.is_stub,
             is_purged,
             has_version: is_purged && keeps_version(self.removed, topic, number, message.version),
-            needs_stub: (message.has_key && is_recent) || (message.is_captured && number > horizon.captured),
+            needs_key: message.has_key && is_recent,
+            forwarder: message.forwarder,
+            needs_id: message.is_captured && number > horizon.captured,
             is_awaited: number > horizon.published || (message.is_new_marker && !is_purged),
         }
     }
@@ -194,7 +211,16 @@ impl<'a> Sieve<'a> {
         let is_replaced = newest.is_some_and(|newest| newest >= message.version.saturating_add(limit));
         let is_gone = message.is_purged || is_replaced;
         let is_read = !is_gone || (message.is_awaited && !(is_dirty && message.is_purged));
-        let needs_stub = message.needs_stub || (message.has_version && newest.is_none());
+        let is_answered = message
+            .forwarder
+            .filter(|_| message.needs_key)
+            .is_some_and(|forwarder| {
+                let later = self.forwarded.entry(forwarder).or_default();
+                *later += 1;
+                *later > MAX_FORWARDED
+            });
+        let needs_stub =
+            (message.needs_key && !is_answered) || message.needs_id || (message.has_version && newest.is_none());
         match (message.is_stub, needs_stub) {
             (false, _) if is_read => Verdict::Keep,
             (false, true) => Verdict::Stub,
@@ -202,6 +228,17 @@ impl<'a> Sieve<'a> {
             (_, false) => Verdict::Drop,
         }
     }
+}
+
+/// The key that a node gives the `nth` append without one that it passes on. `forwarder` is random for each epoch.
+pub fn forwarded_key(forwarder: u64, nth: u64) -> String {
+    format!("{FORWARDED}{forwarder:016x}-{nth:x}")
+}
+
+/// The forwarder of a [key](forwarded_key). `None` for the keys of publishers, and those of earlier releases.
+pub fn forwarder_of(key: &str) -> Option<NonZeroU64> {
+    let (forwarder, _) = key.strip_prefix(FORWARDED)?.split_at_checked(16)?;
+    NonZeroU64::new(u64::from_str_radix(forwarder, 16).ok()?)
 }
 
 /// Whether a removed message still has to give its topic a version, if it is the last one there: it was removed alone.

@@ -9,7 +9,7 @@ use bellwether_store::{Fate, Rewrites, StreamFile, StreamRewriter, file_bytes};
 use super::bridge::origin_of;
 use super::reading::version_of;
 use super::stub::{is_stub, stub_of};
-use crate::rules::rewriting::{Noted, Order, Sieve, Stored, Verdict};
+use crate::rules::rewriting::{Noted, Order, Sieve, Stored, Verdict, forwarder_of};
 use crate::rules::{Marker, Removed};
 
 /// A file is rewritten if that frees at least this part of it: a fifth.
@@ -162,12 +162,14 @@ impl Pass<'_> {
     }
 
     fn describe<'a>(&self, message: &'a Envelope) -> Stored<'a> {
+        let key = message.head().headers().idempotency_key();
         Stored {
             topic: message.topic(),
             number: message.seq(),
             version: version_of(message),
             is_stub: is_stub(message),
-            has_key: message.head().headers().idempotency_key().is_some(),
+            has_key: key.is_some(),
+            forwarder: key.and_then(forwarder_of),
             is_captured: message.seq() > self.order.horizon.captured && origin_of(message).is_some(),
             is_new_marker: self.now.since(message.timestamp()) < MARKERS_STAY && Marker::is_one(message),
         }

@@ -52,6 +52,34 @@ fn what_a_removed_message_still_tells_stays_in_a_stub() {
 }
 
 #[test]
+fn the_key_of_a_forwarder_stays_only_while_that_may_repeat_its_message() {
+    // The first three are from the busy forwarder, a quiet one, and a publisher with a key of its own.
+    let key = |number| match number {
+        2 => forwarded_key(8, number),
+        3 => "0000000000000007-3".to_owned(),
+        _ => forwarded_key(7, number),
+    };
+    let stored = |number| Stored {
+        topic: "a",
+        number,
+        version: number,
+        has_key: true,
+        forwarder: forwarder_of(&key(number)),
+        ..Stored::default()
+    };
+    let last = MAX_FORWARDED as u64 + 3;
+    let log: Vec<_> = (1..=last).map(stored).collect();
+    for (committed, first) in [(last, Verdict::Drop), (last - 1, Verdict::Stub)] {
+        let horizon = Horizon {
+            keys_from: 0,
+            ..horizon(committed, Some(1))
+        };
+        let verdicts = verdicts(&log, horizon, &Removed::default(), false);
+        assert_eq!(verdicts[..4], [first, Verdict::Stub, Verdict::Stub, Verdict::Stub]);
+    }
+}
+
+#[test]
 fn a_message_that_is_not_published_yet_stays_unless_it_is_erased() {
     let (log, mut removed) = (log(&["a", "b", "b"]), Removed::default());
     removed.add(Purge::all_through(1));

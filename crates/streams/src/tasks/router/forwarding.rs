@@ -10,6 +10,7 @@ use bellwether_mesh::NoAnswer;
 use bellwether_message::{Envelope, Sealer};
 use tokio::time::Instant;
 
+use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
 use crate::rules::{Definition, StreamId};
 use crate::tasks::AppendError;
 use crate::tasks::questions::{self, AppendHead, Outcomes, Question, frame, unframe};
@@ -55,19 +56,21 @@ impl Router {
     }
 
     /// An idempotency key for an append without one.
-    pub(crate) fn next_key(&self) -> String {
+    fn next_key(&self) -> String {
         let (random, next) = &self.keys;
-        format!("{random:016x}-{:x}", next.fetch_add(1, Ordering::Relaxed))
+        forwarded_key(*random, next.fetch_add(1, Ordering::Relaxed))
     }
 
     fn next_to_forward(&self, stream: StreamId) -> Option<Vec<Waiting>> {
         let mut forwarding = self.forwarding.lock();
         let waiting = forwarding.0.get_mut(&stream)?;
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let (mut taken, mut bytes, mut messages) = (Vec::new(), 0, 0);
         while let Some(next) = waiting.front()
             && (taken.is_empty() || bytes + next.bytes <= TOGETHER_BYTES)
+            && messages + next.append.messages.len() <= MAX_FORWARDED
         {
             bytes += next.bytes;
+            messages += next.append.messages.len();
             taken.extend(waiting.pop_front());
         }
         if taken.is_empty() {
