@@ -38,11 +38,15 @@ pub(super) struct Progress {
 /// Plays the scene, and then goes on working on orders. Returns only an error.
 pub(super) async fn play(nodes: &mut Nodes, progress: &RefCell<Progress>) -> anyhow::Result<Infallible> {
     let [_, b, c] = nodes.clients.clone();
-    c.put::<Value>("/v1/streams/orders", r#"{"instance":"events","patterns":["orders:*"]}"#)
-        .await?;
+    until("c to join", async || c.get_bytes("/readyz").await.ok()).await?;
+    c.put::<Value>(
+        "/v1/streams/orders",
+        r#"{"instance":"events","patterns":["orders:*"],"copies":2}"#,
+    )
+    .await?;
     c.put::<Value>("/v1/groups/billing", r#"{"stream":"orders","begin":"earliest"}"#)
         .await?;
-    c.put::<Value>("/v1/kv/settings", "{}").await?;
+    c.put::<Value>("/v1/kv/settings", r#"{"copies":2}"#).await?;
     c.bucket("settings").set("shipping", "free").await?;
     progress.borrow_mut().unbilled = Some(BTreeSet::new());
     tell(format_args!(

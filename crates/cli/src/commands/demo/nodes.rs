@@ -21,6 +21,8 @@ use crate::failure::Failure;
 const START_WITHIN: Duration = Duration::from_secs(20);
 /// Interval between checks whether they have.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+/// Another program, such as a second demo, may take a port before the node does. Each attempt chooses ports again.
+const ATTEMPTS: usize = 4;
 const NATS_PORT: u16 = 4222;
 const NO_CLIENT: &str = "cannot create a client";
 
@@ -74,6 +76,16 @@ impl Nodes {
 
     /// Starts all nodes, and waits until each is linked with the others in both directions.
     pub(super) async fn start_all(&mut self) -> Result<(), Failure> {
+        for _ in 1..ATTEMPTS {
+            match self.start_once().await {
+                Err(_) if self.ended().is_some() => std::mem::replace(self, Self::new()?).stop().await,
+                started => return started,
+            }
+        }
+        self.start_once().await
+    }
+
+    async fn start_once(&mut self) -> Result<(), Failure> {
         // The seed has to listen first: a packet that is sent before is repeated only after a second.
         self.start(0)?;
         self.wait_for(0, 1).await?;
@@ -135,21 +147,16 @@ impl Nodes {
                 _ => false,
             });
             let linked = linked.count();
-            if linked >= count && self.clients[node].get_bytes("/readyz").await.is_ok() {
+            if linked >= count {
                 return Ok(());
             }
-            for (other, running) in self.processes.iter_mut().enumerate() {
-                if running
-                    .as_mut()
-                    .is_some_and(|running| !matches!(running.child.try_wait(), Ok(None)))
-                {
-                    let log = std::fs::read_to_string(self.log(other)).unwrap_or_default();
-                    return Err(Failure::new(format!(
-                        "node {} has ended:\n{}",
-                        NAMES[other],
-                        log.trim_end()
-                    )));
-                }
+            if let Some(ended) = self.ended() {
+                let log = std::fs::read_to_string(self.log(ended)).unwrap_or_default();
+                return Err(Failure::new(format!(
+                    "node {} has ended:\n{}",
+                    NAMES[ended],
+                    log.trim_end()
+                )));
             }
             if Instant::now() >= deadline {
                 let seconds = START_WITHIN.as_secs();
@@ -159,6 +166,14 @@ impl Nodes {
             }
             sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    /// A node that has ended by itself.
+    fn ended(&mut self) -> Option<usize> {
+        let has_ended = |running: &mut Running| !matches!(running.child.try_wait(), Ok(None));
+        self.processes
+            .iter_mut()
+            .position(|running| running.as_mut().is_some_and(has_ended))
     }
 
     fn log(&self, node: usize) -> PathBuf {
