@@ -71,7 +71,7 @@ async def main():
     await ask("CONSUMER.DELETE.ORDERS.reader", fails=True)
     await ask("CONSUMER.INFO.ORDERS.reader", fails=True)
     await ask("CONSUMER.CREATE.ORDERS.bad", {"config": {"name": "bad", "replay_policy": "original"}}, fails=True)
-    await ask("STREAM.CREATE.BAD", {"name": "BAD", "retention": "interest"}, fails=True)
+    await ask("STREAM.CREATE.BAD", {"name": "BAD", "mirror": {"name": "ORDERS"}}, fails=True)
     await ask("STREAM.MSG.DELETE.ORDERS", {"seq": number})
     await ask("STREAM.MSG.DELETE.ORDERS", {"seq": number}, fails=True)
     await ask("STREAM.PURGE.ORDERS")

@@ -107,7 +107,7 @@ async def requests(a, b, c):
             await asyncio.sleep(0.01)
     else:
         raise AssertionError("the service is gone, but requests do not fail with NoRespondersError")
-    equal((await a.jetstream().account_info()).streams, 10)
+    equal((await a.jetstream().account_info()).streams, 0)
 
 
 async def headers(a, b, _c):

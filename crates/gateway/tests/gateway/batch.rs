@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use bellwether::Instance;
 use bellwether::config::Storage;
 use bellwether_access::{Access, Limits, Policy};
@@ -139,8 +141,8 @@ async fn lines_are_answered_while_the_body_is_still_being_sent() {
     assert!(!rest.contains("done"), "{rest}");
 }
 
-/// Sends a whole batch of small messages, and only then reads the answers, each with a `reference`.
-async fn send_before_reading(server: &TestServer, lines: usize, reference: &str) -> String {
+/// Sends a whole batch of small messages, and only after a `pause` reads the answers, each with a `reference`.
+async fn send_before_reading(server: &TestServer, lines: usize, reference: &str, pause: Duration) -> String {
     let line = format!("{{\"instance\":\"events\",\"topic\":\"a\",\"ref\":\"{reference}\"}}\n");
     let length = line.len() * lines;
     let socket = TcpSocket::new_v4().unwrap();
@@ -153,6 +155,7 @@ async fn send_before_reading(server: &TestServer, lines: usize, reference: &str)
     );
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(line.repeat(lines).as_bytes()).await.unwrap();
+    tokio::time::sleep(pause).await;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     answer
@@ -162,7 +165,7 @@ async fn send_before_reading(server: &TestServer, lines: usize, reference: &str)
 async fn a_client_may_send_its_whole_batch_before_it_reads() {
     const LINES: usize = 20_000;
     let server = TestServer::start().await;
-    let answer = soon("the answer", send_before_reading(&server, LINES, "")).await;
+    let answer = soon("the answer", send_before_reading(&server, LINES, "", Duration::ZERO)).await;
     assert_eq!(answer.matches("\"id\":").count(), LINES);
     assert!(answer.ends_with("{\"done\":{\"published\":20000,\"failed\":0}}\n"));
 }
@@ -176,7 +179,8 @@ async fn a_batch_ends_early_if_too_many_answers_are_unread() {
     let mut limits = Limits::default();
     limits.queued_bytes = 65_536;
     let server = TestServer::with_access(Access::new(Policy::open().with_limits(limits), None)).await;
-    let answer = send_before_reading(&server, LINES, &"r".repeat(128)).await;
+    // The kernel may take the whole request at once, so the client has to let its ten seconds pass.
+    let answer = send_before_reading(&server, LINES, &"r".repeat(128), Duration::from_secs(11)).await;
     let published = answer.matches("\"id\":").count();
     assert!((1_000..LINES).contains(&published), "{published}");
     assert_eq!(server.published(Instance::Events), published as u64);
