@@ -178,12 +178,12 @@ impl Records {
             let known = before.iter().flat_map(|before| before.versions()).find(has_schema);
             if let Some(known) = known.filter(|known| known.number != number) {
                 tracing::warn!(
-                target: LOG_TARGET,
-                                    event_type = name,
-                                    before = known.number,
-                                    now = number,
-                                    "two nodes have added versions without knowing of each other: a schema has another number now"
-                                );
+                    target: LOG_TARGET,
+                    event_type = name,
+                    before = known.number,
+                    now = number,
+                    "two nodes have added versions without knowing of each other: a schema has another number now"
+                );
             }
             // A known schema may be compiled already.
             let schema = known.map(|known| known.schema.clone());

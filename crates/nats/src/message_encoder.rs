@@ -83,8 +83,8 @@ fn has_only_payload(head: &Head<'_>) -> bool {
         && head.content_type() == ContentType::Bytes
 }
 
-/// The headers of a message without those that streams with a home add. For [`HeaderChoice::OfPublisher`], also without
-/// those that a listener adds.
+/// The headers that a client gets. Headers added by a stream are left out; with [`HeaderChoice::OfPublisher`], so are
+/// headers added by a listener.
 fn visible_headers<'a>(head: &Head<'a>, choice: HeaderChoice) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let headers = head.headers();
     let is_stored = !headers.is_empty() && headers.get(STREAM_VERSION).is_some();

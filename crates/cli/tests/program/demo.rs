@@ -1,11 +1,20 @@
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
 use crate::program::run::{Run, bellwether, lines_of, run};
+
+/// Starts a demo that runs until it is stopped. Only its standard error can be read.
+fn start_demo() -> Child {
+    bellwether(&["demo"])
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
+}
 
 #[test]
 fn every_node_of_the_demo_receives_every_message() {
@@ -32,11 +41,7 @@ fn every_node_of_the_demo_receives_every_message() {
 fn the_commands_that_the_demo_prints_work_in_another_terminal() {
     // The default port is in use, by this test or by another program.
     let _taken = TcpListener::bind("127.0.0.1:7480");
-    let mut demo = bellwether(&["demo"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut demo = start_demo();
     let mut shown = lines_of(demo.stderr.take());
     let mut next = |start: &str| {
         let line = shown.find(|line| line.trim_start().starts_with(start));
@@ -84,11 +89,7 @@ fn the_commands_that_the_demo_prints_work_in_another_terminal() {
 
 #[test]
 fn the_demo_kills_a_node_and_loses_nothing() {
-    let mut demo = bellwether(&["demo"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut demo = start_demo();
     let mut shown = lines_of(demo.stderr.take());
     let mut told = Vec::new();
     for line in shown

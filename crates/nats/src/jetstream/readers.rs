@@ -16,7 +16,7 @@ use crate::jetstream::frames::Command;
 use crate::server_context::ServerContext;
 use crate::subject_pattern::SubjectPattern;
 
-/// Readers of a principal that deliver to no connection. When there are more, the one that has waited longest is deleted.
+/// Maximum number of idle readers of a principal. A new reader then replaces the longest idle reader.
 const MAX_IDLE: usize = 4096;
 
 /// The readers of a node, by the name of their principal.
@@ -36,7 +36,7 @@ type Names = (String, String);
 #[derive(Debug, Default)]
 struct OwnReaders {
     all: BTreeMap<Names, Entry>,
-    /// Those that push, by their `deliver_subject`.
+    /// The push readers, by their `deliver_subject`.
     pushing: BTreeSet<(String, Names)>,
 }
 
@@ -171,7 +171,7 @@ impl Readers {
 }
 
 impl Delivering {
-    /// Makes a task the one that delivers for a reader, and ends the previous task.
+    /// Registers the task that delivers a reader's messages, and ends the previous task.
     pub(crate) fn begin(
         server: &Arc<ServerContext>,
         owner: &str,

@@ -124,8 +124,8 @@ impl ServerContext {
         view.created.is_none() && !has_consumers && !self.readers.has_any_of(view.name())
     }
 
-    /// The streams that a client gets in a list, by name: all, or those that have a subject. An instance is among them
-    /// if it is used, or if the subject names it; but not beside a stream that has the subject, since libraries expect one.
+    /// Lists the streams by name, filtered by `subject`. An instance is listed last if it is used, or if the subject names
+    /// it. A named instance is left out if a stream has the subject, since libraries expect one match.
     pub(crate) fn streams(&self, subject: Option<&str>) -> Vec<Stream> {
         let mut views = match self.naming {
             Naming::Instances => self.definitions().views(),

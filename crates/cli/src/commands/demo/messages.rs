@@ -1,4 +1,4 @@
-//! The messages of the demo: those of a small shop.
+//! The messages that the demo publishes, as a small shop would.
 
 use bellwether::{Draft, Instance, Topic};
 
