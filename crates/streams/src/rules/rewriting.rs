@@ -277,8 +277,8 @@ pub enum Due {
 
 /// When the files of a stream are rewritten. Times are those since the node started.
 ///
-/// A pass leaves files that are unused by less than a fifth, and the next one begins when they have grown by half. So the
-/// files have less than twice of what is kept, and a byte is written again about twice for each byte that is freed.
+/// A pass leaves files that are unused by less than a fifth, and the next one begins when they have grown by a third. So
+/// the files have less than twice of what is kept, and a byte is written again up to three times for each byte that is freed.
 #[derive(Debug, Default)]
 pub struct Schedule {
     /// Bytes beside the kept messages that the last whole pass has left: frames, stubs, files that were not worth it.
@@ -315,7 +315,7 @@ impl Schedule {
         let slack = if fill.is_short { SHORT_SLACK_BYTES } else { SLACK_BYTES };
         let needed = fill.kept + self.overhead;
         // Whoever empties a full disk wants the space of what was removed.
-        let growth = needed / if fill.is_short { 8 } else { 2 };
+        let growth = needed / if fill.is_short { 8 } else { 3 };
         let is_bloated = fill.has_removed && fill.files > needed + growth + slack;
         let due = match (is_bloated || self.is_wanted, fill.owes_erasure) {
             _ if self.is_running => return Due::Nothing,

@@ -133,7 +133,7 @@ proptest! {
 }
 
 #[test]
-fn a_pass_begins_when_the_files_have_grown_by_half_and_again_when_its_stubs_are_old() {
+fn a_pass_begins_when_the_files_have_grown_by_a_third_and_again_when_its_stubs_are_old() {
     let (mut schedule, now) = (Schedule::default(), Duration::ZERO);
     let fill = |files| Fill {
         files: files * MIB,
@@ -141,7 +141,7 @@ fn a_pass_begins_when_the_files_have_grown_by_half_and_again_when_its_stubs_are_
         has_removed: true,
         ..Fill::default()
     };
-    assert_eq!(schedule.take(fill(16), now), Due::Nothing);
+    assert_eq!(schedule.take(fill(14), now), Due::Nothing);
     let has_removed = false;
     assert_eq!(
         schedule.take(
@@ -154,7 +154,7 @@ fn a_pass_begins_when_the_files_have_grown_by_half_and_again_when_its_stubs_are_
         Due::Nothing
     );
     assert_eq!(
-        [17, 17].map(|files| schedule.take(fill(files), now)),
+        [15, 15].map(|files| schedule.take(fill(files), now)),
         [Due::Whole, Due::Nothing]
     );
     schedule.on_end(Some((7 * MIB, true)), now, now);
