@@ -61,6 +61,12 @@ impl StreamScan {
     pub fn copy_next(&mut self, copied: &mut Vec<u8>, bytes: usize, last: u64) -> io::Result<bool> {
         let (full, mut previous, splits_through) = (copied.len() + bytes, None, self.splits_through);
         while copied.len() < full && self.next_number() <= last {
+            // First: it leaves the memory only once the files have it.
+            if self.copy_newest(copied, last) {
+                previous = None;
+                continue;
+            }
+            let from = self.next_number();
             let put = |header: &StreamHeader, group: &IntactGroup| {
                 let mut put = |numbers: (u64, u64), frames: &[u8]| {
                     let encoded = match previous.as_ref() == Some(header) {
@@ -77,11 +83,30 @@ impl StreamScan {
                     ),
                 }
             };
-            if self.with_next_group(put)?.is_none() {
+            // Behind damage, the newest group may follow.
+            if self.with_next_group(put)?.is_none() && self.next_number() == from {
                 return Ok(true);
             }
         }
         Ok(self.next_number() > last)
+    }
+
+    /// Like [`copy_next`](Self::copy_next), but only if the next group is the newest one, and still
+    /// [in memory](crate::StreamWriter::append_for_copies). Returns whether it was. Never blocks.
+    pub fn copy_newest(&mut self, copied: &mut Vec<u8>, last: u64) -> bool {
+        let is_whole = self.next_number() > self.splits_through;
+        let Some(newest) = is_whole.then(|| self.take_newest(last)).flatten() else {
+            return false;
+        };
+        let (numbers, place) = ((newest.first, newest.last), &newest.place);
+        put_frames(
+            copied,
+            &newest.header.encode(),
+            (&place.before, place.latest),
+            numbers,
+            &newest.frames,
+        );
+        true
     }
 
     /// Has each message up to a number copied as a group of its own. That is for nodes that never rewrite a file: they take
@@ -117,15 +142,29 @@ impl StreamLog {
     }
 }
 
-fn put_group(copied: &mut Vec<u8>, header: &[u8], group: &IntactGroup, (first, last): (u64, u64), frames: &[u8]) {
+fn put_group(copied: &mut Vec<u8>, header: &[u8], group: &IntactGroup, numbers: (u64, u64), frames: &[u8]) {
+    put_frames(copied, header, (&group.before, group.record.latest), numbers, &[frames]);
+}
+
+fn put_frames(
+    copied: &mut Vec<u8>,
+    header: &[u8],
+    (before, latest): (&Link, Timestamp),
+    (first, last): (u64, u64),
+    frames: &[impl AsRef<[u8]>],
+) {
+    /// Size of the link and the numbers.
+    const FIXED_BYTES: usize = 62;
+    let bytes: usize = frames.iter().map(|part| part.as_ref().len()).sum();
+    copied.reserve(FIXED_BYTES + header.len() + bytes);
     copied.put_u16_le(header.len() as u16);
     copied.put_slice(header);
-    copied.put_slice(&group.before);
+    copied.put_slice(before);
     copied.put_u64_le(first);
     copied.put_u64_le(last);
-    copied.put_i64_le(group.record.latest.as_millis());
-    copied.put_u32_le(frames.len() as u32);
-    copied.put_slice(frames);
+    copied.put_i64_le(latest.as_millis());
+    copied.put_u32_le(bytes as u32);
+    frames.iter().for_each(|part| copied.put_slice(part.as_ref()));
 }
 
 /// The frames of a group that covers only the numbers from `first` to `last` of this one.

@@ -46,7 +46,7 @@ use crate::page_cache::check_may_wait;
 use crate::retention::{AgeClock, Retention};
 use crate::segment_reader::SegmentReader;
 use crate::topics::Row;
-use crate::writer::{FeedWriter, Group, WriteError};
+use crate::writer::{FeedWriter, Group, Unsynced, WriteError};
 
 /// Number of damaged parts that a log remembers. Further parts are joined with the part before them.
 const MAX_DAMAGED: usize = 1_024;
@@ -84,6 +84,18 @@ struct Shared {
     starts: Mutex<BTreeMap<(Epoch, u64), Arc<GroupStarts>>>,
     /// The last number of each damaged part that was met, by its first.
     damaged: Mutex<BTreeMap<u64, u64>>,
+    /// Kept until the next append, or until the stream is idle or rewritten.
+    newest: Mutex<Option<Arc<NewestGroup>>>,
+}
+
+/// The group that was written last, so that [copies](StreamScan::copy_newest) need not read it back. It may not be synced.
+#[derive(Debug)]
+pub(crate) struct NewestGroup {
+    pub(crate) header: StreamHeader,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    pub(crate) frames: Vec<Bytes>,
+    pub(crate) place: Unsynced,
 }
 
 /// Where the groups of a file are.
@@ -234,6 +246,7 @@ impl StreamLog {
             rewrites: Mutex::default(),
             starts: Mutex::default(),
             damaged: Mutex::default(),
+            newest: Mutex::default(),
         };
         Self(log, Arc::new(shared))
     }
@@ -492,6 +505,31 @@ impl StreamWriter {
         latest: Timestamp,
         max_bytes: Option<u64>,
     ) -> Result<Vec<BodyPlace>, WriteError> {
+        self.write(batches, latest, max_bytes, None)
+    }
+
+    /// Like [`append`](Self::append), for a stream with copies. Unless the messages begin a file, they
+    /// [can be copied](StreamScan::copy_next) before their sync, and `on_written` is called from then on.
+    ///
+    /// # Errors
+    /// As [`append`](Self::append). If a copy has got the messages, nothing else may be written in this epoch.
+    pub fn append_for_copies(
+        &mut self,
+        batches: &[Batch],
+        latest: Timestamp,
+        max_bytes: Option<u64>,
+        mut on_written: impl FnMut(),
+    ) -> Result<Vec<BodyPlace>, WriteError> {
+        self.write(batches, latest, max_bytes, Some(&mut on_written))
+    }
+
+    fn write(
+        &mut self,
+        batches: &[Batch],
+        latest: Timestamp,
+        max_bytes: Option<u64>,
+        on_written: Option<&mut dyn FnMut()>,
+    ) -> Result<Vec<BodyPlace>, WriteError> {
         let Some((first, last)) = batches.first().zip(batches.last()) else {
             return Ok(Vec::new());
         };
@@ -504,7 +542,19 @@ impl StreamWriter {
             latest,
             frames: &frames,
         };
-        self.writer.append(&group, next_file_at(max_bytes, self.log.bytes()))?;
+        let (newest, file_bytes) = (&self.log.1.newest, next_file_at(max_bytes, self.log.bytes()));
+        *newest.lock() = None;
+        self.writer.append_with_notice(&group, file_bytes, |place| {
+            let Some(on_written) = on_written else { return };
+            *newest.lock() = Some(Arc::new(NewestGroup {
+                header: group.stream.clone(),
+                first: group.first,
+                last: group.last,
+                frames: frames.clone(),
+                place,
+            }));
+            on_written();
+        })?;
         self.log.set_last(group.last);
         let mut at = self.writer.position() - frames.iter().map(|frames| frames.len() as u64).sum::<u64>();
         let mut places = Vec::new();
@@ -533,12 +583,23 @@ impl StreamWriter {
         // The mark only tells later damage from a crash, and a full disk must not keep files from shrinking.
         let _ = self.finish();
         self.writer.leave_file();
+        self.forget_newest();
         self.log.rewriter(salt)
     }
 
     /// Closes the file until the next append.
     pub fn close(&mut self) {
         self.writer.close();
+        self.forget_newest();
+    }
+
+    /// Frees the newest group, unless its sync has failed: then copies find it nowhere else.
+    fn forget_newest(&self) {
+        self.log
+            .1
+            .newest
+            .lock()
+            .take_if(|newest| newest.last <= self.log.last());
     }
 
     /// Deletes all files. The next message begins a new one.
@@ -547,6 +608,7 @@ impl StreamWriter {
     /// Any error of the file system. The newest files are still there.
     pub fn delete_files(&mut self) -> io::Result<()> {
         self.writer = FeedWriter::new(self.log.0.clone(), self.salt);
+        self.forget_newest();
         let _changes = self.log.1.changes.lock();
         while let Some(first) = self.log.0.first_segment() {
             self.log.delete(&first)?;

@@ -57,6 +57,17 @@ pub struct Group<'a> {
     pub frames: &'a [Bytes],
 }
 
+/// Where a group is that is written, and about to be synced.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unsynced {
+    /// Its file, with the size that includes the group.
+    pub(crate) segment: Segment,
+    /// Link of the previous group.
+    pub(crate) before: Link,
+    /// Latest publishing time of the feed up to here.
+    pub(crate) latest: Timestamp,
+}
+
 impl FeedWriter {
     /// Creates the writer of a log. `salt` is a random number.
     pub fn new(log: FeedLog, salt: u64) -> Self {
@@ -82,6 +93,20 @@ impl FeedWriter {
         self.append_all(std::slice::from_ref(group), file_bytes)
     }
 
+    /// Like [`append`](Self::append), and calls `on_written` between the write and the sync. It is not called for the first
+    /// group of a file: until that is synced, readers do not know the file.
+    pub(crate) fn append_with_notice(
+        &mut self,
+        group: &Group<'_>,
+        file_bytes: u64,
+        on_written: impl FnOnce(Unsynced),
+    ) -> Result<(), WriteError> {
+        match self.file_for(group, file_bytes)? {
+            Some(file) => self.write(file, std::slice::from_ref(group), on_written),
+            None => self.append(group, file_bytes),
+        }
+    }
+
     /// Like [`append`](Self::append), for consecutive groups with the same header, which are synced together. The first
     /// group of a file is synced alone: by that, a file that was [only begun](crate::segment_reader::is_only_begun) is
     /// told from one whose header was damaged later.
@@ -89,16 +114,20 @@ impl FeedWriter {
         let Some((first, rest)) = groups.split_first() else {
             return Ok(());
         };
+        if let Some(file) = self.file_for(first, file_bytes)? {
+            return self.write(file, groups, drop);
+        }
+        let file = self.create(first)?;
+        self.write(file, std::slice::from_ref(first), drop)?;
+        self.append_all(rest, u64::MAX)
+    }
+
+    /// Takes the present file, unless a group has to begin the next one. Empties the buffer.
+    fn file_for(&mut self, group: &Group<'_>, file_bytes: u64) -> Result<Option<OpenFile>, WriteError> {
         self.buffer.clear();
         self.reopen()?;
         let file = self.file.take();
-        let file = file.filter(|file| file.key == first.stream.key && file.segment.bytes < file_bytes);
-        if let Some(file) = file {
-            return self.write(file, groups);
-        }
-        let file = self.create(first)?;
-        self.write(file, std::slice::from_ref(first))?;
-        self.append_all(rest, u64::MAX)
+        Ok(file.filter(|file| file.key == group.stream.key && file.segment.bytes < file_bytes))
     }
 
     /// Continues after a group that another writer has written, in the same epoch or an earlier one. `latest` is the
@@ -207,7 +236,12 @@ impl FeedWriter {
     }
 
     /// Writes the buffer, and groups behind it, to the end of a file.
-    fn write(&mut self, mut file: OpenFile, groups: &[Group<'_>]) -> Result<(), WriteError> {
+    fn write(
+        &mut self,
+        mut file: OpenFile,
+        groups: &[Group<'_>],
+        on_written: impl FnOnce(Unsynced),
+    ) -> Result<(), WriteError> {
         let (mut link, mut latest, mut end) = (self.link, self.latest, file.segment.end);
         for group in groups {
             latest = latest.max(group.latest);
@@ -219,16 +253,31 @@ impl FeedWriter {
                 is_cut: false,
             });
         }
-        if let Err(err) = self.store(&file).and_then(|()| self.find(&file)) {
+        let bytes = file.segment.bytes + self.buffer.len() as u64;
+        let (segment, before) = (
+            Segment {
+                bytes,
+                end,
+                ..file.segment
+            },
+            self.link,
+        );
+        let stored = self.store(&file, || {
+            on_written(Unsynced {
+                segment,
+                before,
+                latest,
+            })
+        });
+        if let Err(err) = stored.and_then(|()| self.find(&file)) {
             if is_planted(Planted::AppendedBehindPartial) {
                 file.segment.bytes += self.buffer.len() as u64 / 2;
                 self.file = Some(file);
             }
             return Err(err);
         }
-        file.segment.bytes += self.buffer.len() as u64;
-        file.segment.end = end;
-        self.log.add(file.segment);
+        file.segment = segment;
+        self.log.add(segment);
         (self.link, self.latest) = (link, latest);
         self.file = Some(file);
         // Do not keep the memory of a large message.
@@ -253,10 +302,11 @@ impl FeedWriter {
     }
 
     /// Writes and syncs the buffer.
-    fn store(&self, file: &OpenFile) -> Result<(), WriteError> {
+    fn store(&self, file: &OpenFile, on_written: impl FnOnce()) -> Result<(), WriteError> {
         let fail = |step| move |source| WriteError::new(step, self.log.path(&file.segment), source);
         let written = file.file.write_at(&self.buffer, file.segment.bytes);
         written.map_err(fail("write"))?;
+        on_written();
         let is_copy_early = is_planted(Planted::CopyReportedBeforeSync) && self.log.is_copied(file.segment.epoch);
         if !is_planted(Planted::StoredBeforeSync) && !is_copy_early {
             let synced = file.file.sync().map_err(fail(SYNC));

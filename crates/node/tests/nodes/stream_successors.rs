@@ -217,6 +217,30 @@ async fn a_stream_leaves_a_disk_that_has_failed() {
 }
 
 #[tokio::test]
+async fn holders_sync_beside_the_home_and_the_answer_waits_for_the_home() {
+    let (lab, hangs) = (Lab::default(), Arc::new(AtomicBool::new(false)));
+    let [a, b, c] = with_home_on(&lab, Hanging(OsDisk, hangs.clone())).await;
+    let has_it = |node: &str| {
+        let files = fs::read_dir(folder_of(&lab, node).unwrap()).unwrap().flatten();
+        let mut contents = files.filter_map(|file| fs::read(file.path()).ok());
+        contents.any(|bytes| String::from_utf8_lossy(&bytes).contains("side by side"))
+    };
+    hangs.store(true, Ordering::Relaxed);
+    let mut appending = Box::pin(append(&a, "side by side", Expect::Any));
+    tokio::select! {
+        answer = &mut appending => panic!("answered before the sync of the home: {answer:?}"),
+        () = until("the holders have the message", || has_it("b") && has_it("c")) => {}
+    }
+    assert_eq!(read(&b).await, ["1 one"]);
+    hangs.store(false, Ordering::Relaxed);
+    appending.await.unwrap();
+    assert_eq!(read(&b).await, ["1 one", "2 side by side"]);
+    for node in [a, b, c] {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn a_stream_leaves_a_disk_that_hangs() {
     let (lab, hangs) = (Lab::default(), Arc::new(AtomicBool::new(false)));
     let [a, b, c] = with_home_on(&lab, Hanging(OsDisk, hangs.clone())).await;

@@ -1,12 +1,13 @@
 //! Reads the log of a stream in order.
 
 use std::io;
+use std::sync::Arc;
 
 use bellwether_message::{Batch, BatchBuilder, Envelope, Epoch, StoredReader, StreamHeader};
 use bellwether_protocol::frame::{Frame, FrameParser};
 use bytes::Bytes;
 
-use super::{BodyPlace, StreamLog, UNKNOWN, framing};
+use super::{BodyPlace, NewestGroup, StreamLog, UNKNOWN, framing};
 use crate::format::{Link, Record};
 use crate::log::Segment;
 use crate::segment_reader::SegmentReader;
@@ -172,6 +173,19 @@ impl StreamScan {
         let taken = take(&open.reader.header.stream, &group);
         self.leave(&group);
         Ok(Some(taken))
+    }
+
+    /// Passes the group that was written last, if it is the next one and ends at the number `last` or before.
+    pub(crate) fn take_newest(&mut self, last: u64) -> Option<Arc<NewestGroup>> {
+        let newest = self.log.1.newest.lock().clone();
+        let newest = newest.filter(|newest| newest.first == self.next && newest.last <= last)?;
+        (self.next, self.open) = (newest.last + 1, None);
+        self.bookmark = Some(Bookmark {
+            next: self.next,
+            file: file_of(&newest.place.segment),
+            position: newest.place.segment.bytes,
+        });
+        Some(newest)
     }
 
     /// The rest of a group counts once the next file is deleted, so the scan must not go on behind it.

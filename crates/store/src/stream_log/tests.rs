@@ -7,7 +7,7 @@ use bellwether_message::{ContentType, Draft, Sealer, Topic};
 
 use super::*;
 use crate::StreamCopy;
-use crate::recorded_disk::RecordedDisk;
+use crate::recorded_disk::{Operation, RecordedDisk};
 use crate::tests::{SALT, keyring};
 
 const FOLDER: &str = "/stream";
@@ -41,6 +41,21 @@ impl Open {
 
     /// Appends messages together, each with its number as payload, repeated `size` times.
     fn append(&mut self, messages: u64, size: usize) {
+        let batches = self.seal(messages, size);
+        let places = self.writer.append(&batches, Timestamp::from_millis(1), Some(1));
+        let rows = places.unwrap().into_iter().zip(self.last + 1..);
+        self.rows.extend(rows.map(|(place, number)| place.row(number, 1)));
+        self.last += messages;
+    }
+
+    /// Appends one message for copies. Returns whether it was synced.
+    fn append_for_copies(&mut self, on_written: impl FnMut()) -> bool {
+        let (batches, time) = (self.seal(1, 1), Timestamp::from_millis(1));
+        self.last += 1;
+        self.writer.append_for_copies(&batches, time, None, on_written).is_ok()
+    }
+
+    fn seal(&self, messages: u64, size: usize) -> Vec<Batch> {
         let mut batches = Vec::new();
         let mut open = BatchBuilder::new(self.writer.source());
         for number in self.last + 1..=self.last + messages {
@@ -58,18 +73,7 @@ impl Open {
             }
         }
         batches.extend(open.finish());
-        let places = self
-            .writer
-            .append(&batches, Timestamp::from_millis(1), Some(1))
-            .unwrap();
-        let numbers = self.last + 1..;
-        self.rows.extend(
-            places
-                .into_iter()
-                .zip(numbers)
-                .map(|(place, number)| place.row(number, 1)),
-        );
-        self.last += messages;
+        batches
     }
 
     fn read_from(&self, number: u64) -> Vec<u64> {
@@ -288,4 +292,61 @@ fn a_copy_refuses_groups_that_are_cut_off_or_repeated() {
     }
     copy.append(copied.clone().into(), None).unwrap();
     assert!(copy.append(copied.into(), None).is_err());
+}
+
+/// The next groups up to a number, which have to be all there.
+fn copied(scan: &mut StreamScan, last: u64) -> Vec<u8> {
+    let mut copied = Vec::new();
+    assert!(scan.copy_next(&mut copied, 100_000, last).unwrap());
+    assert_eq!(scan.next_number(), last + 1);
+    copied
+}
+
+#[test]
+fn the_newest_group_is_copied_from_memory_before_its_sync_as_the_file_has_it() {
+    let disk = RecordedDisk::default();
+    let mut stream = Open::new(&disk);
+    assert!(stream.append_for_copies(|| panic!("readers do not know a new file")));
+    let (mut scan, mut early) = (StreamScan::new(stream.log.clone(), 2), Vec::new());
+    assert!(stream.append_for_copies(|| {
+        assert!(matches!(disk.operations().pop(), Some(Operation::Write { .. })));
+        assert!(!scan.copy_newest(&mut early, 1), "it may not be sent yet");
+        assert!(scan.copy_newest(&mut early, 2));
+    }));
+    assert_eq!(disk.reads_of(".feed"), 0);
+    stream.writer.close();
+    let mut late = StreamScan::new(stream.log.clone(), 2);
+    assert!(!late.copy_newest(&mut Vec::new(), 2));
+    assert_eq!(copied(&mut late, 2), early);
+    stream.append(2, 1);
+    assert_eq!(read(&mut scan), [3, 4]);
+}
+
+#[test]
+fn a_copy_that_is_behind_gets_the_files_and_then_a_group_whose_sync_has_failed() {
+    let disk = RecordedDisk::default();
+    let mut stream = Open::new(&disk);
+    assert!((0..3).all(|_| stream.append_for_copies(|| ())));
+    disk.fail_sync_after(0);
+    assert!(!stream.append_for_copies(|| ()));
+    stream.writer.close();
+    assert_eq!(stream.read_from(1), all(3));
+    let mut copy = open_copy(&RecordedDisk::default());
+    let groups = copied(&mut StreamScan::new(stream.log.clone(), 1), 4);
+    copy.append(groups.into(), None).unwrap();
+    assert_eq!(read(&mut StreamScan::new(copy.log(), 1)), all(4));
+}
+
+#[test]
+fn a_group_that_was_not_stored_is_not_copied_in_place_of_the_next_one() {
+    let disk = RecordedDisk::default();
+    let mut stream = Open::new(&disk);
+    stream.append(1, 1);
+    disk.fail_sync_after(0);
+    assert!(!stream.append_for_copies(|| ()));
+    stream.last = 1;
+    stream.append(1, 2);
+    let mut copy = open_copy(&RecordedDisk::default());
+    copy_up_to(2, &stream, &mut copy);
+    assert_eq!(copy.log().find(2).unwrap().unwrap().payload(), b"22");
 }

@@ -34,11 +34,11 @@ pub struct Sender {
 /// What has happened at the home.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// The disk of the home has the messages up to this number.
-    Synced(u64),
+    /// The messages up to this number may be sent. The home has synced them; with elections, it may still be doing that.
+    Written(u64),
     /// The disk of the home has this number of purges.
     Purged(u64),
-    /// The writer waits for a commit of all that is synced, and appends nothing until then.
+    /// The writer has synced all that is written, waits for its commit, and appends nothing until then.
     Awaited,
     /// The home has stored the next definition of this term.
     Defined(Box<Definition>),
@@ -187,7 +187,7 @@ impl Replication {
     ///
     /// # Panics
     /// If the events cannot be true: the log gets shorter or grows before a commit, a node has more than the home has
-    /// synced, or a definition is not the next of this term. To go on could lose committed messages.
+    /// written, or a definition is not the next of this term. To go on could lose committed messages.
     pub fn on(&mut self, event: Event, now: Duration) -> Vec<Step> {
         self.apply(event, now);
         let mut steps = Vec::new();
@@ -203,7 +203,7 @@ impl Replication {
 
     fn apply(&mut self, event: Event, now: Duration) {
         match event {
-            Event::Synced(last) => {
+            Event::Written(last) => {
                 assert!(last >= self.written.last, "the log of a stream has got shorter");
                 assert_eq!(self.wait, Wait::None, "a stream was appended to before its commit");
                 self.written.last = last;
@@ -237,8 +237,8 @@ impl Replication {
                 };
             }
             Event::Acked(sender, has) if self.is_running(&sender) => {
-                let is_synced = has.is_none_or(|has| has.last <= self.written.last);
-                assert!(is_synced, "a copy has messages that its home has not synced");
+                let is_written = has.is_none_or(|has| has.last <= self.written.last);
+                assert!(is_written, "a copy has messages that its home has not written");
                 self.holders.on_answer(&sender.to, has);
             }
             Event::Away(sender) if self.is_running(&sender) => self.holders.on_away(&sender.to, now),
@@ -566,7 +566,7 @@ mod tests {
             rule.on(Event::Acked(b.clone(), Some(rule.written())), START),
             [Step::EndAlert]
         );
-        assert_eq!(rule.on(Event::Synced(1), START), []);
+        assert_eq!(rule.on(Event::Written(1), START), []);
         assert_eq!(rule.on(Event::Awaited, START), []);
         (rule, b)
     }

@@ -130,7 +130,7 @@ impl Homed {
         }
         stream.apply_limits();
         stream.stored.send_modify(|stored| stored.last = last);
-        stream.copying.on(Event::Synced(last));
+        stream.copying.on(Event::Written(last));
         stream
             .copying
             .on(Event::Purged(stream.with_state(|state| state.purges)));

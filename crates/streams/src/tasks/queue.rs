@@ -181,15 +181,19 @@ impl Stream {
         self.bridge.ended().await;
     }
 
-    /// Holds the queue until enough copies have everything that is written. Returns false if the stream has none.
+    /// Holds the queue until enough copies have everything that is written. Returns false if they have it, or the
+    /// stream has none.
     pub(super) fn await_copies(&self) -> bool {
         // After the write: a holder that is added from now on gets it first.
         if !self.copying.is_awaited() {
             return false;
         }
         self.queue.lock().is_held = true;
-        self.copying.on(Event::Awaited);
-        true
+        let is_committed = self.copying.commit_at_once();
+        if is_committed {
+            self.queue.lock().is_held = false;
+        }
+        !is_committed
     }
 
     /// Enough copies have what the writer waits for.

@@ -742,20 +742,35 @@ impl Writer {
         settings: &StreamSettings,
         batch: &WriteBatch,
     ) -> Result<Vec<BodyPlace>, StorageProblem> {
+        // Refusals, too: the holders may have messages that change them.
+        if self.has_failed && (!batch.sealed.is_empty() || stream.copying.has_elections()) {
+            return Err(StorageProblem::Failed);
+        }
         if batch.sealed.is_empty() {
             return Ok(Vec::new());
-        }
-        if self.has_failed {
-            return Err(StorageProblem::Failed);
         }
         if let Err(err) = stream.write_rows() {
             tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be written; appending fails");
             return Err(StorageProblem::Unwritable);
         }
-        let append = || self.log.append(&batch.sealed, batch.time, settings.max_bytes);
-        let places = stream.copying.watch_write(append);
-        let places = places.map_err(|err| self.on_error(stream, &err))?;
-        stream.copying.on(Event::Synced(batch.numbering.last()));
+        let (copying, last, mut is_sent) = (&stream.copying, batch.numbering.last(), false);
+        // Voters sync at the same time. If this node then loses the batch, it is like one that an election has left over.
+        let send = || {
+            is_sent = copying.has_elections();
+            if is_sent {
+                copying.on(Event::Written(last));
+            }
+        };
+        let written = copying.watch_write(|| match copying.is_awaited() {
+            true => self
+                .log
+                .append_for_copies(&batch.sealed, batch.time, settings.max_bytes, send),
+            false => self.log.append(&batch.sealed, batch.time, settings.max_bytes),
+        });
+        let places = written.map_err(|err| self.on_error(stream, &err, is_sent))?;
+        if !is_sent {
+            copying.on(Event::Written(last));
+        }
         Ok(places)
     }
 
@@ -798,8 +813,10 @@ impl Writer {
         Ok(())
     }
 
-    fn on_error(&mut self, stream: &Arc<Stream>, err: &WriteError) -> StorageProblem {
+    /// `is_sent`: whether holders may have the batch, so that no other one may get its numbers in this term.
+    fn on_error(&mut self, stream: &Arc<Stream>, err: &WriteError, is_sent: bool) -> StorageProblem {
         let problem = match err {
+            _ if is_sent => StorageProblem::Failed,
             err if err.is_full() => StorageProblem::Full,
             err if err.is_final() => StorageProblem::Failed,
             _ => StorageProblem::Unwritable,

@@ -82,7 +82,7 @@ fn intern(all: &mut Vec<Definition>, mut new: Definition) -> Defined {
 /// and whether it confirms.
 fn replicate(stream: &Definition, copies: [u8; MAX_NODES]) -> (bool, bool) {
     let (mut rule, now) = (Replication::new(stream.clone(), Duration::ZERO), Duration::ZERO);
-    let started = rule.on(Event::Synced(1), now);
+    let started = rule.on(Event::Written(1), now);
     let mut steps = [Event::Round, Event::Awaited].map(|event| rule.on(event, now)).concat();
     for step in started {
         if let Step::Start(sender) = step

@@ -91,6 +91,8 @@ pub(super) struct Home {
     pub(super) committed: Option<u8>,
     /// Whether a write waits for its commit.
     pub(super) waits: bool,
+    /// Whether a crash can take the last group. Holders may have it already.
+    pub(super) is_unsynced: bool,
     /// While a stale read waits: the copies that have answered since, by their ids.
     pub(super) round: Option<[u8; MAX_NODES]>,
 }

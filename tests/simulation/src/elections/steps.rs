@@ -51,6 +51,7 @@ impl State {
             }
             for is_stored in [false, true].into_iter().filter(|_| self.left.crashes > 0) {
                 add(rules, at, None, &|next, _| next.crash(at, is_stored));
+                add(rules, at, None, &|next, _| next.crash_before_sync(at, is_stored));
             }
             add(rules, at, None, &|next, _| next.lose_disk(at));
             match node.role {
@@ -74,6 +75,7 @@ impl State {
                         }
                     }
                     add(rules, at, None, &|next, _| next.append(at));
+                    add(rules, at, None, &|next, rules| next.sync(at, rules));
                     add(rules, at, None, &|next, _| next.purge(at));
                     add(rules, at, None, &|next, rules| next.read(at, rules));
                     if self.left.changes > 0 {
@@ -112,6 +114,13 @@ impl State {
         (node.stored, node.standing.promised) = (node.known, node.synced);
         (node.role, node.follows) = (Role::Holder, None);
         Some("crashes")
+    }
+
+    fn crash_before_sync(&mut self, at: usize, is_stored: bool) -> Done {
+        self.home(at)?.is_unsynced.then_some(())?;
+        let log = &mut self.nodes[at].files.log;
+        log.0[log.len() - 1] = 0;
+        self.crash(at, is_stored).map(|_| "crashes, and loses its last group")
     }
 
     fn lose_disk(&mut self, at: usize) -> Done {
@@ -268,15 +277,26 @@ impl State {
     }
 
     fn on_ack(&mut self, at: usize, from: usize, copy: u8, rules: &mut Rules) -> Option<()> {
-        let Node {
-            known, files, standing, ..
-        } = self.nodes[at];
         let home = self.home(at)?;
         let is_complete = true;
         home.acks[from] = Some(Ack { copy, is_complete });
         home.round.iter_mut().for_each(|round| round[from] = copy);
+        self.commit(at, rules)
+    }
+
+    fn sync(&mut self, at: usize, rules: &mut Rules) -> Done {
+        std::mem::take(&mut self.home(at)?.is_unsynced).then_some(())?;
+        self.commit(at, rules).map(|()| "syncs its group")
+    }
+
+    fn commit(&mut self, at: usize, rules: &mut Rules) -> Option<()> {
+        let Node {
+            known, files, standing, ..
+        } = self.nodes[at];
+        let home = self.home(at)?;
         let complete = home.acks.map(|ack| ack.filter(|ack| ack.is_complete));
         if home.waits
+            && !home.is_unsynced
             && rules.ask(Question::Commits(
                 known,
                 complete.map(|ack| ack.map_or(0, |ack| ack.copy)),
@@ -312,6 +332,8 @@ impl State {
     fn append(&mut self, at: usize) -> Done {
         spend(&mut self.left.groups)?;
         self.begin_write(at)?;
+        // Only a crash shows the difference.
+        self.home(at)?.is_unsynced = self.left.crashes > 0;
         let Node { files, standing, .. } = &mut self.nodes[at];
         files.log.0[files.log.len()] = standing.copied_in;
         Some("writes a group")

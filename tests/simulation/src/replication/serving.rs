@@ -59,7 +59,7 @@ impl Serving {
             senders: Vec::new(),
             is_waiting: true,
         };
-        serving.on(Event::Synced(last), now);
+        serving.on(Event::Written(last), now);
         serving.on(Event::Awaited, now);
         serving
     }
@@ -106,7 +106,7 @@ impl World {
     fn append(&mut self, node: usize, serving: &mut Serving) -> bool {
         let message = (serving.epoch, self.next_number());
         self.nodes[node].files.log.push(message);
-        serving.on(Event::Synced(self.nodes[node].files.last()), self.now);
+        serving.on(Event::Written(self.nodes[node].files.last()), self.now);
         serving.on(Event::Awaited, self.now);
         serving.is_waiting = true;
         true

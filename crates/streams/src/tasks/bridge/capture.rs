@@ -160,7 +160,13 @@ impl Stream {
     async fn add_captured(self: &Arc<Self>, messages: &[Envelope]) -> bool {
         let settings = self.settings();
         let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
-        for message in messages.iter().filter(|message| settings.has_topic(message.topic())) {
+        // First, because it needs no headers, and these are all messages of most streams.
+        let is_own =
+            |message: &Envelope| message.source() == self.node.broker.source() && self.bridge.has_published(message);
+        for message in messages
+            .iter()
+            .filter(|message| !is_own(message) && settings.has_topic(message.topic()))
+        {
             let is_unchecked = || message.head().headers().get(UNCHECKED).is_some();
             if !message.has_headers() || !(is_unchecked() || self.is_appended(message, &mut homes).await) {
                 others.push(message);
@@ -191,16 +197,11 @@ impl Stream {
             return false;
         };
         let (source, is_own_name) = (message.source(), name == self.name());
-        if source == self.node.broker.source() {
-            if self.bridge.has_published(message) {
-                return true;
-            }
-            if is_own_name {
-                // The stream may have moved away, and back.
-                let stream = self.copying.definition.borrow();
-                let mut earlier = stream.earlier_homes.iter();
-                return earlier.any(|(node, last)| *node == source.node && number <= *last);
-            }
+        if source == self.node.broker.source() && is_own_name {
+            // The stream may have moved away, and back.
+            let stream = self.copying.definition.borrow();
+            let mut earlier = stream.earlier_homes.iter();
+            return earlier.any(|(node, last)| *node == source.node && number <= *last);
         }
         let is_forwarded = !is_own_name
             && self.directory.get(&name).is_some_and(|other| {

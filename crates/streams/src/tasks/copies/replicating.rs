@@ -32,7 +32,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Copying {
     /// The definition of the stream in the term in which it was opened.
     pub(crate) definition: watch::Sender<Definition>,
-    /// What the disk of the home has, committed or not.
+    /// What the home has [written](Event::Written), committed or not.
     pub(crate) written: watch::Sender<Written>,
     /// The last round that was asked for.
     pub(super) round: watch::Sender<u64>,
@@ -89,7 +89,7 @@ struct State {
     rule: Replication,
     /// Steps that are not taken yet. Only a store takes time, and the rule asks for few steps during a store.
     steps: Vec<Step>,
-    /// When the rule wants its next tick.
+    /// When the rule gets its next tick. That may be earlier than it wants, so that no append has to move the timer.
     due: Option<Duration>,
 }
 
@@ -118,9 +118,26 @@ impl Copying {
 
     /// Reports an event to the rule.
     pub(crate) fn on(&self, event: Event) {
+        self.apply(event, |_| ());
+    }
+
+    /// Reports that the writer waits for a commit. Returns true if enough copies were faster than the disk of the home:
+    /// then no step follows.
+    pub(crate) fn commit_at_once(&self) -> bool {
+        self.apply(Event::Awaited, |steps| {
+            let is_committed = matches!(steps[..], [Step::Commit(_)]);
+            steps.pop_if(|_| is_committed).is_some()
+        })
+    }
+
+    /// `take` gets the steps that are not taken yet.
+    fn apply<T>(&self, event: Event, take: impl FnOnce(&mut Vec<Step>) -> T) -> T {
         let mut state = self.state.lock();
         let now = self.opened_at.elapsed();
+        state.due.take_if(|_| event == Event::Tick);
         let steps = state.rule.on(event, now);
+        state.steps.extend(steps);
+        let taken = take(&mut state.steps);
         let (written, due) = (state.rule.written(), state.rule.next_due(now));
         // After the rule, so that no sender acknowledges what the rule does not know.
         self.written
@@ -135,14 +152,15 @@ impl Copying {
         let had_majority = !self.confirmed.borrow().lacks_majority;
         self.confirmed
             .send_if_modified(|known| std::mem::replace(known, confirmed) != confirmed);
-        let has_work = !steps.is_empty() || due != state.due || had_majority == confirmed.lacks_majority;
-        state.steps.extend(steps);
+        let due = due.into_iter().chain(state.due).min();
+        let has_work = !state.steps.is_empty() || due != state.due || had_majority == confirmed.lacks_majority;
         state.due = due;
         drop(state);
         self.events.send_replace(());
         if has_work {
             self.wake.notify_one();
         }
+        taken
     }
 
     /// Takes a definition that this node has stored, if it follows the present one in the same term. The directory is

@@ -302,6 +302,8 @@ impl<'a> Session<'a> {
         }
         let mut batches = Vec::new();
         let mut is_whole = Ok(true);
+        // A holder that keeps up needs no other thread.
+        scan.copy_newest(&mut batches, last);
         if scan.next_number() <= last {
             (scan, batches, is_whole) = on_disk(&*stream.node.disk, move || {
                 let is_whole = scan.copy_next(&mut batches, SENT_BYTES, last);

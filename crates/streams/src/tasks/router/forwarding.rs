@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_mesh::NoAnswer;
-use bellwether_message::{Envelope, Sealer};
+use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
 use tokio::time::Instant;
 
 use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
@@ -85,12 +85,12 @@ impl Router {
         let Some(settings) = &stream.settings else { return };
         // Messages need no signature on a link.
         let sealer = Sealer::new("", None, self.node.broker.source().clone(), settings.instance);
-        let time = self.node.broker.timestamp();
-        let drafts = appends.iter().flat_map(|waiting| &waiting.append.messages);
-        let sealed = drafts
-            .zip(1..)
-            .map(|((draft, _), seq)| sealer.seal_one(draft, seq, time));
-        let messages: Vec<Envelope> = sealed.collect::<Result<_, _>>().expect("a checked draft can be sealed");
+        let (time, mut batch) = (self.node.broker.timestamp(), BatchBuilder::new(sealer.source().clone()));
+        for ((draft, _), seq) in appends.iter().flat_map(|waiting| &waiting.append.messages).zip(1..) {
+            let sealed = sealer.seal(Absorbed::default(), draft, seq, time, &mut batch);
+            sealed.expect("a checked draft can be sealed");
+        }
+        let messages: Vec<Envelope> = batch.finish().iter().flat_map(Batch::envelopes).collect();
         let answer = self.send_appends(stream, &appends, &messages).await;
         let (name, home) = (
             &stream.name,
