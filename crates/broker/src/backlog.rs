@@ -144,26 +144,16 @@ impl Backlog {
         (draft, payload): (&Draft, &[u8]),
         (now, time): (Duration, Timestamp),
     ) -> Result<u64, SealError> {
-        let is_medium = BatchBuilder::is_medium(payload);
-        let is_alone = !is_medium && BatchBuilder::is_large(payload);
-        let fits = !is_alone && (!is_medium || self.open.fits_medium(payload));
-        if !fits || self.open_at != now || !self.open.is_signed_by(sealer.key()) {
+        if !self.open.takes(payload) || self.open_at != now || !self.open.is_signed_by(sealer.key()) {
             self.close();
-            if is_medium {
-                self.open.reserve_medium(payload);
-            }
+            self.open.reserve_for(payload);
         }
-        let absorbed = if is_alone {
-            sealer.absorb(payload)
-        } else {
-            Absorbed::default()
+        let absorbed = match BatchBuilder::is_alone(payload) {
+            true => sealer.absorb(payload),
+            false => Absorbed::default(),
         };
         let seq = self.add((sealer, absorbed), (draft, payload), (now, time))?;
-        let is_full = match is_medium {
-            true => !self.open.fits_medium(payload),
-            false => is_alone || self.open.is_full(),
-        };
-        if is_full {
+        if self.open.is_full_after(payload) {
             self.close();
         }
         Ok(seq)

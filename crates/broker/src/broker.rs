@@ -31,6 +31,7 @@ pub use self::capacity::FreeCapacity;
 pub(crate) use self::exchange::Exchange;
 pub use self::feed::{BacklogExtent, FeedWatch};
 pub use self::publish::PublishError;
+pub use self::publish_many::Wakeups;
 pub use self::publish_once::{Attempt, NotPublished};
 pub use self::queue_seat::QueueSeat;
 pub use self::report::{Queues, SubscriptionInfo};

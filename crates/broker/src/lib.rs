@@ -32,7 +32,7 @@ mod signal;
 pub use self::backlog::BatchTail;
 pub use self::broker::{
     Attempt, BacklogExtent, Broker, FeedWatch, FreeCapacity, NotPublished, NotStored, PublishError, QueueSeat, Queues,
-    StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch,
+    StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch, Wakeups,
 };
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};

@@ -9,6 +9,8 @@ use std::ops::Range;
 
 #[doc(inline)]
 pub use bellwether_broker::Attempt;
+#[doc(hidden)]
+pub use bellwether_broker::Wakeups;
 use bellwether_broker::{NotPublished, PublishError};
 use bellwether_catalogue::spelling::{canonical_draft, canonical_topic};
 #[doc(inline)]
@@ -120,14 +122,26 @@ impl Node {
         &self,
         instance: Instance,
         draft: &mut Draft,
+        payloads: impl Iterator<Item = &'a [u8]>,
+    ) -> (Range<u64>, Result<(), PublishError>) {
+        self.publish_run(instance, draft, payloads, &mut Wakeups::default())
+    }
+
+    /// Like [`publish_many`](Self::publish_many), but readers may not be woken until `wakeups` is dropped.
+    #[doc(hidden)]
+    pub fn publish_run<'a>(
+        &self,
+        instance: Instance,
+        draft: &mut Draft,
         mut payloads: impl Iterator<Item = &'a [u8]>,
+        wakeups: &mut Wakeups,
     ) -> (Range<u64>, Result<(), PublishError>) {
         self.event_types().name_version(instance, draft);
         // Metrics, log entries and messages of event types are read here, too.
         let is_read_here = matches!(instance, Instance::Metrics | Instance::Logging)
             || self.event_types().of(instance, draft).is_some();
         if !is_read_here && matches!(canonical_topic(instance, &draft.topic), Cow::Borrowed(_)) {
-            return self.broker().publish_many(instance, draft, payloads);
+            return self.broker().publish_many(instance, draft, payloads, wakeups);
         }
         let Some(payload) = payloads.next() else {
             return (0..0, Ok(()));

@@ -157,12 +157,9 @@ impl FrameReader {
         body: &[u8],
         broker: &Broker,
     ) -> Result<(), ReceiveError> {
-        let (is_large, is_medium) = (BatchBuilder::is_large(body), BatchBuilder::is_medium(body));
-        if is_large && !(is_medium && self.batch.fits_medium(body)) {
+        if !self.batch.takes(body) {
             self.flush(feed, broker)?;
-            if is_medium {
-                self.batch.reserve_medium(body);
-            }
+            self.batch.reserve_for(body);
         }
         if !self.next_chosen.is_empty() {
             let index = self.unverified.len();
@@ -170,10 +167,7 @@ impl FrameReader {
                 .extend(self.next_chosen.drain(..).map(|group| (index, group)));
         }
         let at = self.batch.append(body);
-        let is_full = match is_medium {
-            true => !self.batch.fits_medium(body),
-            false => is_large || self.batch.is_full(),
-        };
+        let is_full = self.batch.is_full_after(body);
         let body = at..at + body.len();
         self.unverified.push(Unverified { delta, body });
         if is_full {

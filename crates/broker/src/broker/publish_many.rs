@@ -1,6 +1,7 @@
 //! Publishes messages together that differ only in their payloads.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
@@ -10,13 +11,30 @@ use bellwether_message::{Draft, DraftError, Instance, Timestamp};
 use super::state::State;
 use super::{Broker, Exchange, PublishError};
 use crate::counters::DropReason;
+use crate::signal::Signal;
+
+/// The readers of messages that were [published together](Broker::publish_many). They are woken when this is dropped, and
+/// nobody else wakes them meanwhile, so keep it only while more is published at once. A reader that is woken after each part
+/// contends for the lock of the next part, and sends small packets.
+#[derive(Debug, Default)]
+pub struct Wakeups {
+    wakers: Vec<Waker>,
+    raised: Vec<Arc<Signal>>,
+}
+
+impl Drop for Wakeups {
+    fn drop(&mut self) {
+        self.wakers.drain(..).for_each(Waker::wake);
+        self.raised.iter().for_each(|signal| signal.notify());
+    }
+}
 
 impl Broker {
     /// Publishes one message for each payload, in order. Everything but the payload is taken from `draft`; an
     /// idempotency key has no effect. Stops at the first payload that is refused: earlier messages are published, and
     /// no further payload is taken. Returns the seqs of the published messages, and the reason for the refusal.
     ///
-    /// The messages share the lock of the instance, a reading of the clock, and the wake-ups of their readers.
+    /// The messages share the lock of the instance, a reading of the clock, and the `wakeups` of their readers.
     /// `payloads` is read under that lock. So pass a few dozen small ones or a few large ones, and do not use the broker
     /// to produce them.
     pub fn publish_many<'a>(
@@ -24,8 +42,10 @@ impl Broker {
         instance: Instance,
         draft: &Draft,
         payloads: impl Iterator<Item = &'a [u8]>,
+        wakeups: &mut Wakeups,
     ) -> (Range<u64>, Result<(), PublishError>) {
-        self.exchange(instance).publish_many(draft, payloads, self.now())
+        self.exchange(instance)
+            .publish_many(draft, payloads, self.now(), wakeups)
     }
 }
 
@@ -35,11 +55,10 @@ impl Exchange {
         draft: &Draft,
         mut payloads: impl Iterator<Item = &'a [u8]>,
         now: Duration,
+        wakeups: &mut Wakeups,
     ) -> (Range<u64>, Result<(), PublishError>) {
         let max_payload = self.max_payload_bytes.load(Ordering::Relaxed);
-        let mut wake = Vec::new();
-        let has_left;
-        let (seqs, outcome, raised) = {
+        let (seqs, outcome, has_left) = {
             let mut locked = self.lock();
             let state = &mut *locked;
             // Read here, so that the times of the feed rise.
@@ -49,12 +68,15 @@ impl Exchange {
             let outcome = checked
                 .and_then(|()| payloads.try_for_each(|payload| state.append((draft, payload), max_payload, times)));
             let seqs = first..state.backlog.head() + 1;
-            has_left = self.deliver_all(state, draft.topic.as_str(), seqs.clone(), &mut wake);
+            let has_left = self.deliver_all(state, draft.topic.as_str(), seqs.clone(), &mut wakeups.wakers);
             state.backlog.enforce_bounds(&state.settings);
             self.counters.published.add_locked(seqs.end - seqs.start);
-            (seqs, outcome, state.raise_signals())
+            wakeups.raised.extend(state.raise_signals());
+            (seqs, outcome, has_left)
         };
-        self.notify_readers(has_left, wake, &raised);
+        if has_left {
+            self.interest.announce();
+        }
         if outcome.is_err() {
             self.counters.dropped(DropReason::Refused).add(1);
         }

@@ -1,6 +1,9 @@
 mod queue_groups;
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use bellwether_message::Instance::Alerts;
@@ -9,7 +12,7 @@ use bellwether_message::{Batch, ContentType, DEFAULT_MAX_PAYLOAD_BYTES, Draft, E
 
 use crate::{
     Attempt, BacklogExtent, Broker, Delivery, DropReason, Gap, GapCause, InstanceSettings, KEY_WINDOW, PublishError,
-    Queues, SubscribeError, Subscription, samples,
+    Queues, SubscribeError, Subscription, Wakeups, samples,
 };
 
 fn broker() -> Broker {
@@ -87,10 +90,10 @@ fn messages_published_together_end_with_one_that_is_refused() {
     let large = vec![0; DEFAULT_MAX_PAYLOAD_BYTES + 1];
     let mut payloads = [&b"1"[..], b"2", &large[..], b"3"].into_iter();
     let draft = draft("a");
-    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads);
+    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads, &mut Wakeups::default());
     assert_eq!(published, 2..4);
     assert!(matches!(outcome, Err(PublishError::Draft(_))), "{outcome:?}");
-    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads);
+    let (published, outcome) = broker.publish_many(Alerts, &draft, &mut payloads, &mut Wakeups::default());
     assert_eq!((published, outcome.is_ok()), (4..5, true));
     let received = std::iter::from_fn(|| all.try_next()).map(|delivery| match delivery {
         Delivery::Message(envelope) => (envelope.seq(), envelope.payload().to_vec()),
@@ -109,9 +112,42 @@ fn messages_published_together_reach_subscriptions_although_the_backlog_keeps_fe
     settings[Alerts.index()].backlog_messages = 4;
     let broker = Broker::new("test", (*samples::source("a")).clone(), None, &settings);
     let mut all = subscribe(&broker, "*");
-    let (published, _) = broker.publish_many(Alerts, &draft("a"), std::iter::repeat_n(&b"{}"[..], 20));
+    let (published, _) = broker.publish_many(
+        Alerts,
+        &draft("a"),
+        std::iter::repeat_n(&b"{}"[..], 20),
+        &mut Wakeups::default(),
+    );
     assert!(published.eq(1..=20) && seqs(&mut all).into_iter().eq(1..=20));
     assert_eq!(broker.backlog_size(Alerts).0, 4);
+}
+
+#[test]
+fn readers_of_messages_published_together_are_woken_after_the_last_part() {
+    #[derive(Default)]
+    struct Count(AtomicUsize);
+    impl Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+    let (broker, woken) = (broker(), Arc::new(Count::default()));
+    let (mut all, link, waker) = (
+        subscribe(&broker, "*"),
+        broker.watch_feed(Alerts),
+        Waker::from(woken.clone()),
+    );
+    link.clear();
+    let (mut next, mut changed, mut context) = (pin!(all.next()), pin!(link.changed()), Context::from_waker(&waker));
+    assert!(next.as_mut().poll(&mut context).is_pending() && changed.as_mut().poll(&mut context).is_pending());
+    let mut wakeups = Wakeups::default();
+    for _ in 0..3 {
+        let (_, outcome) = broker.publish_many(Alerts, &draft("a"), [&b"{}"[..]].into_iter(), &mut wakeups);
+        outcome.unwrap();
+    }
+    assert_eq!(woken.0.load(Ordering::Relaxed), 0);
+    drop(wakeups);
+    assert_eq!(woken.0.load(Ordering::Relaxed), 2);
 }
 
 #[test]

@@ -109,20 +109,35 @@ impl BatchBuilder {
         body.len() >= LARGE_MESSAGE_BYTES
     }
 
-    /// Whether a [large](Self::is_large) body may share a batch with a few like it that arrive together with it.
-    pub fn is_medium(body: &[u8]) -> bool {
-        (LARGE_MESSAGE_BYTES..=MEDIUM_MESSAGE_BYTES).contains(&body.len())
+    /// Whether a message needs a batch of its own, even if it arrives together with others. A [large](Self::is_large) one
+    /// below that size is *medium*, and shares its batch with a few like it.
+    pub fn is_alone(body: &[u8]) -> bool {
+        body.len() > MEDIUM_MESSAGE_BYTES
     }
 
-    /// Reserves the memory of an empty batch for a few medium messages like this one.
-    pub fn reserve_medium(&mut self, body: &[u8]) {
-        self.memory
-            .reserve_exact(MEDIUM_MESSAGES * (body.len() + MEDIUM_SPARE_BYTES));
+    /// Whether a message that arrives together with others may join this batch. Otherwise, finish the batch, and
+    /// [reserve](Self::reserve_for) the next one.
+    #[inline]
+    pub fn takes(&self, body: &[u8]) -> bool {
+        let fits = || self.memory.capacity() - self.memory.len() >= body.len() + MEDIUM_SPARE_BYTES / 2;
+        !Self::is_large(body) || (!Self::is_alone(body) && fits())
     }
 
-    /// Whether a medium message fits into the reserved memory. Otherwise, finish the batch.
-    pub fn fits_medium(&self, body: &[u8]) -> bool {
-        self.memory.capacity() - self.memory.len() >= body.len() + MEDIUM_SPARE_BYTES / 2
+    /// Reserves the memory of an empty batch for a few messages like this one, if it is medium.
+    pub fn reserve_for(&mut self, body: &[u8]) {
+        if Self::is_large(body) && !Self::is_alone(body) {
+            self.memory
+                .reserve_exact(MEDIUM_MESSAGES * (body.len() + MEDIUM_SPARE_BYTES));
+        }
+    }
+
+    /// Whether the batch is to be finished, now that it has [taken](Self::takes) a message.
+    #[inline]
+    pub fn is_full_after(&self, body: &[u8]) -> bool {
+        match Self::is_large(body) {
+            true => !self.takes(body),
+            false => self.is_full(),
+        }
     }
 
     /// Whether a message signed with this key may be added. All messages of a batch are signed with the same key.

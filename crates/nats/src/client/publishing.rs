@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::event_types::Ahead;
-use bellwether::publishing::{Attempt, PublishedOnce};
+use bellwether::publishing::{Attempt, PublishedOnce, Wakeups};
 use bellwether::status::NotStored;
 use bellwether::streams::UNCHECKED;
 use bellwether::{Instance, MessageId, PublishError};
@@ -236,7 +236,8 @@ impl Client {
         {
             return 0;
         }
-        let (mut used, mut last) = (0, None);
+        // Readers are woken once, for all that fits between two checks of the capacity.
+        let (mut used, mut last, mut wakeups) = (0, None, Wakeups::default());
         loop {
             let (subject, draft) = self.drafts.repeat();
             let until = used + TOGETHER_BYTES;
@@ -255,7 +256,7 @@ impl Client {
             if payloads.peek().is_none() {
                 break;
             }
-            let (seqs, outcome) = self.server.node.publish_many(instance, draft, payloads);
+            let (seqs, outcome) = self.server.node.publish_run(instance, draft, payloads, &mut wakeups);
             for seq in seqs {
                 if !self.options.echo {
                     self.own_messages.record(instance, seq);
@@ -269,6 +270,7 @@ impl Client {
                 break;
             }
         }
+        drop(wakeups);
         if let Some(seq) = last {
             let id = self.server.node.id_of(instance, seq);
             if let Some(target) = self.targets.find(&self.server, instance, self.drafts.topic()) {

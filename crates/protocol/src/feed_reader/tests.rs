@@ -278,9 +278,14 @@ fn messages_of_any_size_that_are_signed_and_verified_together_keep_their_order()
         .map(|(seq, size)| format!("<{seq}>{}", "x".repeat(size)))
         .collect();
     let draft = Draft::new(Topic::new("t").unwrap(), "e");
-    a.publish_many(INSTANCE, &draft, published.iter().map(String::as_bytes))
-        .1
-        .unwrap();
+    a.publish_many(
+        INSTANCE,
+        &draft,
+        published.iter().map(String::as_bytes),
+        &mut Default::default(),
+    )
+    .1
+    .unwrap();
     assert!(texts(&mut subscriptions[0]) == published);
 
     let chunks = std::iter::repeat_with(|| sent(&mut outgoing, &a)).take_while(|chunk| !chunk.is_empty());
