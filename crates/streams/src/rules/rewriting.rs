@@ -279,12 +279,15 @@ pub enum Due {
 ///
 /// A pass leaves files that are unused by less than a fifth, and the next one begins when they have grown by a third. So
 /// the files have less than twice of what is kept, and a byte is written again up to three times for each byte that is freed.
+/// The files are looked at about once a second, so in a busy stream a pass begins if the next look would be too late.
 #[derive(Debug, Default)]
 pub struct Schedule {
     /// Bytes beside the kept messages that the last whole pass has left: frames, stubs, files that were not worth it.
     overhead: u64,
     /// When the stubs among them are no longer needed.
     overhead_ends: Option<Duration>,
+    /// Bytes beside the kept messages at the previous look.
+    unused: Option<u64>,
     duplicate_window: Duration,
     not_before: Duration,
     is_wanted: bool,
@@ -316,7 +319,10 @@ impl Schedule {
         let needed = fill.kept + self.overhead;
         // Whoever empties a full disk wants the space of what was removed.
         let growth = needed / if fill.is_short { 8 } else { 3 };
-        let is_bloated = fill.has_removed && fill.files > needed + growth + slack;
+        let unused = fill.files.saturating_sub(fill.kept);
+        let coming = unused.saturating_sub(self.unused.replace(unused).unwrap_or(unused));
+        // Any earlier, a pass would find few files that are worth it.
+        let is_bloated = fill.has_removed && fill.files + coming.min(growth / 2) > needed + growth + slack;
         let due = match (is_bloated || self.is_wanted, fill.owes_erasure) {
             _ if self.is_running => return Due::Nothing,
             (true, _) => Due::Whole,

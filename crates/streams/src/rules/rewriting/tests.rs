@@ -163,6 +163,26 @@ fn a_pass_begins_when_the_files_have_grown_by_a_third_and_again_when_its_stubs_a
 }
 
 #[test]
+fn a_pass_begins_earlier_if_the_unused_bytes_grow_fast() {
+    let looks = |sizes: [(u64, u64); 2]| {
+        let mut schedule = Schedule::default();
+        sizes.map(|(files, kept)| {
+            let fill = Fill {
+                files: files * MIB,
+                kept: kept * MIB,
+                has_removed: true,
+                ..Fill::default()
+            };
+            schedule.take(fill, Duration::ZERO)
+        })
+    };
+    assert_eq!(looks([(77, 60), (78, 60)]), [Due::Nothing; 2]);
+    assert_eq!(looks([(70, 60), (78, 60)]), [Due::Nothing, Due::Whole]);
+    assert_eq!(looks([(70, 53), (78, 60)]), [Due::Nothing; 2], "it keeps more");
+    assert_eq!(looks([(60, 60), (71, 60)]), [Due::Nothing; 2], "too little is unused");
+}
+
+#[test]
 fn erasures_pause_for_a_multiple_of_their_time() {
     let (mut schedule, second) = (Schedule::default(), Duration::from_secs(1));
     let fill = Fill {
