@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod processes {
     mod alerts;
+    mod client_threads;
     mod config_reload;
     mod copies;
     mod data_directory;

@@ -40,6 +40,7 @@ pub struct Connections {
     /// Counts the extra connections: each holds a reference, in addition to the reference here.
     extra: Arc<()>,
     refusals: LogThrottle,
+    may_join_node: bool,
 }
 
 impl Connections {
@@ -52,7 +53,16 @@ impl Connections {
             tasks: JoinSet::new(),
             extra: Arc::default(),
             refusals: LogThrottle::default(),
+            may_join_node: false,
         }
+    }
+
+    /// Lets clients that talk a lot [move](crate::serve_on_threads) to the thread of the node. Only for a protocol that
+    /// uses a [`MovingStream`](crate::MovingStream) and spawns no busy tasks: these would stay there.
+    #[must_use]
+    pub fn may_join_node(mut self) -> Self {
+        self.may_join_node = true;
+        self
     }
 
     /// Serves the clients of these listeners until `stop` is cancelled. Then it drops the listeners, and closes the
@@ -88,9 +98,9 @@ impl Connections {
                     Ok(client) => {
                         let extra = self.is_full().then(|| self.extra.clone());
                         let serving = Box::pin(serve(client, extra.is_some()));
-                        let place = (OPEN.clone(), extra);
+                        let (place, may_join_node) = ((OPEN.clone(), extra), self.may_join_node);
                         self.tasks.spawn(async move {
-                            serve_client(serving).await;
+                            serve_client(serving, may_join_node).await;
                             drop(place);
                         });
                     }

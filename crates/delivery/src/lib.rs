@@ -2,8 +2,8 @@
 //!
 //! - **Connections.** [`Connections`] accepts clients, within limits. [`Transport`] is the way in which a client is
 //!   connected. Each has its [`Turn`], since a thread serves many, and a [`SessionWatch`], which notices when it has
-//!   lost its access. [`serve_on_threads`] moves busy clients to further threads. A connection that leaves HTTP
-//!   continues in a [`Handover`], as a [`ClientSocket`].
+//!   lost its access. [`serve_on_threads`] moves clients to the thread that suits them. A connection that leaves
+//!   HTTP continues in a [`Handover`], as a [`ClientSocket`].
 //! - **Publishing.** [`Publication`] checks a message and publishes it. [`PublishOptions`] are the conditions that its
 //!   publisher asks for, such as confirmations by peers. [`PendingPublishes`] has the unfinished publications of one
 //!   client. [`append()`] adds messages to a stream.
@@ -70,6 +70,6 @@ pub use self::publish_receipt::PublishReceipt;
 pub use self::ready_set::ReadySet;
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::SessionWatch;
-pub use self::threads::serve_on_threads;
+pub use self::threads::{MovingStream, serve_on_threads};
 pub use self::transport::Transport;
 pub use self::turn::Turn;

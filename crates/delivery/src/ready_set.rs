@@ -95,6 +95,11 @@ impl<T> ReadySet<T> {
         Poll::Pending
     }
 
+    /// Whether an item was woken.
+    pub fn has_woken(&self) -> bool {
+        !self.woken.lock().keys.is_empty()
+    }
+
     /// Wakes the items for which this holds.
     pub fn wake(&self, which: impl Fn(&T) -> bool) {
         let chosen = self.items.values().filter(|(item, _)| which(item));

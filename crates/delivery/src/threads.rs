@@ -1,9 +1,11 @@
 //! The threads that serve clients.
 //!
 //! Every client begins on the thread of the listeners, so a node with little to do wakes no other. A client that floods,
-//! or a share of the clients of a busy node, [moves](placement) to a further thread. Its future moves as a whole between
-//! two polls, so its operations keep their order. Its socket stays registered with the first thread.
+//! or a share of the clients of a busy node, [moves](placement) to a further thread. One with many small requests may move
+//! to the thread of the node, which sends and receives for it: a wake-up less each way is a third of its wait. Its future
+//! moves as a whole between two polls, so its operations keep their order.
 
+mod moving_stream;
 mod placement;
 
 use std::cell::RefCell;
@@ -22,6 +24,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::moving_stream::MovingStream;
 use self::placement::{Load, Place, Usage};
 
 thread_local! {
@@ -30,10 +33,12 @@ thread_local! {
 }
 
 /// Runs listeners on `runtime`, and lets them serve their clients on up to `threads` threads, including the calling
-/// thread. Further threads start when they are first needed, and have ended when this returns.
-pub fn serve_on_threads<T>(runtime: &Runtime, threads: usize, listeners: impl Future<Output = T>) -> T {
+/// thread. Further threads start when they are first needed, and have ended when this returns. With more than one, some
+/// clients also run on `node`, the runtime of the node, which has to outlive this call.
+pub fn serve_on_threads<T>(runtime: &Runtime, node: Handle, threads: usize, listeners: impl Future<Output = T>) -> T {
     let shared = Arc::new(Threads {
         count: threads,
+        node,
         further: Mutex::default(),
         load: Mutex::new(Load::new(Instant::now())),
         clients: AtomicUsize::new(0),
@@ -51,7 +56,7 @@ pub fn serve_on_threads<T>(runtime: &Runtime, threads: usize, listeners: impl Fu
 }
 
 /// Serves a client on the thread that suits it from time to time. Outside of [`serve_on_threads`], it stays in this task.
-pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send>>) {
+pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send>>, may_join_node: bool) {
     let Some(threads) = THREADS.with_borrow(Clone::clone) else {
         return serving.await;
     };
@@ -59,23 +64,28 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
         .clients
         .fetch_add(1, Ordering::Relaxed)
         .is_multiple_of(threads.count);
-    let mut staying = Some(Client {
+    let mut next = Some(Client {
         serving,
-        usage: Usage::new(Instant::now(), is_spread),
+        usage: Usage::new(Instant::now(), is_spread, may_join_node),
+        place: Place::First,
         threads: threads.clone(),
     });
-    while let Some(client) = staying.take() {
-        let Some(client) = client.serve_at(Place::First).await else {
-            return;
-        };
-        let (runtime, _counted) = match threads.least_used() {
-            Ok(further) => further,
-            Err(err) => {
-                tracing::warn!(%err, "cannot start another thread for clients; a busy client stays with the others");
-                return client.serving.await;
+    while let Some(client) = next.take() {
+        let (runtime, _counted) = match client.place {
+            Place::First => {
+                next = client.serve().await;
+                continue;
             }
+            Place::Node => (threads.node.clone(), Arc::default()),
+            Place::Further => match threads.least_used() {
+                Ok(further) => further,
+                Err(err) => {
+                    tracing::warn!(%err, "cannot start another thread for clients; a busy client stays with the others");
+                    return client.serving.await;
+                }
+            },
         };
-        staying = match AbortOnDropHandle::new(runtime.spawn(client.serve_at(Place::Further))).await {
+        next = match AbortOnDropHandle::new(runtime.spawn(client.serve())).await {
             Ok(client) => client,
             Err(err) if err.is_panic() => resume_unwind(err.into_panic()),
             Err(_) => None,
@@ -86,6 +96,7 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
 struct Threads {
     /// The greatest number of threads, including the first.
     count: usize,
+    node: Handle,
     further: Mutex<Vec<FurtherThread>>,
     load: Mutex<Load>,
     /// Number of clients that were accepted.
@@ -133,18 +144,21 @@ impl Threads {
 struct Client {
     serving: Pin<Box<dyn Future<Output = ()> + Send>>,
     usage: Usage,
+    /// Where its next poll belongs.
+    place: Place,
     threads: Arc<Threads>,
 }
 
 impl Client {
     /// Serves the client on this thread. Returns it once it belongs elsewhere; `None` when its connection has ended.
-    async fn serve_at(mut self, place: Place) -> Option<Self> {
+    async fn serve(mut self) -> Option<Self> {
         let moves = poll_fn(|context| {
             let began = Instant::now();
             if self.serving.as_mut().poll(context).is_ready() {
                 return Poll::Ready(false);
             }
-            match self.usage.on_poll(began..Instant::now(), &mut self.threads.load.lock()) == place {
+            let place = self.usage.on_poll(began..Instant::now(), &mut self.threads.load.lock());
+            match std::mem::replace(&mut self.place, place) == place {
                 true => Poll::Pending,
                 // The first poll at the new place replaces the wakers.
                 false => Poll::Ready(true),
@@ -166,6 +180,15 @@ mod tests {
         Builder::new_current_thread().enable_all().build().unwrap()
     }
 
+    /// Runs listeners whose clients stay away from the thread of the node.
+    fn serve(threads: usize, listeners: impl Future<Output = ()>) {
+        serve_on_threads(&runtime(), runtime().handle().clone(), threads, listeners);
+    }
+
+    async fn client(serving: impl Future<Output = ()> + Send + 'static) {
+        serve_client(Box::pin(serving), false).await;
+    }
+
     fn is_on_further_thread() -> bool {
         thread::current().name() == Some("clients")
     }
@@ -181,49 +204,63 @@ mod tests {
 
     #[test]
     fn a_client_moves_while_it_floods_and_its_timers_go_on() {
-        serve_on_threads(
-            &runtime(),
-            2,
-            serve_client(Box::pin(async {
-                let mut ticks = tokio::time::interval(Duration::from_millis(20));
-                flood().await;
-                assert!(is_on_further_thread());
-                while is_on_further_thread() {
-                    ticks.tick().await;
-                }
-            })),
-        );
+        let serving = async {
+            let mut ticks = tokio::time::interval(Duration::from_millis(20));
+            flood().await;
+            assert!(is_on_further_thread());
+            while is_on_further_thread() {
+                ticks.tick().await;
+            }
+        };
+        serve(2, client(serving));
     }
 
     #[test]
     fn with_one_thread_no_client_moves() {
-        serve_on_threads(
-            &runtime(),
-            1,
-            serve_client(Box::pin(async {
+        let serving = async {
+            flood().await;
+            assert!(!is_on_further_thread());
+        };
+        serve(1, client(serving));
+    }
+
+    #[test]
+    fn a_client_joins_the_node_while_it_talks_and_leaves_it_when_it_floods() {
+        let node = runtime();
+        let (handle, id, stop) = (node.handle().clone(), node.handle().id(), CancellationToken::new());
+        let (stopped, running) = (stop.clone().cancelled_owned(), stop.drop_guard());
+        let thread = thread::spawn(move || node.block_on(stopped));
+        let serving = async move {
+            // A slow machine may take it for a busy client at first.
+            while Handle::current().id() != id {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            while !is_on_further_thread() {
                 flood().await;
-                assert!(!is_on_further_thread());
-            })),
-        );
+            }
+        };
+        serve_on_threads(&runtime(), handle, 2, serve_client(Box::pin(serving), true));
+        drop(running);
+        thread.join().unwrap();
     }
 
     #[test]
     fn a_client_that_has_moved_is_closed_with_its_task_and_passes_on_its_panic() {
-        serve_on_threads(&runtime(), 2, async {
+        serve(2, async {
             let (open, mut events) = mpsc::channel(1);
-            let task = tokio::spawn(serve_client(Box::pin(async move {
+            let task = tokio::spawn(client(async move {
                 flood().await;
                 open.send(is_on_further_thread()).await.unwrap();
                 std::future::pending().await
-            })));
+            }));
             assert_eq!(events.recv().await, Some(true));
             task.abort();
             assert_eq!(events.recv().await, None);
 
-            let task = tokio::spawn(serve_client(Box::pin(async {
+            let task = tokio::spawn(client(async {
                 flood().await;
                 assert!(!is_on_further_thread(), "panics on purpose");
-            })));
+            }));
             assert!(task.await.unwrap_err().is_panic());
         });
     }

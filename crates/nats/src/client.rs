@@ -35,7 +35,7 @@ use crate::draft_builder::DraftBuilder;
 use crate::fault::Fault;
 use crate::jetstream::home::publishing::Targets;
 use crate::message_encoder::MessageEncoder;
-use crate::output_buffer::OutputBuffer;
+use crate::output_buffer::{OutputBuffer, WRITTEN_CHUNKS};
 use crate::own_messages::OwnMessages;
 use crate::pings::{Due, Pings};
 use crate::server_context::ServerContext;
@@ -162,6 +162,11 @@ impl Client {
         self.output.front()
     }
 
+    /// The [next bytes](Self::output), and those that follow.
+    pub(crate) fn output_parts(&self) -> [&[u8]; WRITTEN_CHUNKS] {
+        self.output.parts()
+    }
+
     /// Whether the connection is ending, once the pending output is written.
     pub(crate) fn is_closing(&self) -> bool {
         self.is_closing
@@ -188,6 +193,7 @@ impl Client {
         if let Err(fault) = self.check_authentication(now) {
             return self.fail(fault);
         }
+        self.session.iter().for_each(|session| self.rights.refresh(session));
         self.end_denied_subscriptions();
         self.check_definitions();
         self.confirmations.poll(context);

@@ -1,7 +1,7 @@
 //! The I/O loop of one client connection.
 
 use std::future::poll_fn;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,20 +32,16 @@ pub(crate) type UrlsWatch = tokio::sync::watch::Receiver<crate::server_context::
 
 /// Serves a client until either side ends the connection. When `stop` is cancelled, the client is notified, and
 /// disconnected `disconnect_after` later.
-pub(crate) async fn serve<R, W>(
+pub(crate) async fn serve(
     client: Client,
-    (read, write): (R, W),
+    socket: impl AsyncRead + AsyncWrite + Unpin,
     urls: UrlsWatch,
     stop: CancellationToken,
     disconnect_after: Duration,
-) where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
+) {
     let mut connection = Connection {
         client,
-        read,
-        write,
+        socket,
         input: BytesMut::with_capacity(READ_BYTES),
         has_more_input: false,
         is_flushed: true,
@@ -53,25 +49,19 @@ pub(crate) async fn serve<R, W>(
         events: Events::new(urls, stop, disconnect_after),
     };
     let served = poll_fn(|context| connection.poll(context)).await;
-    let Connection {
-        mut client,
-        read,
-        write,
-        ..
-    } = connection;
+    let Connection { mut client, socket, .. } = connection;
     // Ending thousands of subscriptions takes a while, so other clients have their turns in between.
     while client.drop_next_subscription() {
         poll_fn(|context| client.turn.poll_next(context)).await;
     }
     if served.is_ok() {
-        let _ = timeout(CLOSE_WITHIN, close(&mut client, read, write)).await;
+        let _ = timeout(CLOSE_WITHIN, close(&mut client, socket)).await;
     }
 }
 
-struct Connection<R, W> {
+struct Connection<S> {
     client: Client,
-    read: R,
-    write: W,
+    socket: S,
     input: BytesMut,
     /// Whether the last read has filled the buffer.
     has_more_input: bool,
@@ -82,7 +72,7 @@ struct Connection<R, W> {
     events: Events,
 }
 
-impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Serves the client until there is nothing left to do, or its turn is over. Ready when the node ends the
     /// connection, or with an error when it is lost.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -124,7 +114,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
         if self.client.poll_input(context, &mut self.input).is_pending() {
             return Ok(self.input.len() < before);
         }
-        if self.input.is_empty() && self.input.capacity() > MAX_KEPT_BYTES {
+        // Back to the beginning of the buffer, so that small requests use the same memory again and again.
+        if self.input.is_empty() && self.input.try_reclaim(READ_BYTES) && self.input.capacity() > MAX_KEPT_BYTES {
             self.input = BytesMut::with_capacity(READ_BYTES);
         }
         let wanted = if self.has_more_input {
@@ -135,7 +126,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
         if self.input.capacity() - self.input.len() < wanted / 2 {
             self.input.reserve(wanted);
         }
-        let read = pin!(self.read.read_buf(&mut self.input)).poll(context);
+        let read = pin!(self.socket.read_buf(&mut self.input)).poll(context);
         match read {
             Poll::Ready(Ok(0)) => Err(ErrorKind::UnexpectedEof.into()),
             Poll::Ready(Ok(_)) => {
@@ -152,7 +143,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
     fn poll_write(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         let mut has_written = false;
         while !self.client.output().is_empty() {
-            match Pin::new(&mut self.write).poll_write(context, self.client.output()) {
+            let socket = Pin::new(&mut self.socket);
+            let written = match self.client.output_parts() {
+                [only, [], ..] => socket.poll_write(context, only),
+                parts => socket.poll_write_vectored(context, &parts.map(IoSlice::new)),
+            };
+            match written {
                 Poll::Ready(Ok(0)) => return Err(ErrorKind::WriteZero.into()),
                 Poll::Ready(written) => {
                     self.client.on_written(written?);
@@ -166,7 +162,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
             }
         }
         if !self.is_flushed {
-            match Pin::new(&mut self.write).poll_flush(context) {
+            match Pin::new(&mut self.socket).poll_flush(context) {
                 Poll::Ready(flushed) => {
                     flushed?;
                     self.is_flushed = true;
@@ -266,20 +262,16 @@ async fn changed(mut urls: UrlsWatch) -> UrlsWatch {
 
 /// Sends the pending output and then reads until the client closes the connection. Closing it with unread input would
 /// reset it, and the client could lose our last message.
-async fn close<R, W>(client: &mut Client, mut read: R, mut write: W)
-where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
+async fn close(client: &mut Client, mut socket: impl AsyncRead + AsyncWrite + Unpin) {
     while !client.output().is_empty() {
-        match write.write(client.output()).await {
+        match socket.write(client.output()).await {
             Ok(0) | Err(_) => return,
             Ok(bytes) => client.on_written(bytes),
         }
     }
-    if write.flush().await.is_err() || write.shutdown().await.is_err() {
+    if socket.flush().await.is_err() || socket.shutdown().await.is_err() {
         return;
     }
     let mut rest = vec![0; READ_BYTES];
-    while matches!(read.read(&mut rest).await, Ok(1..)) {}
+    while matches!(socket.read(&mut rest).await, Ok(1..)) {}
 }

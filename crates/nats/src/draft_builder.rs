@@ -75,7 +75,7 @@ impl DraftBuilder {
                 .naming
                 .place_of(reply)
                 .map_err(|err| format!("reply subject: {err}"))?;
-            self.draft.reply_to = Some(format!("{instance}/{topic}"));
+            self.draft.reply_to = Some([instance.name(), "/", topic.as_str()].concat());
         }
         // Some clients send a block of no bytes for headers that are empty.
         if let Some(block) = message.headers.filter(|block| !block.is_empty()) {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
-use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS};
-use tokio::io::{AsyncWriteExt, split};
+use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -141,7 +141,7 @@ impl Nats {
         let own_url = self.settings.advertise.iter().cloned().collect::<Urls>();
         let (urls_sender, urls) = watch::channel(own_url);
         let announcing = announce::run(node.clone(), self.settings.advertise.clone(), urls_sender);
-        let connections = Connections::new("NATS", access.clone(), self.settings.max_idle);
+        let connections = Connections::new("NATS", access.clone(), self.settings.max_idle).may_join_node();
         let within = self.settings.drain + STOP_WAIT;
         let server = Arc::new(ServerContext::new(node, access, self.settings, self.local_addr, urls));
         exchange::load(&server);
@@ -235,7 +235,7 @@ impl AcceptedConnection {
             client.fail(Fault::Connections);
         }
         let Some(tls) = tls.filter(|_| !self.is_over_limit) else {
-            return connection::serve(client, stream.into_split(), urls, stop, disconnect_after).await;
+            return connection::serve(client, MovingStream::new(stream), urls, stop, disconnect_after).await;
         };
         // `INFO` is sent in plain text; the client's first byte then shows whether it starts TLS.
         let info = client.output().to_vec();
@@ -246,11 +246,12 @@ impl AcceptedConnection {
         let first = timeout(TLS_WITHIN, first_byte(&stream)).await;
         match first {
             Ok(Ok(TLS_HANDSHAKE)) => {
-                let Ok(accepted) = timeout(TLS_WITHIN, TlsAcceptor::from(tls).accept(stream)).await else {
+                let accepting = TlsAcceptor::from(tls).accept(MovingStream::new(stream));
+                let Ok(accepted) = timeout(TLS_WITHIN, accepting).await else {
                     return;
                 };
                 match accepted {
-                    Ok(stream) => connection::serve(client, split(stream), urls, stop, disconnect_after).await,
+                    Ok(stream) => connection::serve(client, stream, urls, stop, disconnect_after).await,
                     Err(err) => tracing::debug!(%err, "TLS handshake with a NATS client failed"),
                 }
             }
@@ -259,7 +260,7 @@ impl AcceptedConnection {
                 if tls_required {
                     client.fail(Fault::TlsRequired);
                 }
-                connection::serve(client, stream.into_split(), urls, stop, disconnect_after).await;
+                connection::serve(client, MovingStream::new(stream), urls, stop, disconnect_after).await;
             }
         }
     }

@@ -5,14 +5,16 @@
 
 use std::collections::VecDeque;
 
-/// A chunk of this size takes no further message. About as much as one system call writes.
+/// A chunk of this size takes no further message.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// Chunks that one system call writes: as many as a client gets in one round.
+pub(crate) const WRITTEN_CHUNKS: usize = 5;
 /// Capacity of the second and further chunks, which are likely to be filled: a chunk and one more message.
 const CHUNK_CAPACITY: usize = CHUNK_BYTES + 4 * 1024;
 /// A chunk with more capacity than this is not reused.
 const MAX_SPARE_BYTES: usize = 2 * CHUNK_BYTES;
 /// Chunks that are kept to be reused.
-const MAX_SPARES: usize = 4;
+const MAX_SPARES: usize = WRITTEN_CHUNKS;
 
 #[derive(Debug, Default)]
 pub(crate) struct OutputBuffer {
@@ -49,14 +51,20 @@ impl OutputBuffer {
         chunk.get(self.written..).unwrap_or_default()
     }
 
-    /// `bytes` of [`front`](Self::front) were written.
+    /// The [front](Self::front) and the chunks behind it. Those that are not there are empty.
+    pub(crate) fn parts(&self) -> [&[u8]; WRITTEN_CHUNKS] {
+        std::array::from_fn(|nth| match nth {
+            0 => self.front(),
+            _ => self.chunks.get(nth).map(Vec::as_slice).unwrap_or_default(),
+        })
+    }
+
+    /// `bytes` of the [parts](Self::parts) were written.
     pub(crate) fn advance(&mut self, bytes: usize) {
         self.written += bytes;
         self.bytes = self.bytes.saturating_sub(bytes);
-        if self.front().is_empty()
-            && let Some(mut chunk) = self.chunks.pop_front()
-        {
-            self.written = 0;
+        while let Some(mut chunk) = self.chunks.pop_front_if(|chunk| chunk.len() <= self.written) {
+            self.written -= chunk.len();
             if chunk.capacity() <= MAX_SPARE_BYTES && self.spares.len() < MAX_SPARES {
                 chunk.clear();
                 self.spares.push(chunk);
@@ -89,7 +97,8 @@ mod tests {
     use super::*;
 
     fn take(output: &mut OutputBuffer, limit: usize) -> Vec<u8> {
-        let taken = output.front()[..limit.min(output.front().len())].to_vec();
+        let mut taken = output.parts().concat();
+        taken.truncate(limit);
         output.advance(taken.len());
         taken
     }
@@ -105,8 +114,8 @@ mod tests {
         }
         assert_eq!(output.bytes(), expected.len());
         let mut written = Vec::new();
-        while !output.is_empty() {
-            written.extend(take(&mut output, 1000));
+        for limit in [1000, 2 * CHUNK_BYTES, 1000, CHUNK_BYTES, usize::MAX] {
+            written.extend(take(&mut output, limit));
         }
         assert_eq!(written, expected);
         assert_eq!(output.bytes(), 0);
@@ -122,7 +131,7 @@ mod tests {
         output.drop_unstarted();
         output.add(|out| out.extend_from_slice(b"end"));
         assert_eq!(output.bytes(), CHUNK_BYTES - 10 + 3);
-        assert_eq!(take(&mut output, usize::MAX).len(), CHUNK_BYTES - 10);
+        assert_eq!(take(&mut output, CHUNK_BYTES - 10).len(), CHUNK_BYTES - 10);
         assert_eq!(take(&mut output, usize::MAX), b"end");
         assert!(output.is_empty());
     }

@@ -67,7 +67,7 @@ pub(crate) struct Start {
 }
 
 impl Start {
-    /// Runs the node on this thread and its listeners on another, so that clients never delay gossip.
+    /// Runs the node on this thread and its listeners on another, so that busy clients never delay gossip.
     pub(crate) fn run(self) -> Result<(), Failure> {
         stderr::write_in_background()?;
         let Some(Resolved { config, signals }) = names::resolve(&self.settings)? else {

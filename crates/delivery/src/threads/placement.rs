@@ -16,12 +16,22 @@ const WINDOW: Duration = Duration::from_millis(250);
 const BUSY_FROM: u32 = 80;
 /// It stays busy until they take less than this, so that clients do not move back and forth.
 const BUSY_UNTIL: u32 = 40;
+/// A client talks if it has this many polls in one [`WINDOW`]. Then it is worth a move to the thread of the node.
+const TALKING_POLLS: u32 = 32;
+/// That thread has to answer other nodes, so at most one of this many polls may be long.
+const POLLS_PER_LONG_POLL: u32 = 16;
+/// It takes clients while all that do not flood take less than this part of a core, in percent.
+const LIGHT_UNTIL: u32 = 50;
+/// It takes them again below this.
+const LIGHT_FROM: u32 = 30;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     /// The thread of the listeners.
     First,
     Further,
+    /// The thread of the node.
+    Node,
 }
 
 /// The recent polls of one client.
@@ -31,17 +41,21 @@ pub(super) struct Usage {
     polls: u32,
     long_polls: u32,
     floods: bool,
+    talks: bool,
+    may_join_node: bool,
     /// Whether it is among the clients that leave the first thread of a busy node.
     is_spread: bool,
 }
 
 impl Usage {
-    pub(super) fn new(now: Instant, is_spread: bool) -> Self {
+    pub(super) fn new(now: Instant, is_spread: bool, may_join_node: bool) -> Self {
         Self {
             since: now,
             polls: 0,
             long_polls: 0,
             floods: false,
+            talks: false,
+            may_join_node,
             is_spread,
         }
     }
@@ -51,17 +65,30 @@ impl Usage {
         let took = poll.end - poll.start;
         if poll.start - self.since >= WINDOW {
             // After a whole window without a poll, the counts say nothing about the present.
-            self.floods = self.has_flooded() && poll.start - self.since < 2 * WINDOW;
+            let is_recent = poll.start - self.since < 2 * WINDOW;
+            (self.floods, self.talks) = (is_recent && self.has_flooded(), is_recent && self.has_talked());
             (self.since, self.polls, self.long_polls) = (poll.start, 0, 0);
         }
         self.polls += 1;
         self.long_polls += u32::from(took >= LONG_POLL);
         self.floods |= self.has_flooded();
-        let is_busy = !self.floods && load.add(took, poll.end);
-        match self.floods || (is_busy && self.is_spread) {
-            true => Place::Further,
-            false => Place::First,
+        if self.floods {
+            return Place::Further;
         }
+        load.add(took, poll.end);
+        // It comes and leaves without waiting for the end of the window.
+        self.talks = self.has_talked() || (self.talks && self.long_polls < LONG_POLLS);
+        if load.is_busy && self.is_spread {
+            Place::Further
+        } else if load.is_light && self.talks && self.may_join_node {
+            Place::Node
+        } else {
+            Place::First
+        }
+    }
+
+    fn has_talked(&self) -> bool {
+        self.polls >= TALKING_POLLS && self.long_polls <= self.polls / POLLS_PER_LONG_POLL
     }
 
     fn has_flooded(&self) -> bool {
@@ -75,6 +102,7 @@ pub(super) struct Load {
     since: Instant,
     took: Duration,
     is_busy: bool,
+    is_light: bool,
 }
 
 impl Load {
@@ -83,18 +111,20 @@ impl Load {
             since: now,
             took: Duration::ZERO,
             is_busy: false,
+            is_light: true,
         }
     }
 
-    /// Counts a poll, and returns whether the node is busy.
-    fn add(&mut self, took: Duration, now: Instant) -> bool {
+    /// Counts a poll.
+    fn add(&mut self, took: Duration, now: Instant) {
         self.took += took;
         let passed = now - self.since;
         if passed >= WINDOW {
             self.is_busy = self.took * 100 >= passed * if self.is_busy { BUSY_UNTIL } else { BUSY_FROM };
+            self.is_light = self.took * 100 < passed * if self.is_light { LIGHT_UNTIL } else { LIGHT_FROM };
             (self.since, self.took) = (now, Duration::ZERO);
         }
-        self.is_busy
+        self.is_light &= self.took * 100 < WINDOW * LIGHT_UNTIL;
     }
 }
 
@@ -113,7 +143,7 @@ mod tests {
             let now = Instant::now();
             Self {
                 now,
-                usage: Usage::new(now, is_spread),
+                usage: Usage::new(now, is_spread, false),
                 load: Load::new(now),
             }
         }
@@ -148,6 +178,36 @@ mod tests {
             assert_eq!(bench.poll(1, 1_000, 1_000), Place::First);
         }
         assert_eq!(Bench::new(true).poll(100, 5_000, 100_000), Place::First);
+    }
+
+    fn talking() -> Bench {
+        let mut bench = Bench::new(false);
+        bench.usage.may_join_node = true;
+        assert_eq!(bench.poll(31, 10, 1_000), Place::First);
+        assert_eq!(bench.poll(1, 10, 1_000), Place::Node);
+        assert_eq!(bench.poll(268, 10, 1_000), Place::Node);
+        bench
+    }
+
+    #[test]
+    fn a_client_is_on_the_thread_of_the_node_only_while_it_has_many_short_polls() {
+        assert_eq!(talking().poll(1, 10, 500_000), Place::First);
+        assert_eq!(talking().poll(10, 10, 100_000), Place::First);
+        let mut bench = talking();
+        assert_eq!(bench.poll(7, 1_000, 1_000), Place::Node);
+        assert_eq!(bench.poll(1, 1_000, 1_000), Place::First);
+        assert_eq!(bench.poll(100, 1_000, 1_000), Place::Further);
+        assert_eq!(Bench::new(false).poll(1_000, 10, 1_000), Place::First);
+    }
+
+    #[test]
+    fn clients_take_at_most_half_of_the_thread_of_the_node() {
+        let mut bench = talking();
+        assert_eq!(bench.poll(10_000, 45, 100), Place::Node);
+        assert_eq!(bench.poll(10_000, 55, 100), Place::First);
+        assert_eq!(bench.poll(10_000, 45, 100), Place::First);
+        assert_eq!(bench.poll(10_000, 25, 100), Place::Node);
+        assert_eq!(talking().poll(1_500, 90, 100), Place::First, "before the window ends");
     }
 
     #[test]

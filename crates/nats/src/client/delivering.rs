@@ -80,7 +80,7 @@ impl Client {
 
     /// Takes deliveries from the subscription whose turn it is. `None`: no subscription has any.
     fn take_deliveries(&mut self) -> Option<Result<(), Fault>> {
-        let session = self.session.as_ref()?;
+        let session = self.session.as_ref().filter(|_| self.subscriptions.parts.has_woken())?;
         self.rights.refresh(session);
         let rights = (session.caller(), self.rights.version);
         let limit = self.rights.limits.queued_bytes;

@@ -6,6 +6,7 @@ use anyhow::Context;
 use bellwether::Node;
 use bellwether_delivery::serve_on_threads;
 use bellwether_outside::Endpoints;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -34,10 +35,11 @@ impl ListenersThread {
         let leaving = stop.child_token();
         let (moved_sender, clients_moved) = oneshot::channel();
         let move_clients = (leaving.clone(), moved_sender);
-        let runtime = runtime::current_thread()?;
+        let (runtime, of_node) = (runtime::current_thread()?, Handle::current());
         let serve = move || {
             let threads = listeners.threads;
-            let outcome = serve_on_threads(&runtime, threads, listeners.serve(node, endpoints, stop, move_clients));
+            let serving = listeners.serve(node, endpoints, stop, move_clients);
+            let outcome = serve_on_threads(&runtime, of_node, threads, serving);
             // The receiver is gone if the node has failed meanwhile.
             let _ = outcome_sender.send(outcome);
         };
