@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A poll of this length delays the other clients of its thread noticeably.
-const LONG_POLL: Duration = Duration::from_micros(100);
+/// A poll of this length delays the other clients of its thread noticeably. One HTTP request can take half of it, and
+/// its client must not be put beside a flood for that.
+const LONG_POLL: Duration = Duration::from_micros(200);
 /// A client floods if it has this many long polls in one [`WINDOW`], and they are a quarter of its polls. Any poll can
 /// be long because the thread was interrupted.
 const LONG_POLLS: u32 = 8;
@@ -73,12 +74,15 @@ impl Usage {
         self.long_polls += u32::from(took >= LONG_POLL);
         self.floods |= self.has_flooded();
         if self.floods {
+            load.flooded_at = Some(poll.end);
             return Place::Further;
         }
         load.add(took, poll.end);
         // It comes and leaves without waiting for the end of the window.
         self.talks = self.has_talked() || (self.talks && self.long_polls < LONG_POLLS);
-        if load.is_busy && self.is_spread {
+        // On a further thread, it could wait for a whole turn of the flood each time.
+        let has_flood = load.flooded_at.is_some_and(|at| poll.end < at + WINDOW);
+        if load.is_busy && self.is_spread && !has_flood {
             Place::Further
         } else if load.is_light && self.talks && self.may_join_node {
             Place::Node
@@ -103,6 +107,8 @@ pub(super) struct Load {
     took: Duration,
     is_busy: bool,
     is_light: bool,
+    /// The last poll of a client that floods.
+    flooded_at: Option<Instant>,
 }
 
 impl Load {
@@ -112,6 +118,7 @@ impl Load {
             took: Duration::ZERO,
             is_busy: false,
             is_light: true,
+            flooded_at: None,
         }
     }
 
@@ -208,6 +215,19 @@ mod tests {
         assert_eq!(bench.poll(10_000, 45, 100), Place::First);
         assert_eq!(bench.poll(10_000, 25, 100), Place::Node);
         assert_eq!(talking().poll(1_500, 90, 100), Place::First, "before the window ends");
+    }
+
+    #[test]
+    fn no_client_with_short_requests_is_put_beside_a_flood() {
+        assert_eq!(Bench::new(false).poll(10_000, 150, 160), Place::First);
+        let mut bench = Bench::new(true);
+        assert_eq!(bench.poll(10_000, 90, 100), Place::Further);
+        let mut flooding = Usage::new(bench.now, false, false);
+        for _ in 0..LONG_POLLS {
+            flooding.on_poll(bench.now..bench.now + LONG_POLL, &mut bench.load);
+        }
+        assert_eq!(bench.poll(1, 90, 100), Place::First);
+        assert_eq!(bench.poll(10_000, 90, 100), Place::Further);
     }
 
     #[test]
