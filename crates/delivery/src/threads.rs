@@ -2,8 +2,8 @@
 //!
 //! Every client begins on the thread of the listeners, so a node with little to do wakes no other. A client that floods,
 //! or a share of the clients of a busy node, [moves](placement) to a further thread. One with many small requests may move
-//! to the thread of the node, which sends and receives for it: a wake-up less each way is a third of its wait. Its future
-//! moves as a whole between two polls, so its operations keep their order.
+//! to the thread of the node, which sends and receives for it: that saves a wake-up each way. Its future moves
+//! as a whole between two polls, so its operations keep their order.
 
 mod moving_stream;
 mod placement;
