@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic = "has not synced"]
+    #[should_panic = "has not written"]
     fn no_copy_is_ahead_of_its_home() {
         let (mut rule, b) = waiting();
         rule.on(
