@@ -20,17 +20,17 @@ pub fn skip(reason: impl fmt::Display) {
     println!("skipped: {reason}");
 }
 
-/// The program of the newest earlier release that suits a test. Without one, prints that the test is skipped, which is
+/// The programs of the earlier releases that suit a test, the newest last. Without one, prints that the test is skipped, which is
 /// allowed in CI, too: it cannot run there.
-pub fn earlier_release(suits: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+pub fn earlier_releases(suits: impl Fn(&Path) -> bool) -> Vec<PathBuf> {
     let paths = var_os(EARLIER).filter(|paths| !paths.is_empty());
-    let programs: Vec<PathBuf> = paths.iter().flat_map(split_paths).collect();
+    let mut programs: Vec<PathBuf> = paths.iter().flat_map(split_paths).collect();
     for file in &programs {
         assert!(file.is_file(), "{EARLIER}: there is no file {}", file.display());
     }
-    let program = programs.into_iter().rfind(|program| suits(program));
-    if program.is_none() {
+    programs.retain(|program| suits(program));
+    if programs.is_empty() {
         println!("skipped: BELLWETHER_EARLIER names no program of an earlier release that this test needs");
     }
-    program
+    programs
 }

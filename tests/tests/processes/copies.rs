@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bellwether_tests::deadline::eventually;
-use bellwether_tests::environment::earlier_release;
+use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::{Item, Lab, NodeCommand, Process, wait_until_linked};
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -144,7 +144,7 @@ async fn a_node_of_an_earlier_release_keeps_no_copies() {
             .output();
         !help.expect("the program runs").status.success()
     };
-    let Some(earlier) = earlier_release(knows_no_copies) else {
+    let Some(earlier) = earlier_releases(knows_no_copies).pop() else {
         return;
     };
     let lab = Lab::default();
