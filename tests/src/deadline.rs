@@ -1,8 +1,10 @@
 //! Deadlines: how long a test waits for a condition before it fails.
 
+use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Deadline for anything that should take well under a second. It is long because tests may share two cores.
 pub const SOON: Duration = Duration::from_secs(20);
@@ -60,6 +62,21 @@ pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 /// Calls `poll` as [`eventually`] does, but panics much later, after 90 s: for loads to end and to be delivered.
 pub async fn patiently<O: Outcome>(what: &str, poll: impl AsyncFnMut() -> O) -> O::Value {
     within(PATIENCE, what, repeat(POLL_INTERVAL * 5, poll)).await
+}
+
+/// Waits for `work` while the test's clock, which must be paused, stands still. Panics if `work` waits for a timer.
+/// This shows that something happens at once, however slow the machine is.
+pub async fn without_timers<T>(what: &str, work: impl Future<Output = T>) -> T {
+    let (_working, ended) = sync_channel::<()>(0);
+    // A paused clock does not advance while a blocking task runs.
+    let holding = spawn_blocking(move || ended.recv_timeout(SOON));
+    let began = Instant::now();
+    let done = tokio::select! {
+        done = work => done,
+        _ = holding => panic!("not without a timer: {what}"),
+    };
+    assert_eq!(began.elapsed(), Duration::ZERO, "the clock is not paused: {what}");
+    done
 }
 
 async fn repeat<O: Outcome>(interval: Duration, mut poll: impl AsyncFnMut() -> O) -> O::Value {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::{Delivery, Draft, Host, Instance, Node, NodeId, Pattern, Subscription, Topic};
+use bellwether::{Delivery, Draft, Host, Instance, MemberState, Node, NodeId, Pattern, Subscription, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
 use bellwether_full_stack::rng::Rng;
@@ -520,4 +520,73 @@ async fn shops_that_never_reach_each_other_are_no_incident_but_a_lost_shop_is() 
     fleet.net.lift(cut);
     sleep(Duration::from_secs(30)).await;
     assert_eq!(fleet.open_alerts(1), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_loses_its_power_is_noticed_reported_and_linked_again_within_seconds() {
+    const NOTICED_WITHIN: Duration = Duration::from_secs(3);
+    const REPORTED_WITHIN: Duration = Duration::from_secs(5);
+    const LINKED_WITHIN: Duration = Duration::from_secs(5);
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    let others = [1, 2].map(|host| fleet.node(host).clone());
+    let mut subscriptions = Vec::new();
+    for (instance, topics) in [
+        (Instance::Alerts, "*"),
+        (Instance::Lifecycle, "*"),
+        (Instance::Health, "cluster:health"),
+    ] {
+        let subscribing = others[1].subscribe(instance, [Pattern::new(topics).unwrap()]);
+        subscriptions.push(subscribing.await.unwrap().0);
+    }
+    let watching = async {
+        sleep(NOTICED_WITHIN).await;
+        for members in others.each_ref().map(Node::members) {
+            let lost = members.iter().find(|member| member.node.as_str() == "n3");
+            assert_eq!(lost.unwrap().state, MemberState::Down, "{members:?}");
+        }
+        sleep(REPORTED_WITHIN - NOTICED_WITHIN).await;
+        let mut reports = Vec::new();
+        for subscription in &mut subscriptions {
+            while let Some(delivery) = subscription.try_next() {
+                if let Delivery::Message(message) = delivery
+                    && message.originating_node() == "n3"
+                {
+                    reports.push(format!("{} {}", message.reporting_node(), message.head().event));
+                }
+            }
+        }
+        reports.sort();
+        let expected = [
+            "n1 cluster_health_updated",
+            "n1 cluster_membership_changed",
+            "n1 node_lifecycle_event",
+            "n1 system_alert",
+            "n2 cluster_membership_changed",
+        ];
+        assert_eq!(reports, expected);
+    };
+    tokio::join!(fleet.lose_power(&[3]), watching);
+
+    fleet.start(3).await;
+    sleep(LINKED_WITHIN).await;
+    for members in [1, 2, 3].map(|host| fleet.node(host).members()) {
+        let linked = members.iter().filter(|member| member.inbound && member.outbound);
+        assert_eq!(linked.count(), 3, "{members:?}");
+    }
+}
+
+/// The limit is that of ExESDB Gater.
+#[tokio::test(start_paused = true)]
+async fn ten_subscribers_on_another_host_have_a_message_within_half_a_second() {
+    let fleet = Fleet::of(&[""; 2]).await;
+    let mut subscriptions = Vec::new();
+    for _ in 0..10 {
+        subscriptions.push(fleet.subscribe(2).await);
+    }
+    let began = Instant::now();
+    fleet.publish(1, "hello");
+    for subscription in &mut subscriptions {
+        assert_eq!(next_text(subscription, fleet.node(2)).await, "hello");
+    }
+    assert!(began.elapsed() < Duration::from_millis(500), "{:?}", began.elapsed());
 }

@@ -1,14 +1,13 @@
-//! Reports of nodes about each other: failures and returns, but not short pauses.
+//! Reports of nodes about each other: failures and returns, but not short pauses. How soon they come is checked
+//! on a simulated clock, in `tests/full-stack/tests/fleet.rs`.
 
 use std::time::Duration;
 
 use bellwether_tests::{Item, Lab, Message, NodeCommand, Process, Stream};
 use tokio::time::Instant;
 
-/// Time within which a failure must be reported.
-const REPORTED_WITHIN: Duration = Duration::from_secs(5);
-/// Time after which any duplicate report would have arrived: the next node in order waits 3 s.
-const ALL_REPORTED_WITHIN: Duration = Duration::from_secs(8);
+/// Time after a report within which any duplicate would have arrived: the next node in order waits 3 s.
+const DUPLICATES_WITHIN: Duration = Duration::from_secs(6);
 
 const REPORTS: [&str; 3] = ["alerts/*", "lifecycle/*", "health/cluster:health"];
 
@@ -25,20 +24,28 @@ async fn start_three(lab: &Lab) -> [Process; 3] {
     nodes
 }
 
-/// Returns the messages about one node that arrive within a time.
-async fn messages_about(stream: &mut Stream, node: &str, within: Duration) -> Vec<(Message, Duration)> {
-    let mut messages = messages_within(stream, within).await;
-    messages.retain(|(message, _)| message.originating_node == node);
+/// Waits for the first message about one node. Returns it, and those about the node that follow it closely.
+async fn messages_about(stream: &mut Stream, node: &str) -> Vec<Message> {
+    let mut messages = Vec::new();
+    while messages.is_empty() {
+        if let Item::Message(message) = stream.next().await.expect("the stream is open")
+            && message.originating_node == node
+        {
+            messages.push(*message);
+        }
+    }
+    messages.extend(messages_within(stream, DUPLICATES_WITHIN).await);
+    messages.retain(|message| message.originating_node == node);
     messages
 }
 
-/// Returns the messages that arrive within a time, each with the time after which it arrived.
-async fn messages_within(stream: &mut Stream, within: Duration) -> Vec<(Message, Duration)> {
+/// Returns the messages that arrive within a time.
+async fn messages_within(stream: &mut Stream, within: Duration) -> Vec<Message> {
     let began = Instant::now();
     let mut messages = Vec::new();
     while let Some(left) = within.checked_sub(began.elapsed()) {
         match tokio::time::timeout(left, stream.next()).await {
-            Ok(Some(Item::Message(message))) => messages.push((*message, began.elapsed())),
+            Ok(Some(Item::Message(message))) => messages.push(*message),
             Ok(Some(_)) => {}
             Ok(None) => panic!("the stream has ended"),
             Err(_) => break,
@@ -48,10 +55,10 @@ async fn messages_within(stream: &mut Stream, within: Duration) -> Vec<(Message,
 }
 
 /// Formats each message as `reporter event type`, and sorts them.
-fn summaries(messages: &[(Message, Duration)]) -> Vec<String> {
+fn summaries(messages: &[Message]) -> Vec<String> {
     let mut summaries: Vec<String> = messages
         .iter()
-        .map(|(message, _)| {
+        .map(|message| {
             let text = |name: &str| message.payload[name].as_str();
             let what = ["alert_type", "event", "event_type"].into_iter().find_map(text);
             let what = what.unwrap_or("?");
@@ -68,8 +75,8 @@ async fn a_killed_node_and_its_return_are_each_reported_once() {
     let [a, b, mut c] = start_three(&lab).await;
     let mut on_b = b.client().await.subscribe(&REPORTS).await;
 
-    let killed = c.kill().await;
-    let messages = messages_about(&mut on_b, "c", ALL_REPORTED_WITHIN).await;
+    c.kill().await;
+    let messages = messages_about(&mut on_b, "c").await;
     assert_eq!(
         summaries(&messages),
         [
@@ -80,10 +87,7 @@ async fn a_killed_node_and_its_return_are_each_reported_once() {
             "b cluster_membership_changed node_removed",
         ]
     );
-    let last = messages.iter().map(|(_, after)| *after).max().unwrap();
-    println!("the last report came {:.2} s after the kill", last.as_secs_f64());
-    assert!(last < REPORTED_WITHIN, "{last:?}, {:?}", killed.elapsed());
-    for (message, _) in &messages {
+    for message in &messages {
         let payload = &message.payload;
         match message.event.as_str() {
             "system_alert" => assert_eq!(
@@ -115,7 +119,7 @@ async fn a_killed_node_and_its_return_are_each_reported_once() {
     let again = reporting_members(lab.node("c")).listen(c.mesh()).http(c.http());
     let again = again.seed(a.mesh());
     let _c = again.start().await;
-    let messages = messages_about(&mut on_b, "c", ALL_REPORTED_WITHIN).await;
+    let messages = messages_about(&mut on_b, "c").await;
     assert_eq!(
         summaries(&messages),
         [
@@ -134,7 +138,7 @@ async fn the_failure_of_the_reporting_node_is_reported_by_the_next() {
     let [mut a, b, _c] = start_three(&lab).await;
     let mut on_b = b.client().await.subscribe(&REPORTS).await;
     a.kill().await;
-    let messages = messages_about(&mut on_b, "a", ALL_REPORTED_WITHIN).await;
+    let messages = messages_about(&mut on_b, "a").await;
     assert_eq!(
         summaries(&messages),
         [

@@ -4,7 +4,7 @@ use bellwether::Instance;
 use bellwether_access::{Access, Limits, Policy};
 use bellwether_gateway::Gateway;
 use bellwether_tests::Client;
-use bellwether_tests::deadline::soon;
+use bellwether_tests::deadline::{soon, without_timers};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -217,8 +217,10 @@ async fn a_gateway_stops_at_once_after_its_node() {
     let (server, mut lines) = TestServer::subscribed("pattern=alerts/*").await;
     server.node.shutdown().await;
     server.stop.cancel();
-    let started = std::time::Instant::now();
-    assert_eq!(lines.next().await, None);
-    soon("the gateway stops", server.serving).await.unwrap().unwrap();
-    assert!(started.elapsed() < Duration::from_secs(2));
+    tokio::time::pause();
+    let stopping = async {
+        assert_eq!(lines.next().await, None);
+        server.serving.await.unwrap().unwrap();
+    };
+    without_timers("the gateway stops", stopping).await;
 }

@@ -1,5 +1,5 @@
 use bellwether::{Draft, Instance, Pattern, Topic};
-use bellwether_tests::deadline::until;
+use bellwether_tests::deadline::{until, without_timers};
 use bellwether_tests::json::AssertHas;
 use serde_json::json;
 
@@ -145,15 +145,15 @@ async fn the_mesh_view_has_the_snapshots_of_all_nodes() {
     // Requests every second are answered at once, with the latest ones.
     let mut client = server.client().await;
     assert_eq!(client.get("/v1/mesh?max_age=2").await.json()["missing"], json!([]));
-    let asked = std::time::Instant::now();
-    for _ in 0..50 {
-        let view = client.get("/v1/mesh?max_age=2").await.json();
-        assert_eq!(view["snapshots"][0]["node"], "a");
-    }
-    assert!(
-        asked.elapsed() < std::time::Duration::from_secs(10),
-        "each waited for a new snapshot"
-    );
+    tokio::time::pause();
+    let asking = async {
+        for _ in 0..50 {
+            let view = client.get("/v1/mesh?max_age=2").await.json();
+            assert_eq!(view["snapshots"][0]["node"], "a");
+        }
+    };
+    without_timers("no request waits for a new snapshot", asking).await;
+    tokio::time::resume();
     let wrong = client.get("/v1/mesh?max_age=11").await;
     wrong.expect_error("400 bad_query", "up to 10");
     let wrong = server.client().await.get("/v1/mesh?format=xml").await;

@@ -294,9 +294,10 @@ async fn a_stop_delivers_waiting_events_and_counts_the_rest_as_lost() {
     for number in 0..10 {
         let _ = pool.emit(record("s", number));
     }
+    tokio::time::pause();
     let began = Instant::now();
     let end = pool.stop("done").await;
-    assert!((4..8).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    assert_eq!(began.elapsed().as_secs(), 5);
     assert_eq!((end.delivered, end.lost), (1, 9));
 }
 

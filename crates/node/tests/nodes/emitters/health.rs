@@ -116,6 +116,7 @@ async fn a_pool_that_ignores_health_emits_to_a_failed_subscription() {
 async fn a_degraded_subscription_is_throttled() {
     let lab = Lab::default();
     let a = tracking_node(&lab, "a", &[]).await;
+    tokio::time::pause();
     let mut settings = settings("billing");
     settings.emission.throttle_per_second = 5.try_into().unwrap();
     let (pool, mut events) = pool_of(&a, settings, 64);
@@ -131,7 +132,7 @@ async fn a_degraded_subscription_is_throttled() {
     assert_eq!(numbers(&mut events, 6).await, (1..=6).collect::<Vec<_>>());
     let took = began.elapsed();
     assert!(took >= Duration::from_millis(950), "five a second, not six in {took:?}");
-    assert!(took < Duration::from_secs(4), "{took:?}");
+    assert!(took < Duration::from_millis(1_500), "{took:?}");
 }
 
 #[tokio::test]

@@ -1,10 +1,7 @@
 //! Requirements from the tests of ExESDB Gater.
 
-use std::time::Duration;
-
-use bellwether::{ContentType, Draft, Instance};
+use bellwether::{ContentType, Delivery, Draft, Instance};
 use serde_json::json;
-use tokio::time::Instant;
 
 use crate::lab::*;
 
@@ -125,7 +122,8 @@ async fn error_handling_and_resilience() {
     assert!(pair.a.readiness().ready && pair.b.readiness().ready);
 }
 
-/// The time limits of ExESDB Gater. The best of several tries counts, since the machine is shared.
+/// ExESDB Gater allows 10 ms for a local delivery; here it is done when `publish` returns. Its 500 ms for ten subscribers
+/// on another node are checked on a simulated clock, in `tests/full-stack/tests/fleet.rs`.
 #[tokio::test]
 async fn performance_characteristics() {
     let pair = Pair::new().await;
@@ -134,29 +132,21 @@ async fn performance_characteristics() {
     for _ in 0..10 {
         ten.push(pair.subscribe(Instance::Metrics, &["speed:ten"]).await);
     }
-    let (mut one_took, mut ten_took) = (Duration::MAX, Duration::MAX);
     for number in 0..20 {
-        let began = Instant::now();
-        pair.a
-            .publish(Instance::Metrics, &numbered("speed:local", number))
-            .unwrap();
-        next(&mut local).await;
-        one_took = one_took.min(began.elapsed());
+        let draft = numbered("speed:local", number);
+        pair.a.publish(Instance::Metrics, &draft).unwrap();
+        let delivery = local.try_next();
+        assert!(
+            matches!(&delivery, Some(Delivery::Message(message)) if message.payload() == draft.payload),
+            "{delivery:?}"
+        );
 
-        let began = Instant::now();
-        pair.a
-            .publish(Instance::Metrics, &numbered("speed:ten", number))
-            .unwrap();
+        let draft = numbered("speed:ten", number);
+        pair.a.publish(Instance::Metrics, &draft).unwrap();
         for subscription in &mut ten {
-            next(subscription).await;
+            assert_eq!(next(subscription).await.payload(), draft.payload);
         }
-        ten_took = ten_took.min(began.elapsed());
     }
-    assert!(one_took < Duration::from_millis(10), "one local delivery: {one_took:?}");
-    assert!(
-        ten_took < Duration::from_millis(500),
-        "ten subscribers on another node: {ten_took:?}"
-    );
 }
 
 /// Ten concurrent publishers, each on all ten instances.
