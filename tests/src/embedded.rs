@@ -1,6 +1,5 @@
 //! Nodes inside the test's own process, as programs embed them, and helpers for them.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,32 +7,26 @@ use bellwether::config::Storage;
 use bellwether::messages::Source;
 use bellwether::subscriptions::FeedPosition;
 use bellwether::{
-    Delivery, Draft, Envelope, Instance, Member, MemberState, Node, NodeBuilder, NodeId, Pattern, Subscription, Topic,
+    Config, Delivery, Draft, Envelope, Instance, Member, MemberState, Node, NodeBuilder, NodeId, Pattern, Secrets,
+    Subscription, Topic,
 };
 use serde_json::Value;
-use tempfile::TempDir;
 
-use crate::SECRET;
+pub use crate::Lab;
 use crate::deadline::{soon, until};
 
-/// The folder for the data of a test's nodes. It is deleted when the lab is dropped.
-#[derive(Debug)]
-pub struct Lab {
-    folder: TempDir,
-}
-
-impl Default for Lab {
-    fn default() -> Self {
-        Self {
-            folder: TempDir::with_prefix("bellwether-test-").expect("a temporary folder"),
-        }
-    }
-}
-
 impl Lab {
-    /// The folder. That of a node has the node's name.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    /// The configuration of a node that has no mesh, for `Node::start`.
+    pub fn config(&self, name: &str) -> Config {
+        let mut config = Config::new(NodeId::new(name).expect("a valid name"));
+        config.listen = self.any_port();
+        config.data_dir = Some(self.folder().join(name));
+        config
+    }
+
+    /// The lab's secret, for a [`Config`].
+    pub fn secrets(&self) -> Secrets {
+        Secrets::new([self.secret()]).expect("it is long enough")
     }
 
     /// Configures a node that has no mesh.
@@ -42,9 +35,10 @@ impl Lab {
         Node::builder(id).data_dir(self.folder().join(name))
     }
 
-    /// Configures a node with the secret of the tests.
+    /// Configures a node with the lab's secret and address.
     pub fn builder(&self, name: &str) -> NodeBuilder {
-        let builder = self.without_secret(name).secrets([SECRET]).expect("it is long enough");
+        let builder = self.without_secret(name).listen(self.any_port());
+        let builder = builder.secrets([self.secret()]).expect("it is long enough");
         builder.drain_timeout(Duration::from_secs(5))
     }
 
@@ -67,14 +61,14 @@ impl Lab {
     }
 
     /// Starts two nodes, and waits until they are linked.
-    pub async fn pair(&self) -> [Node; 2] {
+    pub async fn two_embedded(&self) -> [Node; 2] {
         let a = self.start("a", &[]).await;
         let b = self.start("b", &[&a]).await;
         linked([a, b]).await
     }
 
     /// Starts three nodes, and waits until they are linked.
-    pub async fn three(&self) -> [Node; 3] {
+    pub async fn three_embedded(&self) -> [Node; 3] {
         let a = self.start("a", &[]).await;
         let seeds = [&a];
         let (b, c) = tokio::join!(self.start("b", &seeds), self.start("c", &seeds));

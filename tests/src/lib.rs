@@ -36,7 +36,7 @@ mod traffic;
 mod webhook_receiver;
 
 pub use self::client::{Answer, Client};
-pub use self::lab::{Lab, SECRET, wait_until_linked};
+pub use self::lab::{Lab, wait_until_linked};
 pub use self::lines::{Event, Lines};
 pub use self::log::Log;
 pub use self::net::Net;

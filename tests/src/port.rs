@@ -24,7 +24,7 @@ pub fn free_on(addresses: &[IpAddr]) -> u16 {
         .unwrap_or_else(|| panic!("no free port found on {addresses:?} in {TRIES} tries"))
 }
 
-/// Returns an address on 127.0.0.1 whose port is free.
+/// Returns an address on 127.0.0.1 whose port is free, for benchmarks. Tests ask their [lab](crate::Lab::free_address).
 pub fn free_on_loopback() -> SocketAddr {
     let ip = Ipv4Addr::LOCALHOST.into();
     SocketAddr::new(ip, free_on(&[ip]))

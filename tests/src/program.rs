@@ -182,5 +182,7 @@ fn remove_settings(command: &mut Command) {
 
 fn is_setting(variable: &OsStr) -> bool {
     let name = variable.to_string_lossy();
-    name.starts_with("BELLWETHER_") || name.starts_with("SECRET_KEY_BASE")
+    // A user's `no_proxy` does not name the addresses of labs.
+    let is_proxy = name.to_lowercase().ends_with("_proxy");
+    name.starts_with("BELLWETHER_") || name.starts_with("SECRET_KEY_BASE") || is_proxy
 }

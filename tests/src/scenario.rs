@@ -1,20 +1,18 @@
 //! A scenario: participants, the faults injected, and the history by which the run is checked.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bellwether::Instance;
 use bellwether_history::{Checker, Kind, Report, Rules, merge, read};
 use bellwether_lock::Mutex;
-use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-use crate::lab::SECRET;
+use crate::lab::Lab;
 use crate::log::Log;
 use crate::net::Net;
 use crate::participant::{Load, Participant, Setup};
-use crate::port;
 use crate::process::NodeCommand;
 use crate::program_recorder::ProgramRecorder;
 use crate::recorder::Recorder;
@@ -32,7 +30,7 @@ const DRIVER: &str = "driver.jsonl";
 /// prints where it is.
 #[derive(Debug)]
 pub struct Scenario {
-    folder: TempDir,
+    lab: Lab,
     net: Option<Net>,
     driver: Recorder,
     faults: Mutex<Vec<(&'static str, Vec<String>)>>,
@@ -51,10 +49,10 @@ impl Scenario {
     }
 
     fn new(net: Option<Net>) -> Self {
-        let folder = TempDir::with_prefix("bellwether-scenario-").expect("a temporary folder");
-        let driver = Recorder::open(&folder.path().join(DRIVER), "driver", 0).expect("a file in a new folder");
+        let lab = Lab::default();
+        let driver = Recorder::open(&lab.folder().join(DRIVER), "driver", 0).expect("a file in a new folder");
         Self {
-            folder,
+            lab,
             net,
             driver,
             faults: Mutex::default(),
@@ -80,7 +78,7 @@ impl Scenario {
 
     /// Configures the program `bellwether` as a node of the same mesh.
     pub fn program(&self, name: &str) -> NodeCommand {
-        NodeCommand::new(name, &self.data_folder(name), self.log(name)).secret(SECRET)
+        self.lab.node(name)
     }
 
     /// Starts the nodes with these indices again after they have exited, and waits until all are linked.
@@ -102,7 +100,7 @@ impl Scenario {
 
     /// A folder for files of the test.
     pub fn folder(&self) -> PathBuf {
-        self.folder.path().to_owned()
+        self.lab.folder().to_owned()
     }
 
     /// Records events on behalf of nodes that run the program, and of their clients. They are checked together with the
@@ -113,7 +111,7 @@ impl Scenario {
 
     /// The log of the node with this name.
     pub fn log(&self, name: &str) -> Log {
-        Log::new(self.folder.path().join(format!("{name}.log")))
+        self.lab.log(name)
     }
 
     /// Records that all faults and loads have ended, and everything due has been delivered.
@@ -207,7 +205,7 @@ impl Scenario {
     /// Checks the history. Panics if it violates an invariant.
     pub fn check(&self) -> Report {
         self.driver.flush();
-        let files = std::fs::read_dir(self.folder.path()).expect("the folder exists");
+        let files = std::fs::read_dir(self.lab.folder()).expect("the folder exists");
         let mut parts: Vec<PathBuf> = files.flatten().map(|file| file.path()).collect();
         parts.retain(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
         parts.sort();
@@ -223,12 +221,13 @@ impl Scenario {
     }
 
     fn setup(&self, name: &str, listen: SocketAddr, all: &[SocketAddr]) -> Setup {
-        let folder = self.folder.path();
+        let folder = self.lab.folder();
         Setup {
             name: name.to_owned(),
+            secret: self.lab.secret().to_owned(),
             listen,
             seeds: all.iter().copied().filter(|address| *address != listen).collect(),
-            data: self.data_folder(name),
+            data: folder.join(name),
             history: folder.join(format!("{name}.jsonl")),
             backlog_messages: BACKLOG_MESSAGES,
             queue_messages: QUEUE_MESSAGES,
@@ -236,15 +235,10 @@ impl Scenario {
         }
     }
 
-    fn data_folder(&self, name: &str) -> PathBuf {
-        self.folder.path().join(format!("{name}.data"))
-    }
-
     fn address(&self, name: &str) -> SocketAddr {
-        let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
         match &self.net {
             Some(net) => net.address(name),
-            None => (loopback, port::free_on(&[loopback])).into(),
+            None => self.lab.free_address(),
         }
     }
 }
@@ -252,8 +246,8 @@ impl Scenario {
 impl Drop for Scenario {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.folder.disable_cleanup(true);
-            let folder = self.folder.path();
+            self.lab.keep_folder();
+            let folder = self.lab.folder();
             eprintln!(
                 "--- the history and the logs of this scenario are in {}",
                 folder.display()

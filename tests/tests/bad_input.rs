@@ -21,7 +21,7 @@ async fn malformed_ids_exit_with_2_and_the_rules_for_valid_ones() {
 #[tokio::test]
 async fn a_port_in_use_is_reported() {
     let lab = Lab::default();
-    let nodes = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let nodes = UdpSocket::bind(lab.any_port()).unwrap();
     let address = nodes.local_addr().unwrap();
     let refused = lab.node("a").listen(address).fail().await;
     refused.expect(1, &[&address.to_string(), "already in use", "--listen"]);

@@ -11,8 +11,6 @@ mod commands {
     mod web_socket;
 }
 
-use std::net::IpAddr;
-
 use bellwether_tests::deadline::{eventually, soon};
 use bellwether_tests::program::{Finished, shell, signal, spawn};
 use bellwether_tests::{Lab, port};
@@ -38,17 +36,18 @@ const KEYS: [&str; 13] = [
     "payload",
 ];
 
-/// Three terminals with one node each, on different addresses, and a fourth for the other commands. Free ports replace
-/// 7400 and 7480.
+/// Three terminals with one node each, on different addresses, and a fourth for the other commands. The lab's addresses
+/// replace those of the README, and free ports replace 7400 and 7480.
 #[tokio::test]
 async fn the_commands_of_the_readme_work() {
     let lab = Lab::default();
-    let ips = [1, 2, 3].map(|last| IpAddr::from([127, 0, 0, last]));
+    let ips = [1, 2, 3].map(|last| lab.host(last));
     let (mesh, http) = (port::free_on(&ips), port::free_on(&ips));
     let secret = Finished::of(&mut command(&lab, "", "bellwether secret new")).await;
     secret.expect(0, &[]);
     let terminal = |line: &str| {
         let line = line
+            .replace("127.0.0.", ips[0].to_string().trim_end_matches('1'))
             .replace(":7400", &format!(":{mesh}"))
             .replace(":7480", &format!(":{http}"));
         command(&lab, secret.stdout.trim(), &line)

@@ -115,8 +115,7 @@ async fn an_hour_on_call() {
         clock: || Timestamp::now().before(HOUR / 60),
         ..Host::default()
     };
-    let ill = embedded::Lab::default();
-    let ill = ill.builder("ill").seed(a.mesh().to_string()).host(behind);
+    let ill = lab.builder("ill").seed(a.mesh().to_string()).host(behind);
     let ill = ill.instance(Instance::Events, |events| events.queue_messages = 16);
     let ill = ill.integration(|integration| {
         integration.enabled = true;

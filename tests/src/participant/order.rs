@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub struct Setup {
     /// The node's id.
     pub name: String,
+    /// The cluster secret.
+    pub secret: String,
     /// The address on which the node listens.
     pub listen: SocketAddr,
     /// The addresses of the other nodes.

@@ -13,7 +13,6 @@ use crate::log::Log;
 use crate::net::Net;
 use crate::program::{self, Finished, address};
 
-const ANY_PORT: &str = "127.0.0.1:0";
 /// The HTTP port of nodes that have a host of their own.
 const HTTP_PORT: u16 = 7480;
 
@@ -23,13 +22,15 @@ const HTTP_PORT: u16 = 7480;
 pub struct NodeCommand {
     name: String,
     command: Command,
+    /// The address of the node's lab, with port 0.
+    any_port: SocketAddr,
     listen: Option<String>,
     http: String,
     log: Log,
 }
 
 impl NodeCommand {
-    pub(crate) fn new(name: &str, data: &Path, log: Log) -> Self {
+    pub(crate) fn new(name: &str, any_port: SocketAddr, data: &Path, log: Log) -> Self {
         let mut command = program::bellwether();
         command.args(["start", "--name", name, "--data-dir"]).arg(data);
         // Tests must receive only messages that they published themselves.
@@ -37,8 +38,9 @@ impl NodeCommand {
         Self {
             name: name.to_owned(),
             command,
-            listen: Some(ANY_PORT.to_owned()),
-            http: ANY_PORT.to_owned(),
+            any_port,
+            listen: Some(any_port.to_string()),
+            http: any_port.to_string(),
             log,
         }
     }
@@ -64,6 +66,12 @@ impl NodeCommand {
     /// Adds a listener for NATS clients.
     pub fn nats(self, address: impl ToString) -> Self {
         self.option("--nats", address.to_string())
+    }
+
+    /// Adds a listener for NATS clients on a free port of the lab's address.
+    pub fn with_nats(self) -> Self {
+        let address = self.any_port;
+        self.nats(address)
     }
 
     /// Adds a seed, as given on the command line.

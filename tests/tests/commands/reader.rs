@@ -312,7 +312,7 @@ impl<'a> Reader<'a> {
             .split([' ', '=', '<', '>'])
             .filter(|word| word.starts_with('/'));
         commands.all(is_known)
-            && addresses.all(|address| address.starts_with("127.0.0.1:"))
+            && addresses.all(|address| address.starts_with(&format!("{}:", self.node.http().ip())))
             && files.all(|file| Path::new(file).starts_with(&self.folder))
     }
 

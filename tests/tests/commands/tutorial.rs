@@ -3,9 +3,9 @@
 
 use std::process::Stdio;
 
+use bellwether_tests::Lab;
 use bellwether_tests::deadline::patiently;
 use bellwether_tests::program::shell;
-use bellwether_tests::{Lab, port};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::markdown::Page;
@@ -18,7 +18,7 @@ async fn the_tutorial_works_as_it_is_printed() {
     let mut text = std::fs::read_to_string(root().join("crates/manual/tutorial.md")).unwrap();
     let mut first = String::new();
     for number in [7480, 7481, 7482, 7400, 7401, 7402, 4222, 4223, 4224] {
-        let address = port::free_on_loopback().to_string();
+        let address = lab.free_address().to_string();
         text = text.replace(&format!("127.0.0.1:{number} "), &format!("{address} "));
         if number == 7480 {
             first = format!("http://{address}");

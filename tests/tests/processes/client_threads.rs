@@ -46,7 +46,7 @@ impl Connection {
 async fn messages_keep_their_order_while_clients_talk_and_flood_in_turns() {
     let lab = Lab::default();
     let [mut a, mut b, _c] = lab
-        .three_with(|node| node.nats("127.0.0.1:0").variable("BELLWETHER_CLIENT_THREADS", "2"))
+        .three_with(|node| node.with_nats().variable("BELLWETHER_CLIENT_THREADS", "2"))
         .await;
     let mut subscriber = Connection::open(&b, "SUB numbers 1\r\n").await;
     let (mut publisher, mut next) = (Connection::open(&a, "").await, 0);

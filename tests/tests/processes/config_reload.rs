@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::program::{Finished, bellwether, spawn};
-use bellwether_tests::{Item, Lab, Process, SECRET};
+use bellwether_tests::{Item, Lab, Process};
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -195,10 +195,10 @@ async fn changed_secrets_are_validated_and_applied() {
     let lab = Lab::default();
     let write = |text: &str| lab.write("secrets", text);
     let start = lab.node("a").without_secret();
-    let a = start.option("--secret-file", write(SECRET)).start().await;
+    let a = start.option("--secret-file", write(lab.secret())).start().await;
     let b = lab.node("b").seed(a.mesh()).start().await;
     bellwether_tests::wait_until_linked(&[&a, &b]).await;
-    write(&format!("{SECRET}\n{}\n", SECRET.to_uppercase()));
+    write(&format!("{}\n{}\n", lab.secret(), lab.secret().to_uppercase()));
     assert_eq!(a.ask("reload").await["changed"], json!(["secrets"]));
     write("too short");
     a.run("reload").await.expect(1, &["9 bytes"]);
@@ -232,10 +232,10 @@ async fn the_log_level_can_be_changed() {
     assert!(a.log().lines_with(RELOADED).len() > before);
 }
 
-/// Creates a self-signed certificate for 127.0.0.1. Returns it and its key in PEM.
-fn certificate() -> [String; 2] {
+/// Creates a self-signed certificate for the lab's address. Returns it and its key in PEM.
+fn certificate(lab: &Lab) -> [String; 2] {
     let key = KeyPair::generate().unwrap();
-    let certificate = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    let certificate = CertificateParams::new([lab.ip().to_string()]).unwrap();
     [certificate.self_signed(&key).unwrap().pem(), key.serialize_pem()]
 }
 
@@ -247,7 +247,7 @@ async fn a_new_certificate_is_used_for_new_connections_only() {
         std::fs::write(&files[0], certificate).unwrap();
         std::fs::write(&files[1], key).unwrap();
     };
-    let [old, new] = [certificate(), certificate()];
+    let [old, new] = [certificate(&lab), certificate(&lab)];
     let authorities = [lab.write("old.pem", &old[0]), lab.write("new.pem", &new[0])];
     install(&old);
     let start = lab.node("a").option("--tls-certificate", &files[0]);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::program::{Finished, bellwether};
-use bellwether_tests::{Client, Lab, SECRET, port, program, wait_until_linked};
+use bellwether_tests::{Client, Lab, port, program, wait_until_linked};
 use rustix::process::Signal;
 
 /// Whether this host has IPv6.
@@ -73,8 +73,7 @@ async fn localhost_serves_clients_and_nodes_of_both_address_families() {
 async fn a_node_that_cannot_join_reports_why() {
     let lab = Lab::default();
     let a = lab.node("a").start().await;
-    let closed = port::free_on(&[Ipv4Addr::LOCALHOST.into()]);
-    let (seed, silent) = (a.mesh().to_string(), format!("127.0.0.1:{closed}"));
+    let (seed, silent) = (a.mesh().to_string(), lab.free_address().to_string());
     let other_secret = lab.node("b").secret("another secret that is long enough, too");
     let other_cluster = lab.node("c").option("--cluster", "other");
     let named = "belongs to the cluster `bellwether`, and this one to `other`";
@@ -122,13 +121,13 @@ async fn a_node_that_cannot_join_reports_why() {
 async fn a_name_that_is_used_twice_is_reported_by_the_mesh() {
     let lab = Lab::default();
     let [a, b] = lab.two().await;
-    let address = format!("127.0.0.1:{}", port::free_on(&[Ipv4Addr::LOCALHOST.into()]));
+    let address = lab.free_address().to_string();
     let mut second = bellwether();
     second.args(["start", "--name", "b", "--http", "off", "--listen", &address]);
     second
         .args(["--seed", &a.mesh().to_string(), "--data-dir"])
         .arg(lab.folder().join("second"));
-    let second = Finished::of(second.env("SECRET_KEY_BASE", SECRET)).await;
+    let second = Finished::of(second.env("SECRET_KEY_BASE", lab.secret())).await;
     second.expect(1, &["duplicate_node_id"]);
 
     let ready = a.client().await.get("/readyz?verbose").await;
@@ -159,8 +158,7 @@ async fn a_node_that_peers_know_by_a_later_epoch_continues_above_it() {
 
     std::fs::remove_dir_all(&data).unwrap();
     // It starts twice, and must be found at the same address.
-    let free = port::free_on(&[Ipv4Addr::LOCALHOST.into()]);
-    let b = lab.node("b").http(format!("127.0.0.1:{free}")).seed(a.mesh());
+    let b = lab.node("b").http(lab.free_address()).seed(a.mesh());
     let b = b.start().await;
     eventually("b is linked again, in the next epoch", async || {
         let member = a.member("b").await;

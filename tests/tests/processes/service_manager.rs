@@ -83,15 +83,15 @@ async fn start_reload_and_stop_are_notified() {
 async fn a_node_without_reachable_seeds_reports_ready() {
     let lab = Lab::default();
     let manager = Manager::new(&lab);
-    let seed = bellwether_tests::port::free_on(&["127.0.0.1".parse().unwrap()]);
-    let a = lab.node("a").seed(format!("127.0.0.1:{seed}"));
+    let seed = lab.free_address();
+    let a = lab.node("a").seed(seed);
     let a = manager.manage(a).start().await;
     assert_eq!(
         manager.next().await,
         "READY=1\nSTATUS=serving clients; still looking for other nodes"
     );
     assert_eq!(a.client().await.get("/readyz").await.status, 503);
-    let _seed = lab.node("b").listen(format!("127.0.0.1:{seed}")).start().await;
+    let _seed = lab.node("b").listen(seed).start().await;
     assert_eq!(manager.next().await, "STATUS=serving");
 }
 

@@ -142,7 +142,7 @@ async fn nothing_answered_is_missing_after_the_home_was_lost() {
 async fn publishes_of_one_nats_client_are_numbered_in_their_order() {
     const MESSAGES: usize = 2000;
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     create(&node, "orders", 0).await;
     let sent: Vec<String> = (0..MESSAGES).map(|index| format!("order-{index}")).collect();
     let headers = "NATS/1.0\r\nContent-Type: text/plain\r\n\r\n";

@@ -1,6 +1,6 @@
 //! Unauthenticated peers: they are not admitted, and receive nothing.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,11 +17,11 @@ const CLUSTER: &str = "bellwether";
 const ATTEMPTS: u64 = 5;
 
 #[tokio::test]
-#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has 127.0.0.9")]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has several loopback addresses")]
 async fn a_node_with_another_secret_receives_nothing_and_is_logged_once() {
     let lab = Lab::default();
     let [a, b, c] = lab.three().await;
-    let address = "127.0.0.9";
+    let address = lab.host(9);
     let outsider = lab.node("outsider").secret("another secret that is long enough, too");
     let outsider = outsider.listen(format!("{address}:0")).seed(a.mesh()).start().await;
     eventually("the other node has tried several times", async || {
@@ -56,7 +56,7 @@ async fn unencrypted_gossip_is_not_answered() {
     let [a, b, c] = lab.three().await;
     // The first bits of chitchat's datagrams are those of a QUIC packet, so nodes do not count them as foreign.
     let (relay, forwarded) = forward_datagrams(a.mesh());
-    let chitchat = gossip(relay).await;
+    let chitchat = gossip(lab.free_address(), relay).await;
     until("chitchat has gossiped several times", || {
         forwarded.load(Ordering::SeqCst) >= ATTEMPTS
     })
@@ -92,9 +92,7 @@ fn forward_datagrams(node: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
 }
 
 /// Starts a program that gossips without encryption, and knows the cluster's name and the address of a node.
-async fn gossip(seed: SocketAddr) -> ChitchatHandle {
-    let own = bellwether_tests::port::free_on(&[IpAddr::from([127, 0, 0, 1])]);
-    let own = SocketAddr::from(([127, 0, 0, 1], own));
+async fn gossip(own: SocketAddr, seed: SocketAddr) -> ChitchatHandle {
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new("bare", 1, own),
         cluster_id: CLUSTER.to_owned(),

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use bellwether_tests::Lab;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -73,11 +74,11 @@ fn store(data_dir: &Path, line: &str) -> Run {
     run(&words(&format!("store {line} --data-dir {}", data_dir.display())))
 }
 
-/// Stops a node, and returns its data directory.
-fn stopped(mut node: RunningNode) -> TempDir {
-    let data = std::mem::replace(&mut node.data, TempDir::new().unwrap());
+/// Stops a node, and returns the lab with its data.
+fn stopped(node: RunningNode) -> Lab {
+    let lab = node.lab.clone();
     node.stop();
-    data
+    lab
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn everything_is_restored_at_another_node_and_nothing_is_overwritten() {
     on(&node, &format!("backup {file}2 nosuch")).expect_failure(1, &["there is no stream `nosuch`"]);
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
 
-    let (other, _) = RunningNode::with_data(TempDir::new().unwrap(), &["--name", "b"], &[]);
+    let (other, _) = RunningNode::in_lab(Lab::default(), &["--name", "b"], &[]);
     on(&other, &format!("restore {file} orders")).expect(0, &["restoring orders (1 of 1)"]);
     assert_eq!(on(&other, "catalogue sent").code, on(&other, "catalogue nosuch").code);
     on(&other, "streams append orders orders:1 --expect 2 later").output();
@@ -126,7 +127,7 @@ fn everything_is_restored_at_another_node_and_nothing_is_overwritten() {
         on(&other, "kv set settings theme light --revision 2").output(),
         "revision 3\n"
     );
-    assert!(store(other.data.path(), "verify").output().contains("\nKV_settings "));
+    assert!(store(other.lab.folder(), "verify").output().contains("\nKV_settings "));
 }
 
 #[test]
@@ -162,16 +163,16 @@ fn a_damaged_or_cut_archive_is_refused_and_gives_its_whole_streams_by_name() {
 
 #[test]
 fn streams_that_are_damaged_or_lost_are_named_and_the_others_are_saved() {
-    let (data, folder) = (stopped(filled()), TempDir::new().unwrap());
-    damage(&file_with(data.path(), "bill-two"), "bill-two");
-    fs::remove_dir_all(file_with(data.path(), "dark").parent().unwrap()).unwrap();
-    let verified = store(data.path(), "verify");
+    let (lab, folder) = (stopped(filled()), TempDir::new().unwrap());
+    damage(&file_with(lab.folder(), "bill-two"), "bill-two");
+    fs::remove_dir_all(file_with(lab.folder(), "dark").parent().unwrap()).unwrap();
+    let verified = store(lab.folder(), "verify");
     verified.expect(1, &[]);
     for problem in ["messages 2 to 2 are damaged", "its files are missing"] {
         assert!(verified.stdout.contains(problem), "{verified:?}");
     }
 
-    let (node, _) = RunningNode::with_data(data, &["--name", "a"], &[]);
+    let (node, _) = RunningNode::in_lab(lab, &["--name", "a"], &[]);
     let path = folder.path().join("all");
     let file = path.display();
     let saved = on(&node, &format!("backup {file} --format json"));
@@ -207,7 +208,7 @@ fn the_files_of_streams_are_exported_and_removal_is_told_from_damage() {
         json!(lines.stdout.lines().map(line).collect::<Vec<_>>())
     };
     for node in [node, other] {
-        let data_dir = node.data.path();
+        let data_dir = node.lab.folder();
         let feeds = store(data_dir, "verify --format json").json();
         assert!(feeds.as_array().unwrap().iter().all(|row| row["stream"].is_null()));
         let verified = store(data_dir, "verify").stdout;
@@ -223,11 +224,11 @@ fn the_files_of_streams_are_exported_and_removal_is_told_from_damage() {
         store(data_dir, "export --stream nosuch").expect_failure(1, &["no files of a stream `nosuch`"]);
 
         // The last message, which a crash could also have cut off.
-        let data = stopped(node);
-        damage(&file_with(data.path(), "bill-three"), "bill-three");
-        store(data.path(), "verify").expect(1, &[]);
-        store(data.path(), "verify --format json").expect(1, &["stream bills: "]);
-        store(data.path(), "export --stream bills").expect(1, &["bills: messages 3 to 3 are damaged"]);
-        assert_eq!(exported(data.path(), "--stream bills")[1], json!([2, 2, "bill-two"]));
+        let lab = stopped(node);
+        damage(&file_with(lab.folder(), "bill-three"), "bill-three");
+        store(lab.folder(), "verify").expect(1, &[]);
+        store(lab.folder(), "verify --format json").expect(1, &["stream bills: "]);
+        store(lab.folder(), "export --stream bills").expect(1, &["bills: messages 3 to 3 are damaged"]);
+        assert_eq!(exported(lab.folder(), "--stream bills")[1], json!([2, 2, "bill-two"]));
     }
 }

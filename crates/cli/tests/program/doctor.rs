@@ -3,6 +3,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bellwether_message::Timestamp;
+use bellwether_tests::Lab;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -138,14 +139,16 @@ fn an_invalid_configuration_does_not_stop_the_other_checks() {
 fn a_mesh_that_has_joined_by_mistake_is_found_and_what_it_left_is_removed() {
     let now = Timestamp::now();
     let days_ago = |days: u64| now.before(Duration::from_secs(days * 86_400));
+    let mesh = Lab::default();
+    let listen = mesh.any_port().to_string();
     let start = |name: &str, other: &str, more: &[&str]| {
-        let data = TempDir::new().unwrap();
+        let lab = Lab::default();
         let id = |by: &str| json!({"founded": days_ago(30), "by": by});
         let met = json!({"mesh": id(other), "since": days_ago(2), "seen": now});
         let identity = json!({"id": id(name), "has_company": true, "others": {other: met}});
-        fs::write(data.path().join("mesh.json"), identity.to_string()).unwrap();
-        let arguments = [&["--name", name, "--listen", "127.0.0.1:0"], more].concat();
-        RunningNode::with_data(data, &arguments, &[("SECRET_KEY_BASE", SECRET)]).0
+        fs::write(lab.folder().join("mesh.json"), identity.to_string()).unwrap();
+        let arguments = [&["--name", name, "--listen", &listen], more].concat();
+        RunningNode::in_lab(lab, &arguments, &[("SECRET_KEY_BASE", mesh.secret())]).0
     };
     let test = start("test", "shop", &[]);
     let shop = start("shop", "test", &["--seed", test.field("mesh")]);

@@ -7,6 +7,9 @@ use crate::program::fake_node::FakeNode;
 use crate::program::node::RunningNode;
 use crate::program::run::{Run, bellwether, run};
 
+/// For tests that need the address 127.0.0.1, and not that of their lab.
+const ON_LOCALHOST: [&str; 2] = ["--http", "127.0.0.1:0"];
+
 /// Creates a certificate that does not name the loopback interface, and its key.
 fn certificate(folder: &TempDir) -> [String; 2] {
     let made = rcgen::generate_simple_self_signed(["events.example".to_owned()]).unwrap();
@@ -25,7 +28,7 @@ fn a_node_with_tls_and_access_control_is_healthy_until_it_hangs() {
     std::fs::write(&config, "[access]\n").unwrap();
     let config = config.to_str().unwrap();
     let tls = ["--tls-certificate", &certificate, "--tls-key", &key, "--config", config];
-    let node = RunningNode::start_with(&tls);
+    let node = RunningNode::start_with(&[&ON_LOCALHOST[..], &tls].concat());
     let address = node.url.strip_prefix("https://").unwrap();
 
     // By flags, and by variables as in a container, where the node listens on all addresses.
@@ -76,6 +79,7 @@ fn clients_accept_the_certificate_that_the_documentation_creates() {
     let [certificate, key] = ["tls.crt", "tls.key"].map(|name| folder.path().join(name));
     assert_eq!(key.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let [certificate, key] = [&certificate, &key].map(|path| path.to_str().unwrap());
-    let node = RunningNode::start_with(&["--tls-certificate", certificate, "--tls-key", key]);
+    let tls = ["--tls-certificate", certificate, "--tls-key", key];
+    let node = RunningNode::start_with(&[&ON_LOCALHOST[..], &tls].concat());
     node.run(&["--ca", certificate, "members"]).output();
 }

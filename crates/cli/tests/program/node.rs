@@ -2,18 +2,19 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, ChildStderr, Command, Stdio};
 
-use tempfile::TempDir;
+use bellwether_tests::Lab;
 
 use crate::program::run::{Run, bellwether, lines_of, run, words};
 
-/// A node without a mesh, on a port of its own.
+/// A node on a free port of its lab. It has no mesh unless it is given a secret.
 pub(crate) struct RunningNode {
     child: Child,
     log: BufReader<ChildStderr>,
     /// The log line about its start.
     started: String,
     pub(crate) url: String,
-    pub(crate) data: TempDir,
+    /// Its folder is the node's data directory.
+    pub(crate) lab: Lab,
 }
 
 impl RunningNode {
@@ -34,21 +35,24 @@ impl RunningNode {
     /// Starts a node with further arguments and these environment variables.
     pub(crate) fn started(arguments: &[&str], variables: &[(&str, &str)]) -> (Self, Vec<String>) {
         let arguments = [&["--name", "a"], arguments].concat();
-        Self::with_data(TempDir::new().unwrap(), &arguments, variables)
+        Self::in_lab(Lab::default(), &arguments, variables)
     }
 
     /// Stops the node, and starts one with its data and these arguments. Also returns its log up to the start.
-    pub(crate) fn replace(mut self, arguments: &[&str]) -> (Self, Vec<String>) {
-        let data = std::mem::replace(&mut self.data, TempDir::new().unwrap());
+    pub(crate) fn replace(self, arguments: &[&str]) -> (Self, Vec<String>) {
+        let lab = self.lab.clone();
         self.stop();
-        Self::with_data(data, arguments, &[])
+        Self::in_lab(lab, arguments, &[])
     }
 
-    /// Starts a node with this data directory and further arguments. Also returns its log up to the start.
-    pub(crate) fn with_data(data: TempDir, arguments: &[&str], variables: &[(&str, &str)]) -> (Self, Vec<String>) {
-        let data_dir = data.path().to_str().unwrap();
-        let usual = ["start", "--http", "127.0.0.1:0", "--data-dir", data_dir];
-        let mut child = bellwether(&[&usual, arguments].concat())
+    /// Starts a node with the data in this lab, and further arguments. Also returns its log up to the start.
+    pub(crate) fn in_lab(lab: Lab, arguments: &[&str], variables: &[(&str, &str)]) -> (Self, Vec<String>) {
+        let http = lab.any_port().to_string();
+        let mut usual = vec!["start", "--data-dir", lab.folder().to_str().unwrap()];
+        if !arguments.contains(&"--http") {
+            usual.extend(["--http", &http]);
+        }
+        let mut child = bellwether(&[&usual[..], arguments].concat())
             .envs(variables.iter().copied())
             .stderr(Stdio::piped())
             .spawn()
@@ -69,7 +73,7 @@ impl RunningNode {
             log,
             started,
             url,
-            data,
+            lab,
         };
         (node, logged)
     }

@@ -15,7 +15,7 @@ fn stored_messages_are_listed_verified_exported_and_deleted() {
     for text in ["the first", "the second", "the third"] {
         node.run(&["pub", "audit", "login:ok", text]).output();
     }
-    let data_dir = node.data.path().to_str().unwrap();
+    let data_dir = node.lab.folder().to_str().unwrap();
     let store = |arguments: &[&str]| run(&[&["store"], arguments, &["--data-dir", data_dir]].concat());
     let of_audit = |text: &str| -> Value {
         let rows: Vec<Value> = serde_json::from_str(text).unwrap();
@@ -45,7 +45,7 @@ fn stored_messages_are_listed_verified_exported_and_deleted() {
         "0 files deleted\n"
     );
 
-    let file = fs::read_dir(node.data.path().join("feeds/audit/a"))
+    let file = fs::read_dir(node.lab.folder().join("feeds/audit/a"))
         .unwrap()
         .next()
         .unwrap()
@@ -70,7 +70,7 @@ fn a_copied_folder_is_verified_and_noticed_in_the_wrong_place() {
     let node = RunningNode::start();
     node.run(&["pub", "audit", "login:ok", "the first"]).output();
     let folder = tempfile::tempdir().unwrap();
-    let (feeds, backup) = (node.data.path().join("feeds"), folder.path().join("backup"));
+    let (feeds, backup) = (node.lab.folder().join("feeds"), folder.path().join("backup"));
     let copy = |from: &Path, to: &Path| {
         let copied = Command::new("cp").arg("-r").args([from, to]).status().unwrap();
         assert!(copied.success());
@@ -81,7 +81,7 @@ fn a_copied_folder_is_verified_and_noticed_in_the_wrong_place() {
     assert!(verified.output().contains("audit"), "{verified:?}");
     // The folder exists, so that `cp` creates another one in it.
     copy(&backup, &feeds);
-    let verified = verify(node.data.path());
+    let verified = verify(node.lab.folder());
     verified.expect(0, &["feeds/backup/audit/a: nodes do not read these messages"]);
     fs::remove_dir_all(backup).unwrap();
     verify(folder.path()).expect_failure(1, &["not the data directory of a node"]);
@@ -122,6 +122,6 @@ fn a_node_goes_on_under_the_name_of_its_data_or_says_what_it_does_not_serve() {
     // It has published something as `b`, too.
     let (node, _) = node.replace(&["--name", "a"]);
     assert_eq!(names(&node), "a: \"a has data of b, which it does not serve\"");
-    let kept = node.run(&["store", "list", "--data-dir", node.data.path().to_str().unwrap()]);
+    let kept = node.run(&["store", "list", "--data-dir", node.lab.folder().to_str().unwrap()]);
     assert!(kept.output().contains("audit"), "{kept:?}");
 }

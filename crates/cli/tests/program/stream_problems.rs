@@ -8,7 +8,7 @@ use crate::program::run::words;
 fn a_lost_bucket_and_a_full_stream_are_named_with_their_remedies() {
     let node = RunningNode::start();
     node.run(&words("kv create flags")).output();
-    let folders = fs::read_dir(node.data.path().join("streams/a")).unwrap();
+    let folders = fs::read_dir(node.lab.folder().join("streams/a")).unwrap();
     let mut folders = folders.flatten().filter(|entry| entry.file_name().len() == 16);
     fs::remove_dir_all(folders.next().unwrap().path()).unwrap();
     let (node, _) = node.replace(&["--name", "a"]);

@@ -40,7 +40,7 @@ defmodule Bellwether.PageTest do
   end
 
   test "the page about Elixir runs as it is printed" do
-    [url] = Regex.run(~r"http://127\.0\.0\.1:\d+", File.read!(Path.join(one().folder, "log")))
+    url = http(one())
     page = File.read!("../../manual/languages/elixir.md") |> String.replace("http://127.0.0.1:7480", url)
     [_dependency | blocks] = Regex.scan(~r/^```elixir\n(.*?)^```/ms, page, capture: :all_but_first)
     host = Bellwether.Test.Host.start()

@@ -180,7 +180,7 @@ async fn a_message_is_sent_again_after_a_restart_of_its_node() {
 async fn every_message_is_published_once_over_a_connection_that_breaks() {
     const MESSAGES: usize = 300;
     let mesh = TestMesh::new();
-    let any = "127.0.0.1:0".parse().unwrap();
+    let any = mesh.lab.any_port();
     // The keys of an instance on disk are known from its start on.
     let a = mesh
         .start_at("a", any, any, &[], |events| events.storage = Storage::Disk)
@@ -211,7 +211,7 @@ async fn every_message_is_published_once_over_a_connection_that_breaks() {
 async fn every_message_is_published_once_behind_a_load_balancer() {
     const MESSAGES: usize = 300;
     let mesh = TestMesh::new();
-    let any = || "127.0.0.1:0".parse().unwrap();
+    let any = || mesh.lab.any_port();
     let on_disk = |events: &mut bellwether::InstanceSettings| events.storage = Storage::Disk;
     let a = mesh.start_at("a", any(), any(), &[], on_disk).await;
     let b = mesh.start_at("b", any(), any(), &[&a], on_disk).await;

@@ -153,7 +153,7 @@ async fn a_cursor_resumes_in_another_process_at_another_node() {
 async fn a_slow_reader_that_is_disconnected_resumes_by_itself() {
     const MESSAGES: u64 = 3_000;
     let mesh = TestMesh::new();
-    let any = || "127.0.0.1:0".parse().unwrap();
+    let any = || mesh.lab.any_port();
     let a = mesh
         .start_at("a", any(), any(), &[], |events| {
             events.queue_messages = 64;

@@ -1,6 +1,6 @@
 //! Nodes with their gateways, and helpers that wait for them.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use bellwether::{InstanceSettings, Node};
 use bellwether_access::Access;
@@ -11,11 +11,9 @@ use bellwether_tests::embedded::Lab;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// The nodes of one test, and their address. On Linux, no other test listens there, so the port of a node is still free
-/// when the node is started again.
+/// The nodes of one test.
 pub(crate) struct TestMesh {
-    lab: Lab,
-    address: Ipv4Addr,
+    pub(crate) lab: Lab,
 }
 
 /// A node with its gateway.
@@ -28,18 +26,11 @@ pub(crate) struct ServedNode {
 
 impl TestMesh {
     pub(crate) fn new() -> Self {
-        let [one, two, three] = rand::random::<[u8; 3]>();
-        Self {
-            lab: Lab::default(),
-            address: match cfg!(target_os = "linux") {
-                true => Ipv4Addr::new(127, one, two, three.clamp(2, 254)),
-                false => Ipv4Addr::LOCALHOST,
-            },
-        }
+        Self { lab: Lab::default() }
     }
 
     pub(crate) async fn start(&self, name: &str, seeds: &[&ServedNode]) -> ServedNode {
-        let any = (self.address, 0).into();
+        let any = self.lab.any_port();
         self.start_at(name, any, any, seeds, |_| {}).await
     }
 

@@ -1,4 +1,4 @@
-//! The gateway over real sockets on 127.0.0.1, in front of a node without a mesh.
+//! The gateway over real sockets on the loopback interface, in front of a node without a mesh.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

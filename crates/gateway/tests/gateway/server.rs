@@ -4,15 +4,13 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use bellwether::config::Secrets;
-use bellwether::{Config, Draft, Instance, MessageId, Node, NodeId, Topic};
+use bellwether::{Config, Draft, Instance, MessageId, Node, Topic};
 use bellwether_access::{Access, Grant};
 use bellwether_gateway::{Gateway, ServeError};
 use bellwether_outside::{Connection, Endpoints, Network, Pending, Settings};
 use bellwether_tests::deadline::soon;
 use bellwether_tests::embedded::{address, wait_until_linked};
-use bellwether_tests::{Client, Lines, SECRET};
-use tempfile::TempDir;
+use bellwether_tests::{Client, Lab, Lines};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -29,7 +27,7 @@ pub(crate) struct TestServer {
     pub(crate) addr: SocketAddr,
     pub(crate) stop: CancellationToken,
     pub(crate) serving: JoinHandle<Result<(), ServeError>>,
-    _data_dir: TempDir,
+    _lab: Lab,
 }
 
 impl TestServer {
@@ -52,14 +50,15 @@ impl TestServer {
     }
 
     pub(crate) async fn configured(configure: impl FnOnce(&mut Config)) -> Self {
-        Self::launch(Access::open(), configure, |gateway| gateway).await
+        Self::launch(Lab::default(), "a", Access::open(), configure, |gateway| gateway).await
     }
 
     /// Two servers of one mesh.
     pub(crate) async fn pair() -> [Self; 2] {
-        let start = |name: &str, seeds: Vec<String>| {
-            let (name, secrets) = (NodeId::new(name).unwrap(), Secrets::new([SECRET]).unwrap());
-            Self::configured(|config| (config.name, config.secrets, config.seeds) = (name, secrets, seeds))
+        let lab = Lab::default();
+        let start = async |name: &str, seeds: Vec<String>| {
+            let join = |config: &mut Config| (config.secrets, config.seeds) = (lab.secrets(), seeds);
+            Self::launch(lab.clone(), name, Access::open(), join, |gateway| gateway).await
         };
         let a = start("a", Vec::new()).await;
         let b = start("b", vec![address(&a.node)]).await;
@@ -72,18 +71,17 @@ impl TestServer {
     }
 
     pub(crate) async fn adjusted(access: Access, adjust: impl FnOnce(Gateway) -> Gateway) -> Self {
-        Self::launch(access, |_| {}, adjust).await
+        Self::launch(Lab::default(), "a", access, |_| {}, adjust).await
     }
 
     async fn launch(
+        lab: Lab,
+        name: &str,
         access: Access,
         configure: impl FnOnce(&mut Config),
         adjust: impl FnOnce(Gateway) -> Gateway,
     ) -> Self {
-        let data_dir = tempfile::tempdir().unwrap();
-        let mut config = Config::new(NodeId::new("a").unwrap());
-        config.listen = "127.0.0.1:0".parse().unwrap();
-        config.data_dir = Some(data_dir.path().to_owned());
+        let mut config = lab.config(name);
         config.instances[Instance::Events.index()].max_payload_bytes = MAX_PAYLOAD_BYTES;
         // No reports by the node itself once the integration is enabled, so that a test can count its own messages.
         let reports = &mut config.integration;
@@ -96,7 +94,7 @@ impl TestServer {
             ..Settings::default()
         };
         let endpoints = Endpoints::start_on(&node, settings, Arc::new(Nowhere));
-        let gateway = Gateway::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let gateway = Gateway::bind(lab.any_port()).unwrap();
         let gateway = adjust(gateway.with_endpoints(endpoints));
         let addr = gateway.local_addr().unwrap();
         let stop = CancellationToken::new();
@@ -106,7 +104,7 @@ impl TestServer {
             addr,
             stop,
             serving,
-            _data_dir: data_dir,
+            _lab: lab,
         }
     }
 

@@ -16,7 +16,7 @@ pub(crate) struct TestServer {
     pub(crate) addr: SocketAddr,
     pub(crate) stop: CancellationToken,
     pub(crate) serving: JoinHandle<Result<(), ServeError>>,
-    _lab: Lab,
+    lab: Lab,
 }
 
 impl TestServer {
@@ -25,7 +25,7 @@ impl TestServer {
         Self::start("a", &[], |_| {}).await
     }
 
-    /// A node that knows the addresses of others.
+    /// A node that knows the addresses of others, and is in their lab.
     pub(crate) async fn start(name: &str, seeds: &[&Self], adjust: impl FnOnce(&mut NatsSettings)) -> Self {
         Self::start_for(Access::open(), name, seeds, adjust).await
     }
@@ -36,7 +36,7 @@ impl TestServer {
     }
 
     async fn start_for(access: Access, name: &str, seeds: &[&Self], adjust: impl FnOnce(&mut NatsSettings)) -> Self {
-        let lab = Lab::default();
+        let lab = seeds.first().map(|seed| seed.lab.clone()).unwrap_or_default();
         let seeds: Vec<&Node> = seeds.iter().map(|seed| &seed.node).collect();
         let node = lab.start(name, &seeds).await;
         Self::serve(lab, node, access, adjust)
@@ -44,7 +44,7 @@ impl TestServer {
 
     /// Serves NATS clients at a running node.
     pub(crate) fn serve(lab: Lab, node: Node, access: Access, adjust: impl FnOnce(&mut NatsSettings)) -> Self {
-        let mut settings = NatsSettings::new("127.0.0.1:0".parse().unwrap());
+        let mut settings = NatsSettings::new(lab.any_port());
         adjust(&mut settings);
         let nats = Nats::bind(settings).unwrap();
         let addr = nats.local_addr();
@@ -55,7 +55,7 @@ impl TestServer {
             addr,
             stop,
             serving,
-            _lab: lab,
+            lab,
         }
     }
 

@@ -12,7 +12,7 @@ use serde_json::json;
 #[tokio::test]
 async fn an_alert_of_any_type_reaches_the_subscribers_of_its_severity_once() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.integration().enable();
     let subscribe = async |patterns: &[&str]| {
         let patterns = patterns.iter().map(|text| pattern(text));
@@ -59,7 +59,7 @@ async fn an_alert_of_any_type_reaches_the_subscribers_of_its_severity_once() {
 #[tokio::test]
 async fn an_open_alert_is_a_problem_of_the_node_that_it_is_about() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     for node in [&a, &b] {
         node.integration().enable();
     }
@@ -184,7 +184,7 @@ async fn a_warning_that_still_applies_is_raised_again_after_a_day() {
 #[tokio::test]
 async fn a_token_has_its_alert_although_others_of_the_same_name_last_longer() {
     let lab = Lab::default();
-    let nodes = lab.pair().await;
+    let nodes = lab.two_embedded().await;
     for node in &nodes {
         node.integration().enable();
         until("alerts are collected", || node.alerts().is_up_to_date()).await;

@@ -2,22 +2,15 @@
 
 use std::time::Duration;
 
-use bellwether::{Config, Delivery, Instance, Node, NodeId, PublishError, ThresholdKind, ThresholdRule};
+use bellwether::{Delivery, Instance, Node, PublishError, ThresholdKind, ThresholdRule};
 use bellwether_tests::deadline::soon;
 use bellwether_tests::embedded::*;
 use tokio::time::timeout;
 
-fn config(lab: &Lab) -> Config {
-    let mut config = Config::new(NodeId::new("a").unwrap());
-    config.listen = "127.0.0.1:0".parse().unwrap();
-    config.data_dir = Some(lab.folder().join("a"));
-    config
-}
-
 #[tokio::test]
 async fn new_limits_apply_to_open_subscriptions() {
     let lab = Lab::default();
-    let old = config(&lab);
+    let old = lab.config("a");
     let node = Node::start(old.clone()).await.unwrap();
     let mut slow = subscribe(&node, Instance::Events, "*").await;
     let mut new = old.clone();
@@ -42,7 +35,7 @@ async fn new_limits_apply_to_open_subscriptions() {
 #[tokio::test]
 async fn reporters_use_the_new_settings() {
     let lab = Lab::default();
-    let old = config(&lab);
+    let old = lab.config("a");
     let node = Node::start(old.clone()).await.unwrap();
     let mut metrics = subscribe(&node, Instance::Metrics, "*").await;
     let mut new = old.clone();
@@ -80,7 +73,7 @@ async fn thresholds_of_the_file_change_and_those_added_at_run_time_stay() {
         rule.warning = Some(warning);
         rule
     };
-    let mut old = config(&lab);
+    let mut old = lab.config("a");
     old.integration.thresholds = vec![rule("goes", 1.0), rule("changes", 1.0), rule("stays", 1.0)];
     let node = Node::start(old.clone()).await.unwrap();
     node.add_threshold(rule("by hand", 1.0)).unwrap();

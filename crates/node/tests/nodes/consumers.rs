@@ -12,7 +12,7 @@ use tokio::time::timeout;
 #[tokio::test]
 async fn a_subscription_receives_from_its_severity_on_and_each_event_once() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
 
     let mut options = SubscribeOptions::default();
     options.severity = Some(Severity::Error);
@@ -62,7 +62,7 @@ async fn a_subscription_receives_from_its_severity_on_and_each_event_once() {
 #[tokio::test]
 async fn the_subscriptions_of_nodes_themselves_are_marked() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let _here = a.subscribe(Instance::Alerts, [pattern("mine")]).await.unwrap();
     let _there = b.subscribe(Instance::Alerts, [pattern("theirs")]).await.unwrap();
     a.integration().enable();

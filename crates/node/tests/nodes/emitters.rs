@@ -66,7 +66,7 @@ async fn find(subscription: &mut Subscription, is_it: impl Fn(&Value) -> bool) -
 #[tokio::test]
 async fn matching_events_reach_another_node_once_and_in_stream_order() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let mut settings = EmitterSettings::new("main", StoreSubscription::ByEventType, "billing", "counted:v1");
     settings.pool_size = 4.try_into().unwrap();
     let mut there = subscribe(&b, Instance::Events, "main:*billing-counted_v1").await;

@@ -61,7 +61,7 @@ async fn only_messages_with_the_tag_and_a_topic_of_the_type_are_checked() {
 #[tokio::test]
 async fn nodes_that_add_versions_at_once_or_join_later_agree_on_the_numbers() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     tokio::join!(require(&a, "x"), require(&b, "y"));
     // On a busy machine, a node may not have had the answer of the other one in time.
     let count = |node: &Node| node.event_types().get("paid").map(|known| known.versions().count());

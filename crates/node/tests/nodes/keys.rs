@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bellwether::{Delivery, Instance, KeyId, KeyRing, MemberState, Node, ReplaceSecretsError, Secrets, Subscription};
-use bellwether_tests::SECRET;
 use bellwether_tests::deadline::until;
 use bellwether_tests::embedded::*;
 
@@ -83,7 +82,7 @@ async fn read_all(mut subscription: Subscription) -> BTreeMap<String, u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotation_over_all_nodes_under_load_loses_nothing() {
     let lab = Lab::default();
-    let nodes = lab.three().await;
+    let nodes = lab.three_embedded().await;
     let all: Vec<&Node> = nodes.iter().collect();
     let mut readers = Vec::new();
     for node in &nodes {
@@ -93,13 +92,13 @@ async fn a_rotation_over_all_nodes_under_load_loses_nothing() {
     }
     let is_over = AtomicBool::new(false);
     let rotate = async {
-        all_know(&all, &[SECRET]).await;
-        for step in [&[SECRET, NEW][..], &[NEW, SECRET], &[NEW]] {
+        all_know(&all, &[lab.secret()]).await;
+        for step in [&[lab.secret(), NEW][..], &[NEW, lab.secret()], &[NEW]] {
             for node in &nodes {
                 let rotation = node.replace_secrets(&secrets(step)).unwrap();
                 assert_eq!(rotation.signing, id(step[0]));
-                assert_eq!(rotation.added, ids(&[NEW][..usize::from(step == [SECRET, NEW])]));
-                assert_eq!(rotation.removed, ids(&[SECRET][..usize::from(step == [NEW])]));
+                assert_eq!(rotation.added, ids(&[NEW][..usize::from(step == [lab.secret(), NEW])]));
+                assert_eq!(rotation.removed, ids(&[lab.secret()][..usize::from(step == [NEW])]));
                 assert!(rotation.lacking.is_empty(), "{rotation:?}");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -135,7 +134,7 @@ async fn a_rotation_over_all_nodes_under_load_loses_nothing() {
 #[tokio::test]
 async fn a_removed_key_is_refused_at_once_and_the_new_one_delivers_all_messages() {
     let lab = Lab::default();
-    let nodes = lab.pair().await;
+    let nodes = lab.two_embedded().await;
     let [a, b] = nodes.clone();
     let mut from_a = subscribe(&b, Instance::Alerts, "*").await;
     let mut from_b = subscribe(&a, Instance::Alerts, "*").await;
@@ -177,12 +176,12 @@ async fn a_removed_key_is_refused_at_once_and_the_new_one_delivers_all_messages(
 #[tokio::test]
 async fn messages_signed_with_removed_keys_are_still_replayed() {
     let lab = Lab::default();
-    let nodes = lab.pair().await;
+    let nodes = lab.two_embedded().await;
     let [a, b] = nodes.clone();
     for (step, text) in [
-        (&[SECRET][..], "1"),
-        (&[SECRET, NEW], "2"),
-        (&[NEW, SECRET], "3"),
+        (&[lab.secret()][..], "1"),
+        (&[lab.secret(), NEW], "2"),
+        (&[NEW, lab.secret()], "3"),
         (&[NEW], "4"),
     ] {
         for node in &nodes {
@@ -206,13 +205,13 @@ async fn invalid_secrets_change_nothing() {
     let refused = a.replace_secrets(&Secrets::default()).unwrap_err();
     assert!(matches!(refused, ReplaceSecretsError::Secret(_)), "{refused}");
     let keys = a.keys().keys;
-    assert!(keys.iter().map(|key| key.id).eq(ids(&[SECRET])), "{keys:?}");
+    assert!(keys.iter().map(|key| key.id).eq(ids(&[lab.secret()])), "{keys:?}");
     let watched = a.watch_key_ring().unwrap();
-    let rotation = a.replace_secrets(&secrets(&[SECRET])).unwrap();
+    let rotation = a.replace_secrets(&secrets(&[lab.secret()])).unwrap();
     assert!(rotation.added.is_empty() && rotation.removed.is_empty());
-    assert!(watched.borrow().contains(id(SECRET)));
+    assert!(watched.borrow().contains(id(lab.secret())));
     let alone = lab.without_secret("alone").start().await.unwrap();
-    let refused = alone.replace_secrets(&secrets(&[SECRET])).unwrap_err();
+    let refused = alone.replace_secrets(&secrets(&[lab.secret()])).unwrap_err();
     assert!(refused.to_string().contains("started without a secret"), "{refused}");
     assert_eq!(alone.keys(), bellwether::Keys::default());
     assert!(alone.watch_key_ring().is_none());

@@ -27,7 +27,7 @@ fn program(change: impl FnOnce(&mut LogBridgeSettings)) -> (Dispatch, LogBridge)
 
 async fn pair() -> (Lab, Node, Node) {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.integration().enable();
     b.integration().enable();
     (lab, a, b)

@@ -1,11 +1,9 @@
-//! Whole nodes over loopback.
+//! Whole nodes over loopback. `scripts/test CRATE` also runs the module that has the name of that crate.
 
 #![expect(clippy::unwrap_used, reason = "a set-up that fails fails its test")]
 
 mod alerts;
 mod apply_config;
-mod backup;
-mod buckets;
 mod consumers;
 mod copies;
 mod emitters;
@@ -26,18 +24,7 @@ mod reporting;
 #[cfg(feature = "otel")]
 mod spans;
 mod storage;
-mod stream_acknowledgements;
-mod stream_alerts;
-mod stream_copies;
-mod stream_cost;
-mod stream_damage;
-mod stream_elections;
-mod stream_files;
-mod stream_readers;
-mod stream_successors;
 mod streams;
-mod streams_of_the_mesh;
 mod subscription_health;
-mod views;
 mod work;
 mod zones;

@@ -1,6 +1,6 @@
 //! Joining, publishing, subscribing, restarting and being refused.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::time::Duration;
 
 use bellwether::{Delivery, Instance, Member, NodeBuilder, NodeId};
@@ -8,14 +8,10 @@ use bellwether_tests::deadline::{SOON, soon, until};
 use bellwether_tests::embedded::*;
 use tokio::time::timeout;
 
-fn free_address() -> SocketAddr {
-    UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
-}
-
 #[tokio::test]
 async fn a_message_from_any_node_reaches_all_nodes_signed_and_tagged() {
     let lab = Lab::default();
-    let nodes = lab.three().await;
+    let nodes = lab.three_embedded().await;
     let mut subscriptions = Vec::new();
     for node in &nodes {
         let subscribing = node.subscribe(Instance::Alerts, [pattern("system_alerts:*")]);
@@ -48,7 +44,7 @@ async fn a_message_from_any_node_reaches_all_nodes_signed_and_tagged() {
 #[tokio::test]
 async fn a_confirmed_subscription_always_gets_the_next_message() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     for round in 0..1000 {
         let instance = Instance::ALL[round % 10];
         let topic = format!("round:{round}");
@@ -64,7 +60,7 @@ async fn a_confirmed_subscription_always_gets_the_next_message() {
 #[tokio::test]
 async fn nothing_is_sent_to_a_node_without_interest() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     let mut wanted = subscribe(&b, Instance::Events, "wanted").await;
     for n in 0..2000 {
         let large = draft("unwanted", &"x".repeat(1000));
@@ -88,7 +84,7 @@ async fn nothing_is_sent_to_a_node_without_interest() {
 #[tokio::test]
 async fn a_clean_shutdown_loses_nothing_and_removes_the_member() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     let mut subscription = subscribe(&c, Instance::Events, "*").await;
     for n in 0..5000 {
         b.publish(Instance::Events, &draft("t", &n.to_string())).unwrap();
@@ -109,7 +105,7 @@ async fn a_clean_shutdown_loses_nothing_and_removes_the_member() {
 #[tokio::test]
 async fn a_restarted_node_returns_with_a_higher_epoch() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     let mut subscription = subscribe(&c, Instance::Alerts, "*").await;
     let (before, listen) = (b.epoch(), b.listen_addr().unwrap());
     b.shutdown().await;
@@ -132,7 +128,7 @@ async fn a_restarted_node_returns_with_a_higher_epoch() {
 #[tokio::test]
 async fn a_second_node_of_the_same_name_is_refused() {
     let lab = Lab::default();
-    let [a, _b, c] = lab.three().await;
+    let [a, _b, c] = lab.three_embedded().await;
     for seed in [&c, &a] {
         let twin = lab.joining("a", &[seed]).data_dir(lab.folder().join("twin"));
         let twin = twin.start().await.unwrap();
@@ -186,7 +182,7 @@ async fn without_a_secret_there_is_no_mesh_and_messages_are_unsigned() {
 #[tokio::test]
 async fn a_duplicate_node_id_never_stops_the_incumbent() {
     let lab = Lab::default();
-    let taken_address = free_address();
+    let taken_address = lab.free_address();
     let a = lab.start("a", &[]).await;
     let x = lab.joining("x", &[&a]).seed(taken_address.to_string());
     let x = x.start().await.unwrap();
@@ -205,14 +201,14 @@ async fn a_duplicate_node_id_never_stops_the_incumbent() {
 /// Both seeds are addresses of one node, and neither is the advertised one. Their links must not replace each other
 /// forever.
 #[tokio::test]
-#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has 127.0.0.2")]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has several loopback addresses")]
 async fn two_addresses_of_one_seed_settle_on_one_link() {
     let lab = Lab::default();
-    let advertised = free_address();
+    let advertised = lab.free_address();
     let port = advertised.port();
     let a = lab.builder("a").listen(([0, 0, 0, 0], port).into());
     let a = a.advertise(advertised).start().await.unwrap();
-    let seeds = ["127.0.0.2", "127.0.0.3"].map(|host| format!("{host}:{port}"));
+    let seeds = [2, 3].map(|host| format!("{}:{port}", lab.host(host)));
     let b = seeds.into_iter().fold(lab.builder("b"), NodeBuilder::seed);
     let b = b.start().await.unwrap();
     wait_until_linked(&[a.clone(), b.clone()]).await;
@@ -231,7 +227,7 @@ async fn two_addresses_of_one_seed_settle_on_one_link() {
 #[tokio::test]
 async fn a_newcomer_reads_only_what_is_published_after_it_joined() {
     let lab = Lab::default();
-    let [_a, b, c] = lab.three().await;
+    let [_a, b, c] = lab.three_embedded().await;
     let _keep = subscribe(&c, Instance::Events, "*").await;
     for n in 0..500 {
         b.publish(Instance::Events, &draft("old", &n.to_string())).unwrap();
@@ -250,7 +246,7 @@ async fn a_newcomer_reads_only_what_is_published_after_it_joined() {
 #[tokio::test]
 async fn a_subscription_reports_whether_its_node_has_joined() {
     let lab = Lab::default();
-    let later = free_address();
+    let later = lab.free_address();
     let a = lab.builder("a").seed(later.to_string()).start().await.unwrap();
     let (subscription, report) = a.subscribe(Instance::Alerts, [pattern("t")]).await.unwrap();
     assert_eq!((report.live, report.nodes, report.joined), (1, 1, false));

@@ -97,7 +97,7 @@ fn story(run: &Run) -> String {
 #[tokio::test]
 async fn a_run_is_done_or_undone_by_workers_on_any_node() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     create_orders(&a).await;
     place(&a, 0).await;
     let steps = [undoable("reserve"), undoable("charge"), Step::new("ship")];
@@ -146,7 +146,7 @@ async fn a_run_is_done_or_undone_by_workers_on_any_node() {
 #[tokio::test]
 async fn a_step_that_is_done_after_its_time_is_undone_once_more() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, [undoable("reserve").within(Duration::from_secs(3_600))]).await;
     let run = place(&a, 7).await;
     let hanging = take(&b, "reserve").await;
@@ -187,7 +187,7 @@ async fn a_job_whose_time_is_over_reaches_no_worker_also_after_a_restart() {
 #[tokio::test]
 async fn what_cannot_be_undone_waits_for_a_person_with_an_alert() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.integration().enable();
     b.integration().enable();
     create(&a, [undoable("charge"), Step::new("ship"), Step::new("mail")]).await;
@@ -249,7 +249,7 @@ async fn what_cannot_be_undone_waits_for_a_person_with_an_alert() {
 #[tokio::test]
 async fn runs_keep_their_definition_over_a_change_a_restart_and_a_move() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, [undoable("reserve"), Step::new("post")]).await;
     let earlier = place(&a, 7).await;
     until_state(&a, earlier, RunState::Running).await;
@@ -346,7 +346,7 @@ async fn runs_are_removed_once_they_have_ended_and_open_ones_stay() {
 #[tokio::test]
 async fn only_its_process_changes_a_log_and_selects_the_jobs() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, [Step::new("ship")]).await;
     let forged = || json_draft("processes:checkout:do:ship", "ship", "666");
     for node in [&a, &b] {

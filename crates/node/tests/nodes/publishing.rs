@@ -80,7 +80,7 @@ async fn a_subscriber_that_never_reads_delays_a_waiting_publisher_only_briefly()
 #[tokio::test]
 async fn a_confirmed_message_is_held_by_every_interested_peer() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     let confirmed = publish_confirmed(&a, Confirm::All).await.unwrap();
     // There is no subscriber.
     assert!(confirmed.is_confirmed() && confirmed.peers.is_empty(), "{confirmed:?}");
@@ -109,7 +109,7 @@ async fn a_confirmed_message_is_held_by_every_interested_peer() {
 #[tokio::test]
 async fn a_peer_that_stops_before_confirming_is_reported_as_lost() {
     let lab = Lab::default();
-    let [a, b, _c] = lab.three().await;
+    let [a, b, _c] = lab.three_embedded().await;
     let _at_b = subscribe(&b, Instance::Audit, "t").await;
     b.shutdown().await;
     let confirmed = publish_confirmed(&a, Confirm::All).await.unwrap();
@@ -188,7 +188,7 @@ async fn a_key_is_not_taken_for_new_after_the_disk_was_lost() {
 #[tokio::test]
 async fn an_earlier_attempt_at_another_node_is_found() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     let message = draft("t", "x");
     let attempt = |key, first_sent| Attempt {
         key: Some(key),

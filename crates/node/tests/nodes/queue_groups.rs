@@ -38,7 +38,8 @@ fn sorted(lists: &[&Vec<String>]) -> Vec<u32> {
 
 #[tokio::test]
 async fn each_message_goes_to_one_group_member_and_to_every_other_subscription() {
-    let [a, b, c] = Lab::default().three().await;
+    let lab = Lab::default();
+    let [a, b, c] = lab.three_embedded().await;
     let mut workers = [
         subscribe(&b, INSTANCE, QUEUE).await,
         subscribe(&b, INSTANCE, QUEUE).await,
@@ -67,7 +68,8 @@ async fn each_message_goes_to_one_group_member_and_to_every_other_subscription()
 
 #[tokio::test]
 async fn a_group_member_on_the_publishing_node_is_preferred() {
-    let [a, b, _c] = Lab::default().three().await;
+    let lab = Lab::default();
+    let [a, b, _c] = lab.three_embedded().await;
     let (mut here, mut there) = (
         subscribe(&a, INSTANCE, QUEUE).await,
         subscribe(&b, INSTANCE, QUEUE).await,
@@ -82,7 +84,8 @@ async fn a_group_member_on_the_publishing_node_is_preferred() {
 
 #[tokio::test]
 async fn members_can_join_and_leave_and_nothing_is_delivered_twice() {
-    let [a, b, c] = Lab::default().three().await;
+    let lab = Lab::default();
+    let [a, b, c] = lab.three_embedded().await;
     let mut steady = subscribe(&b, INSTANCE, QUEUE).await;
     let mut seen: BTreeMap<u32, u32> = BTreeMap::new();
     let mut lost_to_leavers = 0;
@@ -121,7 +124,8 @@ async fn a_queue_group_cannot_be_replayed() {
 
 #[tokio::test]
 async fn interest_in_a_topic_is_known_across_the_mesh() {
-    let [a, b, c] = Lab::default().three().await;
+    let lab = Lab::default();
+    let [a, b, c] = lab.three_embedded().await;
     assert!(!a.is_wanted(INSTANCE, "orders:new"));
     let plain = subscribe(&b, INSTANCE, "orders:*").await;
     until("interest arrives", || a.is_wanted(INSTANCE, "orders:new")).await;
@@ -138,7 +142,8 @@ async fn interest_in_a_topic_is_known_across_the_mesh() {
 
 #[tokio::test]
 async fn every_node_knows_the_interest_of_a_live_subscription() {
-    let [a, b, c] = Lab::default().three().await;
+    let lab = Lab::default();
+    let [a, b, c] = lab.three_embedded().await;
     for round in 0..200 {
         let (node, topic) = (if round % 2 == 0 { &b } else { &c }, format!("help:{round}"));
         let subscription = node.subscribe_at_once(INSTANCE, [pattern(&topic)]).unwrap();

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::config::{Secrets, Storage};
-use bellwether::{Config, Delivery, Epoch, FeedPosition, Instance, Node, NodeId, ReplayFrom, Subscription, Timestamp};
-use bellwether_tests::SECRET;
+use bellwether::config::Storage;
+use bellwether::{Delivery, Epoch, FeedPosition, Instance, Node, ReplayFrom, Subscription, Timestamp};
 use bellwether_tests::deadline::SOON;
 use bellwether_tests::embedded::*;
 
@@ -52,7 +51,7 @@ pub(crate) async fn replayed_of(instance: Instance, node: &Node, start: ReplayFr
 
 /// Starts three nodes that publish in turn: a1, b1, c1, a2, b2, c2, … They share one clock.
 async fn three_that_have_published(lab: &Lab, rounds: usize) -> [Node; 3] {
-    let nodes = lab.three().await;
+    let nodes = lab.three_embedded().await;
     for _ in 0..rounds {
         for node in &nodes {
             node.publish(INSTANCE, &draft("t:x", "x")).unwrap();
@@ -223,7 +222,7 @@ async fn messages_lost_from_a_backlog_or_by_a_restart_are_reported_as_gaps() {
 #[tokio::test]
 async fn a_replay_under_load_goes_live_without_loss_or_duplicates() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     let publish = |node: Node| {
         tokio::spawn(async move {
             for n in 0..6000 {
@@ -275,10 +274,8 @@ async fn a_node_that_starts_above_a_newer_epoch_keeps_what_it_has_published() {
     const TRIMMED: Instance = Instance::Metrics;
     let lab = Lab::default();
     let a = lab.start("a", &[]).await;
-    let mut config = Config::new(NodeId::new("b").unwrap());
-    config.listen = "127.0.0.1:0".parse().unwrap();
-    config.data_dir = Some(lab.folder().join("b"));
-    config.secrets = Secrets::new([SECRET]).unwrap();
+    let mut config = lab.config("b");
+    config.secrets = lab.secrets();
     config.instances[Instance::Audit.index()].storage = Storage::Disk;
     // Its backlog has the last message only.
     let trimmed = &mut config.instances[TRIMMED.index()];
@@ -331,7 +328,7 @@ async fn a_node_that_starts_above_a_newer_epoch_keeps_what_it_has_published() {
 async fn every_reader_gets_the_whole_backlog_of_another_node_however_many_there_are() {
     const MESSAGES: usize = 3_000;
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     for _ in 0..MESSAGES {
         a.publish(INSTANCE, &draft("t:x", &"x".repeat(100))).unwrap();
     }

@@ -159,7 +159,7 @@ async fn an_alert_has_the_same_state_on_every_node() {
 #[tokio::test]
 async fn a_metric_that_crosses_its_threshold_raises_one_alert_and_is_kept_for_collectors() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.integration().enable();
     let rule = ThresholdRule {
         id: "deep queue".into(),

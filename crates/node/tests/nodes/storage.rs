@@ -11,7 +11,6 @@ use bellwether::subscriptions::FeedPosition;
 use bellwether::{Config, Delivery, Instance, MessageId, Node, ReplayFrom, StartError, Subscription, Timestamp};
 use bellwether_message::Source;
 use bellwether_store::recorded_disk::RecordedDisk;
-use bellwether_tests::SECRET;
 use bellwether_tests::embedded::*;
 use serde_json::{Value, json};
 
@@ -45,7 +44,7 @@ async fn replay(nodes: &[Node], from: ReplayFrom) -> Vec<String> {
 #[tokio::test]
 async fn replays_reach_over_restarts_a_replaced_secret_and_damage() {
     let lab = Lab::default();
-    let b = lab.builder("b").secrets([SECRET, OTHER_SECRET]).unwrap();
+    let b = lab.builder("b").secrets([lab.secret(), OTHER_SECRET]).unwrap();
     let b = b.start().await.unwrap();
     // Its memory holds one message, or two that are not on disk.
     let start = async |secrets: [&str; 2]| {
@@ -53,7 +52,7 @@ async fn replays_reach_over_restarts_a_replaced_secret_and_damage() {
         let a = a.instance(INSTANCE, |audit| audit.backlog_messages = 2);
         linked([a.start().await.unwrap(), b.clone()]).await
     };
-    let nodes = start([SECRET, OTHER_SECRET]).await;
+    let nodes = start([lab.secret(), OTHER_SECRET]).await;
     let third = publish(&nodes[0], &["one", "two", "three"]).await;
     tokio::time::sleep(Duration::from_millis(5)).await;
     let time = Timestamp::now();
@@ -71,7 +70,7 @@ async fn replays_reach_over_restarts_a_replaced_secret_and_damage() {
 
     let known = position(&nodes[0], INSTANCE, 3);
     nodes[0].shutdown().await;
-    let nodes = start([OTHER_SECRET, SECRET]).await;
+    let nodes = start([OTHER_SECRET, lab.secret()]).await;
     publish(&nodes[0], &["one", "two"]).await;
     let all = ["a1", "a2", "a3", "a4", "a5", "a6", "ended a6", "a1", "a2", "live 8 []"];
     assert_eq!(replay(&nodes, ReplayFrom::Earliest).await, all);
@@ -102,7 +101,7 @@ async fn replays_reach_over_restarts_a_replaced_secret_and_damage() {
     let at = bytes.windows(4).position(|bytes| bytes == b"four").unwrap();
     bytes[at] ^= 1;
     fs::write(&files[0], bytes).unwrap();
-    let nodes = start([OTHER_SECRET, SECRET]).await;
+    let nodes = start([OTHER_SECRET, lab.secret()]).await;
     let rest = "a1, a2, a3, gap a4-4 storage, a5, a6, ended a6, a1, a2, ended a2, live 7 []";
     assert_eq!(replay(&nodes, ReplayFrom::Earliest).await.join(", "), rest);
 }

@@ -1,4 +1,19 @@
 //! Streams with a home: numbers, conditions, repeated requests, limits and purges, also over restarts and damage.
+//! The modules have the other tests of the tasks of `bellwether-streams`, which need a whole node.
+
+mod acknowledgements;
+mod alerts;
+mod backup;
+mod buckets;
+mod copies;
+mod cost;
+mod damage;
+mod elections;
+mod files;
+pub(crate) mod of_the_mesh;
+mod readers;
+mod successors;
+mod views;
 
 use std::collections::BTreeMap;
 use std::fs;

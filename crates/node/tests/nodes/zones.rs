@@ -11,7 +11,7 @@ use bellwether_tests::deadline::{SOON, soon, until};
 use bellwether_tests::embedded::*;
 
 use crate::replay::until_live;
-use crate::streams_of_the_mesh::{append, next, orders, read, settings};
+use crate::streams::of_the_mesh::{append, next, orders, read, settings};
 
 const EVENTS: Instance = Instance::Events;
 

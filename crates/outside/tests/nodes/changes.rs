@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use bellwether::{Config, Delivery, Draft, Instance, Node, NodeId, Pattern, Topic};
+use bellwether::{Delivery, Draft, Instance, Node, Pattern, Topic};
 use bellwether_outside::rules::health::Switch;
 use bellwether_outside::rules::received::ReceivedAlert;
 use bellwether_outside::{ChangeError, Endpoints, Settings};
+use bellwether_tests::Lab;
 use serde_json::{Map, Value, json};
-use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::network::*;
 
-async fn start(name: &str, data: &TempDir, network: &TestNetwork, networks: &[&str]) -> (Node, Endpoints) {
-    let mut config = Config::new(NodeId::new(name).unwrap());
-    config.data_dir = Some(data.path().join(name));
+async fn start(name: &str, lab: &Lab, network: &TestNetwork, networks: &[&str]) -> (Node, Endpoints) {
+    let mut config = lab.config(name);
     config.integration.enabled = true;
     let node = Node::start(config).await.unwrap();
     let settings = Settings {
@@ -31,10 +30,10 @@ fn fields(fields: Value) -> Map<String, Value> {
 
 #[tokio::test]
 async fn an_endpoint_of_a_client_works_within_the_allowed_networks_and_survives_a_restart() {
-    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
+    let (lab, network) = (Lab::default(), TestNetwork::default());
     network.add("in.test", "10.0.0.1:80");
     network.add("out.test", "192.168.0.1:80");
-    let (node, endpoints) = start("a", &data, &network, &[]).await;
+    let (node, endpoints) = start("a", &lab, &network, &[]).await;
     let name = "shop".parse().unwrap();
     let shop = || fields(webhook("http://in.test/private", "events/orders:*"));
     let refused = endpoints.set(&name, shop(), "ops").await;
@@ -42,7 +41,7 @@ async fn an_endpoint_of_a_client_works_within_the_allowed_networks_and_survives_
     endpoints.stop().await;
     node.shutdown().await;
 
-    let (node, endpoints) = start("a", &data, &network, &["10.0.0.0/8"]).await;
+    let (node, endpoints) = start("a", &lab, &network, &["10.0.0.0/8"]).await;
     let mut audit = node
         .subscribe_at_once(Instance::Audit, Pattern::new("data_changes"))
         .unwrap();
@@ -84,7 +83,7 @@ async fn an_endpoint_of_a_client_works_within_the_allowed_networks_and_survives_
     assert!(matches!(late, Ok(Err(ChangeError::NotStored(_)))), "{late:?}");
     node.shutdown().await;
 
-    let (node, endpoints) = start("a", &data, &network, &["10.0.0.0/8"]).await;
+    let (node, endpoints) = start("a", &lab, &network, &["10.0.0.0/8"]).await;
     let view = endpoints.get(&name).await.unwrap();
     assert_eq!((view.kind, view.defined_in), (Some("webhook"), "api"));
     assert_eq!(view.settings["max_requests"], 2);
@@ -101,8 +100,8 @@ async fn an_endpoint_of_a_client_works_within_the_allowed_networks_and_survives_
 
 #[tokio::test]
 async fn alerts_of_prometheus_are_alerts_of_the_mesh_until_they_are_over() {
-    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
-    let (node, endpoints) = start("a", &data, &network, &[]).await;
+    let (lab, network) = (Lab::default(), TestNetwork::default());
+    let (node, endpoints) = start("a", &lab, &network, &[]).await;
     let receive = |ends_at: &str| {
         let body = json!([{"labels": {"alertname": "Slow", "severity": "critical"}, "endsAt": ends_at}]).to_string();
         endpoints

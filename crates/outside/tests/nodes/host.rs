@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 
-use bellwether::config::Storage;
-use bellwether::{Instance, Node, NodeBuilder, NodeId};
+use bellwether::{Node, NodeBuilder};
 use bellwether_outside::{Endpoints, Settings};
-use tempfile::TempDir;
+use bellwether_tests::Lab;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
@@ -23,19 +22,8 @@ pub(crate) struct Host {
 
 impl Host {
     /// Starts a node that keeps `audit` on disk. It joins the mesh of the seeds.
-    pub(crate) fn start(
-        name: &str,
-        data: &TempDir,
-        seeds: Vec<String>,
-        settings: Settings,
-        network: &TestNetwork,
-    ) -> Self {
-        let builder = Node::builder(NodeId::new(name).unwrap())
-            .secrets(["an example secret of more than 32 bytes"])
-            .unwrap()
-            .data_dir(data.path().join(name))
-            .instance(Instance::Audit, |audit| audit.storage = Storage::Disk);
-        let builder = seeds.into_iter().fold(builder, NodeBuilder::seed);
+    pub(crate) fn start(name: &str, lab: &Lab, seeds: Vec<String>, settings: Settings, network: &TestNetwork) -> Self {
+        let builder = seeds.into_iter().fold(lab.on_disk(name), NodeBuilder::seed);
         let (network, (started, wait)) = (network.clone(), sync_channel(1));
         let (kill, killed) = oneshot::channel::<()>();
         let thread = std::thread::spawn(move || {
@@ -59,11 +47,11 @@ impl Host {
     }
 
     /// Starts the nodes `a`, `b` and `c` in one mesh, and waits until they know each other.
-    pub(crate) async fn three(data: &TempDir, settings: &Settings, network: &TestNetwork) -> Vec<Self> {
-        let first = Self::start("a", data, Vec::new(), settings.clone(), network);
+    pub(crate) async fn three(lab: &Lab, settings: &Settings, network: &TestNetwork) -> Vec<Self> {
+        let first = Self::start("a", lab, Vec::new(), settings.clone(), network);
         let seed = vec![first.node.listen_addr().unwrap().to_string()];
         let mut hosts = vec![first];
-        hosts.extend(["b", "c"].map(|name| Self::start(name, data, seed.clone(), settings.clone(), network)));
+        hosts.extend(["b", "c"].map(|name| Self::start(name, lab, seed.clone(), settings.clone(), network)));
         until("all nodes know each other", || {
             hosts.iter().all(|host| host.node.members().len() == 3)
         })

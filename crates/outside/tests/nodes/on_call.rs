@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bellwether::NodeId;
 use bellwether::alerts::AlertState;
+use bellwether_tests::Lab;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -53,7 +54,7 @@ async fn sender(host: &Host, service: &str) -> NodeId {
 
 #[tokio::test]
 async fn an_alert_appears_once_with_its_states_although_the_sender_is_killed() {
-    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
+    let (lab, network) = (Lab::default(), TestNetwork::default());
     for (name, address) in [
         ("pager.test", "10.0.0.1:80"),
         ("chat.test", "10.0.0.2:80"),
@@ -72,7 +73,7 @@ async fn an_alert_appears_once_with_its_states_although_the_sender_is_killed() {
             json!({"kind": "alertmanager", "url": "http://alerting.test"}),
         ),
     ]);
-    let mut hosts = Host::three(&data, &settings, &network).await;
+    let mut hosts = Host::three(&lab, &settings, &network).await;
     let sender = sender(&hosts[0], "pager").await;
     // The node that sends acknowledges the alert, and another one raises it.
     let index = hosts.iter().position(|host| *host.node.id() == sender).unwrap();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether::{Draft, Instance, Timestamp, Topic};
 use bellwether_outside::Settings;
 use bellwether_outside::rules::health::Switch;
+use bellwether_tests::Lab;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -16,12 +17,12 @@ const ORDERS: u32 = 5;
 
 #[tokio::test]
 async fn what_waits_for_a_webhook_is_sent_after_all_nodes_were_killed() {
-    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
+    let (lab, network) = (Lab::default(), TestNetwork::default());
     network.add("shop.test", "10.0.0.1:80");
     let settings = configured(&[("shop", webhook("http://shop.test/", "audit/orders:*"))]);
     let shop = "shop".parse().unwrap();
 
-    let hosts = Host::three(&data, &settings, &network).await;
+    let hosts = Host::three(&lab, &settings, &network).await;
     let paused = Switch::Paused { until: None };
     hosts[0].endpoints.switch(&shop, paused, "ops").await.unwrap();
     let all_know = async {
@@ -43,7 +44,7 @@ async fn what_waits_for_a_webhook_is_sent_after_all_nodes_were_killed() {
     drop(hosts);
     assert!(network.received("shop.test").is_empty());
 
-    let mut hosts = Host::three(&data, &settings, &network).await;
+    let mut hosts = Host::three(&lab, &settings, &network).await;
     hosts[1].endpoints.switch(&shop, Switch::Active, "ops").await.unwrap();
     let orders = || {
         let received = network.received("shop.test");
@@ -70,16 +71,16 @@ async fn what_waits_for_a_webhook_is_sent_after_all_nodes_were_killed() {
 
 #[tokio::test]
 async fn a_node_with_an_older_configuration_narrows_no_webhook_also_as_its_sender() {
-    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
+    let (lab, network) = (Lab::default(), TestNetwork::default());
     network.add("shop.test", "10.0.0.1:80");
     let settings = |pattern: &str, changed_at| Settings {
         changed_at: Some(Timestamp::from_millis(changed_at)),
         ..configured(&[("shop", webhook("http://shop.test/", pattern))])
     };
-    let newer = Host::start("a", &data, Vec::new(), settings("audit/orders:*", 2_000), &network);
+    let newer = Host::start("a", &lab, Vec::new(), settings("audit/orders:*", 2_000), &network);
     let agreed = newer.node.groups();
     let seeds = vec![newer.node.listen_addr().unwrap().to_string()];
-    let older = Host::start("b", &data, seeds, settings("audit/orders:new", 1_000), &network);
+    let older = Host::start("b", &lab, seeds, settings("audit/orders:new", 1_000), &network);
     until("the node that joins has the newer patterns", || {
         older.node.groups() == agreed
     })
@@ -97,11 +98,11 @@ async fn a_node_with_an_older_configuration_narrows_no_webhook_also_as_its_sende
 
 #[tokio::test]
 async fn what_waits_in_memory_for_a_webhook_is_sent_after_a_clean_stop() {
-    let (data, network) = (tempfile::tempdir().unwrap(), TestNetwork::default());
+    let (lab, network) = (Lab::default(), TestNetwork::default());
     network.add("shop.test", "10.0.0.1:80");
     let settings = configured(&[("shop", webhook("http://shop.test/", "events/orders:*"))]);
     let (shop, paused) = ("shop".parse().unwrap(), Switch::Paused { until: None });
-    let host = Host::start("a", &data, Vec::new(), settings.clone(), &network);
+    let host = Host::start("a", &lab, Vec::new(), settings.clone(), &network);
     host.endpoints.switch(&shop, paused, "ops").await.unwrap();
     let draft = Draft::new(Topic::new("orders:1").unwrap(), "order_placed").json("1");
     host.node.publish(Instance::Events, &draft).unwrap();
@@ -109,7 +110,7 @@ async fn what_waits_in_memory_for_a_webhook_is_sent_after_a_clean_stop() {
     drop(host);
     assert!(network.received("shop.test").is_empty());
 
-    let host = Host::start("a", &data, Vec::new(), settings, &network);
+    let host = Host::start("a", &lab, Vec::new(), settings, &network);
     host.endpoints.switch(&shop, Switch::Active, "ops").await.unwrap();
     until("the order has arrived", || network.received("shop.test").len() == 1).await;
 }

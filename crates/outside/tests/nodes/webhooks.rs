@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bellwether::work::{GroupName, GroupSettings};
-use bellwether::{Config, Draft, Instance, Node, NodeId, Pattern, Timestamp, Topic};
+use bellwether::{Draft, Instance, Node, Pattern, Timestamp, Topic};
 use bellwether_outside::{EndpointView, Endpoints, Settings};
+use bellwether_tests::Lab;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::time::sleep;
 use tracing::{Event, Level, Metadata, span};
 
@@ -23,7 +23,7 @@ struct Host {
     node: Node,
     endpoints: Endpoints,
     network: TestNetwork,
-    _data: TempDir,
+    _lab: Lab,
 }
 
 /// The webhook `shop`, with these settings changed.
@@ -37,9 +37,8 @@ fn shop(change: &Value) -> Settings {
 impl Host {
     /// A node without a mesh, whose webhook `shop` gets `events/orders:*`.
     async fn start(change: Value) -> Self {
-        let data = tempfile::tempdir().unwrap();
-        let mut config = Config::new(NodeId::new("a.rack1").unwrap());
-        config.data_dir = Some(data.path().to_owned());
+        let lab = Lab::default();
+        let mut config = lab.config("a.rack1");
         config.integration.enabled = true;
         config.instances[Instance::Events.index()].backlog_age = Duration::from_hours(24);
         let node = Node::start(config).await.unwrap();
@@ -50,7 +49,7 @@ impl Host {
             node,
             endpoints,
             network,
-            _data: data,
+            _lab: lab,
         }
     }
 

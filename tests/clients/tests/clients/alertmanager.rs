@@ -1,11 +1,10 @@
 //! Alerts of Prometheus go to a node, and from there to Alertmanager.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use bellwether_tests::deadline::patiently;
-use bellwether_tests::{Lab, WebhookReceiver, port};
+use bellwether_tests::{Lab, WebhookReceiver};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -37,8 +36,7 @@ async fn an_alert_of_prometheus_reaches_alertmanager_through_a_node_and_ends_the
         return;
     };
     let lab = Lab::default();
-    let free = || SocketAddr::from((Ipv4Addr::LOCALHOST, port::free_on(&[Ipv4Addr::LOCALHOST.into()])));
-    let (prometheus_address, alertmanager_address) = (free(), free());
+    let (prometheus_address, alertmanager_address) = (lab.free_address(), lab.free_address());
     let config = format!(
         "[[endpoints]]\nname = \"on-call\"\nkind = \"alertmanager\"\nurl = \"http://{alertmanager_address}\"\n"
     );

@@ -39,7 +39,7 @@ example!(push "../../programs/jetstream/jetstream_push.rs");
 #[tokio::test]
 async fn the_examples_run() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     for name in ["pull", "push"] {
         let mut example = Command::new(std::env::current_exe().unwrap());
         example.args(["--exact", "--ignored", "--nocapture"]);
@@ -55,7 +55,7 @@ async fn the_examples_run() {
 #[tokio::test]
 async fn consumers_deliver_what_was_published() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     let client = ::async_nats::connect(url(&node)).await.unwrap();
     let inbox = client.new_inbox();
     let jetstream = jetstream::new(client);

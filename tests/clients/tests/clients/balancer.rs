@@ -1,13 +1,13 @@
 //! Clients behind a load balancer, which gives each connection another node, as a Service of Kubernetes does.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
 use bellwether_tests::deadline::soon;
 use bellwether_tests::program::{Finished, bellwether};
-use bellwether_tests::{Lab, Process, port, wait_until_linked};
+use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -49,11 +49,6 @@ impl Nodes {
             .filter(|other| **other != mesh);
         others.fold(node, |node, other| node.seed(other)).start().await
     }
-}
-
-fn free_address() -> SocketAddr {
-    let ip = Ipv4Addr::LOCALHOST.into();
-    (ip, port::free_on(&[ip])).into()
 }
 
 /// Passes each connection on to the next node that accepts it.
@@ -125,18 +120,19 @@ async fn count(
 /// the other, while all clients publish and read through the balancer.
 #[tokio::test]
 async fn nothing_is_lost_or_published_twice_while_the_nodes_are_restarted() {
-    let balancers = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let lab = Lab::default();
+    let balancers = [(); 2].map(|()| std::net::TcpListener::bind(lab.any_port()).expect("a free port"));
     let [http, nats] = balancers
         .each_ref()
         .map(|listener| listener.local_addr().expect("it listens"));
-    let addresses = [(); 3].map(|()| [(); 3].map(|()| free_address()));
+    let addresses = [(); 3].map(|()| [(); 3].map(|()| lab.free_address()));
     for (listener, kind) in balancers.into_iter().zip(1..) {
         listener.set_nonblocking(true).expect("a socket");
         let listener = TcpListener::from_std(listener).expect("a socket");
         tokio::spawn(balance(listener, addresses.map(|node| node[kind])));
     }
     let nodes = Nodes {
-        lab: Lab::default(),
+        lab,
         addresses,
         advertised: nats,
     };

@@ -11,7 +11,7 @@ use crate::program::command;
 async fn only_a_page_of_a_listed_origin_can_use_a_node() {
     let lab = Lab::default();
     // Any server will do for the page. By its two names it has two origins.
-    let site = lab.node("site").start().await;
+    let site = lab.node("site").http("127.0.0.1:0").start().await;
     let (listed, foreign) = (site.url(), site.url().replace("127.0.0.1", "localhost"));
     let node = lab.node("a").variable("BELLWETHER_HTTP_ORIGINS", &listed).start().await;
     let refused = json!({"put": "blocked", "missing": "blocked", "events": false, "socket": false, "link": 200});

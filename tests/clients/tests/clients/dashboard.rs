@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bellwether_tests::program::{Finished, bellwether};
-use bellwether_tests::{Lab, Process, SECRET, WebhookReceiver};
+use bellwether_tests::{Lab, Process, WebhookReceiver};
 
 use crate::program::node_js_with_orders;
 
@@ -164,7 +164,7 @@ async fn the_dashboard_asks_for_a_token_when_the_node_requires_one() {
     let mut command = bellwether();
     command.args(["token", "new", "--name", "web", "--look", "--expires", "1h"]);
     command.args(["--allow-subscribe", "*", "--allow-publish", "alerts:*"]);
-    command.env("SECRET_KEY_BASE", SECRET);
+    command.env("SECRET_KEY_BASE", lab.secret());
     let made = Finished::of(&mut command).await;
     made.expect(0, &[]);
     let controller = NodeController::new(lab, [node]);

@@ -8,7 +8,7 @@ use crate::program::{installed, python};
 #[tokio::test]
 async fn the_asyncapi_document_is_valid_and_messages_of_nats_clients_are_checked() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     let modules = installed().join("node/node_modules").display().to_string();
     python("event_types.py", &[&node.url(), &url(&node), &modules]).await;
 }

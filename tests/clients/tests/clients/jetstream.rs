@@ -10,14 +10,14 @@ use crate::program::{installed, node_js, node_js_until, programs, python};
 #[tokio::test]
 async fn every_response_fits_the_schemas_of_the_reference_server() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     python("jetstream_schemas.py", &[&url(&node)]).await;
 }
 
 #[tokio::test]
 async fn the_example_of_nats_py_runs() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     let example = example(&lab, "nats_py.py", &[("\"localhost\"", &format!("\"{}\"", url(&node)))]);
     let output = python(&example.display().to_string(), &[]).await;
     // Twenty messages of 14 bytes.
@@ -27,7 +27,7 @@ async fn the_example_of_nats_py_runs() {
 #[tokio::test]
 async fn the_examples_of_nats_js_run() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     // Node.js looks for modules beside the program.
     let modules = installed().join("node/node_modules");
     std::os::unix::fs::symlink(modules, lab.folder().join("node_modules")).expect("the folder is new");

@@ -1,14 +1,12 @@
 //! Nodes that listen for NATS clients.
 
-use std::net::Ipv4Addr;
-
-use bellwether_tests::{Lab, Process, port};
+use bellwether_tests::{Lab, Process};
 
 /// Starts three nodes with NATS listeners, and waits until they are linked.
 pub(crate) async fn start_three(lab: &Lab) -> [Process; 3] {
     lab.three_with(|node| {
         // The address is announced to clients, so it must be known before the node listens.
-        let listener = format!("127.0.0.1:{}", port::free_on(&[Ipv4Addr::LOCALHOST.into()]));
+        let listener = lab.free_address().to_string();
         node.nats(&listener).option("--nats-advertise", &listener)
     })
     .await

@@ -16,7 +16,7 @@ async fn common_operations_work_across_nodes() {
 #[tokio::test]
 async fn the_examples_of_the_page_work() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     let page = include_str!("../../../../crates/manual/reference/nats.md");
     let examples = page.split("```").filter_map(|block| block.strip_prefix("python\n"));
     let [whole, jetstream] = examples.collect::<Vec<_>>()[..] else {

@@ -12,7 +12,7 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/pipeline
 #[tokio::test]
 async fn the_programs_read_each_message_of_a_work_group_until_it_is_written() {
     let lab = Lab::default();
-    let node = lab.node("a").nats("127.0.0.1:0").start().await;
+    let node = lab.node("a").with_nats().start().await;
     let mut client = node.client().await;
     for file in ["redpanda-connect.yaml", "vector.toml"] {
         for arguments in ["groups set archive events orders:*", "groups delete archive"] {

@@ -2,7 +2,6 @@
 
 use bellwether::catalogue::{MessageType, all_types, type_of, types_named};
 use bellwether::{Delivery, Draft, Envelope, Instance, Node, NodeBuilder, Sent, Subscription};
-pub(crate) use bellwether_tests::SECRET;
 pub(crate) use bellwether_tests::deadline::until;
 use bellwether_tests::embedded::next_delivery;
 pub(crate) use bellwether_tests::embedded::{Lab, address, pattern, topic, wait_until_linked};

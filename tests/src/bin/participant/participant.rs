@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use bellwether::{Instance, MemberState, Node, NodeId, Pattern};
 use bellwether_history::Kind;
+use bellwether_tests::Recorder;
 use bellwether_tests::participant::{MemberSeen, Order, Reading, Setup};
-use bellwether_tests::{Recorder, SECRET};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,7 +32,7 @@ pub(crate) struct Participant {
 impl Participant {
     pub(crate) async fn start(setup: Setup) -> anyhow::Result<Self> {
         let mut builder = Node::builder(NodeId::new(&setup.name)?)
-            .secrets([SECRET])?
+            .secrets([&setup.secret])?
             .listen(setup.listen)
             .data_dir(&setup.data);
         for seed in &setup.seeds {

@@ -1,7 +1,7 @@
 //! Failover as an operator meets it, with the default settings on three nodes.
 
 use bellwether_tests::deadline::{eventually, soon};
-use bellwether_tests::{Lab, Process};
+use bellwether_tests::{Lab, NodeCommand, Process};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
@@ -219,7 +219,7 @@ async fn one_command_moves_all_streams_of_a_node_and_names_those_that_stay() {
 #[tokio::test]
 async fn a_nats_client_has_the_leader_step_down() {
     let lab = Lab::default();
-    let nodes = lab.three_with(|node| node.nats("127.0.0.1:0")).await;
+    let nodes = lab.three_with(NodeCommand::with_nats).await;
     for (name, replicas) in [("ONE", 1), ("THREE", 3)] {
         let config = json!({"name": name, "subjects": [name], "num_replicas": replicas});
         let created = request(&nodes[0], &format!("$JS.API.STREAM.CREATE.{name}"), &config.to_string()).await;

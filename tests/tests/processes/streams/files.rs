@@ -8,7 +8,7 @@ use std::path::Path;
 use bellwether_tests::deadline::patiently;
 use bellwether_tests::environment::is_soak;
 use bellwether_tests::memory::resident;
-use bellwether_tests::{Lab, Process};
+use bellwether_tests::{Lab, NodeCommand, Process};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
@@ -78,7 +78,7 @@ fn size_of(path: &Path) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_bucket_that_is_overwritten_stay_small_while_nodes_are_killed() {
     let ((keys, rounds), lab, ledger) = (SIZES[usize::from(is_soak())], Lab::default(), Ledger::default());
-    let mut nodes = lab.three_with(|node| node.nats("127.0.0.1:0")).await;
+    let mut nodes = lab.three_with(NodeCommand::with_nats).await;
     put(&nodes[0], "/v1/kv/states", json!({"copies": 2})).await;
     let queue = json!({"instance": "events", "patterns": ["jobs:*"], "when_done": "remove", "copies": 2});
     put(&nodes[0], "/v1/streams/jobs", queue).await;
@@ -123,10 +123,7 @@ async fn the_files_of_a_bucket_that_is_overwritten_stay_small_while_nodes_are_ki
             let killed = round / (rounds / 6) % 3;
             nodes[killed].kill().await;
             let seed = nodes[(killed + 1) % 3].mesh();
-            let again = lab
-                .node(nodes[killed].name())
-                .listen(nodes[killed].mesh())
-                .nats("127.0.0.1:0");
+            let again = lab.node(nodes[killed].name()).listen(nodes[killed].mesh()).with_nats();
             nodes[killed] = again.seed(seed).start().await;
         }
     }

@@ -1,12 +1,14 @@
 defmodule Bellwether.Test.Lab do
-  @moduledoc "Real nodes and adapters for one test. All of them end with it."
+  @moduledoc """
+  Real nodes and adapters for one test. All of them end with it. The nodes of a test have a secret of their own, and on
+  Linux a loopback address of their own, so that they never meet those of another test.
+  """
 
   import ExUnit.Assertions
   import ExUnit.Callbacks
 
   alias Bellwether.{Address, HTTP}
 
-  @secret String.duplicate("0123456789abcdef", 4)
   # The node is killed when the input closes, as it does when the test or its VM ends. A line on the input is a signal.
   @run ~S"""
   exec 3<&0
@@ -40,11 +42,11 @@ defmodule Bellwether.Test.Lab do
   @spec start(t(), keyword()) :: t()
   def start(node, options \\ []) do
     arguments =
-      ~w(start --listen #{options[:listen] || "127.0.0.1:0"} --http 127.0.0.1:0 --name) ++
+      ~w(start --listen #{options[:listen] || "#{host()}:0"} --http #{host()}:0 --name) ++
         [node.name, "--data-dir", "#{node.folder}/data", "--config", "#{node.folder}/node.toml"] ++
         ["--socket", "#{node.folder}/http.sock"] ++ if(options[:seed], do: ["--seed", options[:seed].gossip], else: [])
 
-    secret = if options[:secret] == false, do: false, else: ~c"#{@secret}"
+    secret = if options[:secret] == false, do: false, else: ~c"#{secret()}"
     environment = [{~c"LOG", ~c"#{node.folder}/log"}, {~c"SECRET_KEY_BASE", secret}, {~c"BELLWETHER_NODE", false}]
 
     port =
@@ -60,8 +62,8 @@ defmodule Bellwether.Test.Lab do
   def free_address do
     port = Enum.random(12_000..31_999)
 
-    case :gen_udp.open(port, ip: {127, 0, 0, 1}) do
-      {:ok, socket} -> with :ok <- :gen_udp.close(socket), do: "127.0.0.1:#{port}"
+    case :gen_udp.open(port, ip: ip()) do
+      {:ok, socket} -> with :ok <- :gen_udp.close(socket), do: "#{host()}:#{port}"
       {:error, :eaddrinuse} -> free_address()
     end
   end
@@ -126,15 +128,15 @@ defmodule Bellwether.Test.Lab do
   @spec http(t()) :: String.t()
   def http(node) do
     eventually(fn -> log(node) =~ ~r/http="?\S*127/ end, fn -> log(node) end)
-    [_, port] = List.last(Regex.scan(~r/http="?\S*127\.0\.0\.1:(\d+)/, log(node)))
-    "http://127.0.0.1:#{port}"
+    [_, address] = List.last(Regex.scan(~r/http="?\S*?(127[.\d]+:\d+)/, log(node)))
+    "http://#{address}"
   end
 
   @doc "Runs a command of the program at a node, and returns its output."
   @spec command(t(), [String.t()]) :: String.t()
   def command(node, arguments) do
     assert {output, 0} =
-             System.cmd("bellwether", arguments, env: [{"BELLWETHER_NODE", node.url}, {"SECRET_KEY_BASE", @secret}])
+             System.cmd("bellwether", arguments, env: [{"BELLWETHER_NODE", node.url}, {"SECRET_KEY_BASE", secret()}])
 
     output
   end
@@ -219,6 +221,23 @@ defmodule Bellwether.Test.Lab do
       Process.sleep(10)
       eventually(condition, explain, deadline)
     end
+  end
+
+  defp secret, do: of_test(:secret, fn -> Base.encode16(:crypto.strong_rand_bytes(32)) end)
+
+  defp ip do
+    of_test(:ip, fn ->
+      if :os.type() == {:unix, :linux}, do: {127, Enum.random(1..254), Enum.random(0..255), 1}, else: {127, 0, 0, 1}
+    end)
+  end
+
+  defp host, do: :inet.ntoa(ip())
+
+  # Each test is a process, and so has a dictionary of its own.
+  defp of_test(name, create) do
+    value = Process.get({__MODULE__, name}) || create.()
+    Process.put({__MODULE__, name}, value)
+    value
   end
 
   defp log(node), do: with({:ok, text} <- File.read("#{node.folder}/log"), do: text, else: (_ -> ""))

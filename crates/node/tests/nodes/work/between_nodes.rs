@@ -28,7 +28,7 @@ async fn expect_all(workers: &mut [&mut Worker], expected: &[&str]) {
 #[tokio::test]
 async fn any_node_works_on_the_messages_of_all() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     publish(&a, "jobs:0", "before the group");
     let group = create(&[&a, &b, &c], "shared", settings("jobs:*")).await;
     for (node, text) in [(&a, "a1"), (&b, "b1"), (&c, "c1"), (&a, "a2")] {
@@ -99,7 +99,7 @@ async fn any_node_works_on_the_messages_of_all() {
 #[tokio::test]
 async fn nodes_that_do_not_know_a_new_group_yet_are_not_silent() {
     let lab = Lab::default();
-    let nodes = lab.three().await;
+    let nodes = lab.three_embedded().await;
     for number in 0..10 {
         let group = name(&format!("new-{number}"));
         assert_eq!(nodes[0].set_group(&group, settings("jobs:*")), Ok(true));
@@ -115,7 +115,7 @@ async fn nodes_that_do_not_know_a_new_group_yet_are_not_silent() {
 #[tokio::test]
 async fn a_worker_gets_its_next_job_through_whichever_node_the_last_one_is_answered() {
     let lab = Lab::default();
-    let nodes = lab.three().await;
+    let nodes = lab.three_embedded().await;
     let [a, b, c] = &nodes;
     // The default time for an answer is longer than the test waits for the next job.
     let group = create(&[a, b, c], "balanced", settings("jobs:*")).await;
@@ -143,7 +143,7 @@ async fn a_worker_gets_its_next_job_through_whichever_node_the_last_one_is_answe
 #[tokio::test]
 async fn a_worker_goes_on_after_the_node_that_its_job_is_from_has_left() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let group = create(&[&b, &a], "left", settings("jobs:*")).await;
     publish(&a, "jobs:1", "of a node that leaves");
     let mut worker = b.work(&group).unwrap();
@@ -160,7 +160,7 @@ async fn a_worker_goes_on_after_the_node_that_its_job_is_from_has_left() {
 #[tokio::test]
 async fn a_group_that_is_deleted_and_created_again_gets_jobs_of_other_nodes() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let group = create(&[&b, &a], "again", settings("jobs:*")).await;
     publish(&a, "jobs:1", "one");
     publish(&a, "jobs:1", "two");
@@ -184,7 +184,7 @@ async fn a_group_that_is_deleted_and_created_again_gets_jobs_of_other_nodes() {
 #[tokio::test]
 async fn workers_that_follow_each_other_get_jobs_of_other_nodes() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let group = create(&[&a, &b], "turns", settings("jobs:*")).await;
     for round in 0..50 {
         publish(&a, "jobs:1", &round.to_string());

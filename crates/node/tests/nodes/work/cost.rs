@@ -58,7 +58,7 @@ async fn a_group_writes_nothing_for_messages_that_it_does_not_select() {
 #[tokio::test]
 async fn a_group_loses_nothing_when_a_limit_removes_messages_that_it_does_not_select() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let mut settings = StreamSettings::new(EVENTS, [pattern("orders:*")]);
     settings.max_messages = Some(2);
     a.streams().set(&orders(), settings).await.unwrap();

@@ -104,7 +104,7 @@ async fn clean_stops_lose_no_job_and_repeat_none() {
 #[tokio::test]
 async fn more_jobs_than_a_group_reads_ahead_reach_a_worker_at_another_node() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let group = create(&[&a, &b], "many", settings("t:*")).await;
     for number in 0..6_000 {
         publish(&a, "t:x", &number.to_string());
@@ -232,7 +232,7 @@ async fn a_queue_removes_a_job_only_once_its_dead_letter_is_on_disk() {
 #[tokio::test]
 async fn a_queue_with_copies_keeps_the_job_of_a_dead_letter_until_it_is_done() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let mut queue = StreamSettings::new(EVENTS, [pattern("orders:*")]);
     (queue.when_done, queue.copies) = (WhenDone::Remove, 1);
     a.streams().set(&orders(), queue).await.unwrap();
@@ -279,7 +279,7 @@ async fn dead_letters_of_jobs_in_memory_survive_a_stop_and_end_with_their_group(
 #[tokio::test]
 async fn a_stream_whose_home_was_away_gets_the_messages_of_stopped_epochs() {
     let lab = Lab::default();
-    let [home, b] = lab.pair().await;
+    let [home, b] = lab.two_embedded().await;
     create_stream(&home).await;
     until("b knows the stream", || b.streams().get(&orders()).is_some()).await;
     let kept = lab.folder().join("b/kept/events/b");

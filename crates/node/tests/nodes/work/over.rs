@@ -246,7 +246,7 @@ async fn another_order_applies_to_jobs_that_wait() {
 #[tokio::test]
 async fn a_new_home_knows_what_is_done_and_where_other_patterns_begin() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create_stream(&a).await;
     for (number, topic) in (1..).zip(["b", "a", "b", "a"]) {
         append(&a, &format!("orders:{topic}"), &format!("{topic}{number}")).await;

@@ -113,7 +113,7 @@ async fn groups_are_stored_once_that_is_possible() {
 #[tokio::test]
 async fn a_program_that_starts_again_without_a_disk_keeps_its_settings() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let group = create(&[&b, &a], "settings", settings("old:*")).await;
     b.leave().await;
     fs::remove_dir_all(lab.folder().join("b")).unwrap();

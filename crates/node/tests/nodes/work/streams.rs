@@ -37,7 +37,7 @@ pub(super) async fn waiting(node: &Node, group: &GroupName) -> (u64, u64) {
 #[tokio::test]
 async fn the_limits_of_a_group_hold_for_the_whole_mesh() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create_stream(&a).await;
     let mut set = all();
     (set.max_unacknowledged, set.order_by) = (2, Some(OrderKey::TopicLevel(2)));

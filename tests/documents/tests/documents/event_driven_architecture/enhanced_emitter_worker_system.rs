@@ -4,7 +4,7 @@
 use bellwether::catalogue::Message;
 use bellwether::catalogue::families::raw::{HealthSummary, SubscriptionHealth};
 use bellwether::emitters::{EmitterPool, EmitterSettings, StoreSubscription};
-use bellwether::{Instance, Node, NodeId};
+use bellwether::{Instance, Node};
 use bellwether_tests::deadline::soon;
 use bellwether_tests::program::{Finished, bellwether, spawn};
 use bellwether_tests::{Lab, Process};
@@ -29,10 +29,8 @@ impl Terminal {
             .variable("BELLWETHER_INTEGRATION_ENABLED", "false")
             .start()
             .await;
-        let node = Node::builder(NodeId::new("a").unwrap())
-            .secrets([bellwether_tests::SECRET])
-            .unwrap()
-            .data_dir(lab.folder().join("a"))
+        let node = lab
+            .builder("a")
             .seed(process.mesh().to_string())
             .integration(|integration| integration.report_members = false)
             .start()

@@ -16,7 +16,7 @@ async fn enable_integration() {
         let file = Layer::from_toml(file, Path::new("bellwether.toml")).unwrap();
         let layer = Layer {
             name: Some("a".into()),
-            listen: Some("127.0.0.1:0".into()),
+            listen: Some(lab.any_port().to_string()),
             http: Some("off".into()),
             data_dir: Some(lab.folder().join("a")),
             ..Layer::default()
@@ -27,7 +27,7 @@ async fn enable_integration() {
     assert!(!unsecured.is_signed(), "the secret is optional");
     unsecured.shutdown().await;
 
-    let environment = Layer::from_environment([("SECRET_KEY_BASE", SECRET)]).unwrap();
+    let environment = Layer::from_environment([("SECRET_KEY_BASE", lab.secret())]).unwrap();
     let config = Config::resolve(settings().over(environment)).unwrap();
     let node = Node::start(config).await.unwrap();
     assert!(node.is_signed());

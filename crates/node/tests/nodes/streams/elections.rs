@@ -7,8 +7,8 @@ use bellwether::streams::{Append, AppendError, Expect, MoveError, ReadStream, St
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::embedded::*;
 
-use crate::stream_copies::{billing, folder_of, lose, set_billing, wait_until_gone, with_copies};
-use crate::streams_of_the_mesh::{INSTANCE, append, next, orders, read};
+use crate::streams::copies::{billing, folder_of, lose, set_billing, wait_until_gone, with_copies};
+use crate::streams::of_the_mesh::{INSTANCE, append, next, orders, read};
 
 /// Starts a node that may vote. Without a drain timeout, it stops like one that crashes: it hands nothing over.
 pub(crate) async fn voter(lab: &Lab, name: &str, seeds: &[&Node]) -> Node {

@@ -12,7 +12,7 @@ use bellwether_tests::deadline::{SOON, eventually, soon, until};
 use bellwether_tests::embedded::*;
 use serde_json::{Value, json};
 
-use crate::streams_of_the_mesh::{append, orders, read, settings};
+use crate::streams::of_the_mesh::{append, orders, read, settings};
 
 /// Size of a payload of which three fill a part.
 const LARGE: usize = 700 * 1024;
@@ -90,7 +90,7 @@ async fn next_job(worker: &mut Worker) -> Job {
 #[tokio::test]
 async fn a_stream_goes_on_in_another_mesh_with_its_copies_and_work_groups() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let mut with_copy = settings();
     with_copy.copies = 1;
     a.streams().set(&orders(), with_copy).await.unwrap();
@@ -224,7 +224,7 @@ async fn backups_beside_appends_and_purges_restore_to_states_of_the_history() {
 #[tokio::test]
 async fn a_restore_overwrites_nothing_and_readers_notice_that_it_sets_a_stream_back() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), settings()).await.unwrap();
     let billing = GroupName::new("billing").unwrap();
     a.set_group(&billing, GroupSettings::of_stream(orders())).unwrap();

@@ -52,7 +52,7 @@ async fn project(worker: &mut Worker, events: usize, balances: &mut BTreeMap<Str
 #[tokio::test]
 async fn a_program_decides_on_the_events_of_a_topic_and_reads_its_own_writes() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a).await;
     let (name, mut worker) = view(&b, "balances").await;
     book(&b, "accounts:7", 0, 100).await.unwrap();
@@ -91,7 +91,7 @@ async fn a_program_decides_on_the_events_of_a_topic_and_reads_its_own_writes() {
 #[tokio::test]
 async fn a_new_view_is_built_from_the_beginning_beside_the_old_one() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a).await;
     let (_, mut old) = view(&a, "balances").await;
     for version in 0..20 {

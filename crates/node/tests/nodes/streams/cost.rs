@@ -77,7 +77,7 @@ async fn a_reader_wakes_up_only_for_its_topics_and_misses_nothing_of_others() {
 #[tokio::test]
 async fn many_readers_at_another_node_pass_other_topics_without_a_read() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let name = create(&a.streams(), "s", |_| {}).await;
     let mut readers = Vec::new();
     for key in 0..10 {

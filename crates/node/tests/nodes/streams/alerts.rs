@@ -8,9 +8,9 @@ use bellwether::{Instance, Node};
 use bellwether_tests::deadline::{patiently, until};
 use bellwether_tests::embedded::*;
 
-use crate::stream_copies::with_copies;
-use crate::stream_elections::{settled, voter};
-use crate::streams_of_the_mesh::{append, orders, settings};
+use crate::streams::copies::with_copies;
+use crate::streams::elections::{settled, voter};
+use crate::streams::of_the_mesh::{append, orders, settings};
 
 async fn start(lab: &Lab, name: &str, seeds: &[&Node]) -> Node {
     let builder = lab.joining(name, seeds);

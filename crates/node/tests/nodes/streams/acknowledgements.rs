@@ -10,9 +10,9 @@ use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::embedded::*;
 use tokio::time::timeout;
 
-use crate::stream_copies::{billing, folder_of, lose, set_billing};
-use crate::stream_elections::{three_voters, voter};
-use crate::streams_of_the_mesh::{append, orders};
+use crate::streams::copies::{billing, folder_of, lose, set_billing};
+use crate::streams::elections::{three_voters, voter};
+use crate::streams::of_the_mesh::{append, orders};
 
 /// Three voters that know the group, and a stream with this many messages.
 async fn with_jobs(lab: &Lab, jobs: usize) -> [Node; 3] {

@@ -13,8 +13,10 @@ use bellwether_tests::deadline::{eventually, patiently, soon, until};
 use bellwether_tests::embedded::*;
 use tokio::task::JoinSet;
 
-use crate::stream_copies::{billing, copy_folder, folder_of, holders, lose, set_billing, wait_until_gone, with_copies};
-use crate::streams_of_the_mesh::{append, orders, read};
+use crate::streams::copies::{
+    billing, copy_folder, folder_of, holders, lose, set_billing, wait_until_gone, with_copies,
+};
+use crate::streams::of_the_mesh::{append, orders, read};
 
 const KIB: usize = 1024;
 
@@ -84,7 +86,7 @@ async fn take_over(lab: &Lab, lost: Node, next: &Node) {
 #[tokio::test]
 async fn replaced_values_leave_all_copies_and_a_new_home_knows_versions_keys_and_size() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     a.streams().set(&orders(), with_history(1, 2)).await.unwrap();
     holders(&a, 2).await;
     put(&a, "old", "stays", Expect::Version(0)).await.unwrap();
@@ -124,7 +126,7 @@ async fn replaced_values_leave_all_copies_and_a_new_home_knows_versions_keys_and
 #[tokio::test]
 async fn a_purged_payload_leaves_the_home_its_holders_and_a_holder_that_returns() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     a.streams().set(&orders(), with_copies(2)).await.unwrap();
     holders(&a, 2).await;
     for (topic, text) in [("1:x", "first"), ("2:x", "password"), ("3:x", "last")] {
@@ -191,7 +193,7 @@ async fn finished_jobs_leave_the_files_behind_one_that_is_stuck() {
 #[tokio::test]
 async fn purges_are_forgotten_once_they_are_erased_and_an_old_copy_brings_nothing_back() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     append(&a, "first", Expect::Any).await.unwrap();
     // Each of these patterns has a shape of its own.

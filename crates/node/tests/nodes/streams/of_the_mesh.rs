@@ -54,7 +54,7 @@ pub(crate) async fn next(reader: &mut StreamReader) -> String {
 #[tokio::test]
 async fn a_stream_is_used_from_any_node() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     assert!(a.streams().set(&orders(), settings()).await.unwrap());
     until("b knows the stream", || b.streams().get(&orders()).is_some()).await;
     assert_eq!(&b.streams().get(&orders()).unwrap().home, a.id());
@@ -94,7 +94,7 @@ async fn a_stream_is_used_from_any_node() {
 #[tokio::test]
 async fn programs_that_start_together_get_one_stream() {
     let lab = Lab::default();
-    let nodes = lab.three().await;
+    let nodes = lab.three_embedded().await;
     let [a, b, c] = nodes.each_ref().map(Node::streams);
     let name = orders();
     let created = tokio::join!(
@@ -121,7 +121,7 @@ async fn programs_that_start_together_get_one_stream() {
 #[tokio::test]
 async fn a_message_takes_one_way_and_is_seen_on_both() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), settings()).await.unwrap();
     until("b knows the stream", || b.streams().get(&orders()).is_some()).await;
     let mut live = subscribe(&b, INSTANCE, "orders:*").await;
@@ -157,7 +157,7 @@ async fn a_message_takes_one_way_and_is_seen_on_both() {
 #[tokio::test]
 async fn nothing_is_lost_or_doubled_while_the_home_is_away() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), settings()).await.unwrap();
     until("b knows the stream", || b.streams().get(&orders()).is_some()).await;
     b.publish(INSTANCE, &draft("orders:1", "before")).unwrap();
@@ -203,7 +203,7 @@ async fn nothing_is_lost_or_doubled_while_the_home_is_away() {
 #[tokio::test]
 async fn a_lost_disk_is_not_taken_for_an_empty_stream() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), settings()).await.unwrap();
     until("b knows the stream", || b.streams().get(&orders()).is_some()).await;
     a.shutdown().await;
@@ -228,7 +228,7 @@ async fn a_lost_disk_is_not_taken_for_an_empty_stream() {
 #[tokio::test]
 async fn single_messages_are_removed_and_counted_from_any_node() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     assert!(a.streams().set(&orders(), settings()).await.unwrap());
     for (topic, text) in [
         ("orders:1", "1"),

@@ -14,9 +14,9 @@ use bellwether_store::{Disk, DiskFile, OsDisk};
 use bellwether_tests::deadline::{eventually, until};
 use bellwether_tests::embedded::*;
 
-use crate::stream_copies::{folder_of, with_copies};
-use crate::stream_elections::{settled, three_voters, voter};
-use crate::streams_of_the_mesh::{append, orders, read};
+use crate::streams::copies::{folder_of, with_copies};
+use crate::streams::elections::{settled, three_voters, voter};
+use crate::streams::of_the_mesh::{append, orders, read};
 
 /// Sets each of 40,000 topics once, beginning with the one of this number.
 async fn set_topics(node: &Node, first: usize, text: &str) {

@@ -11,7 +11,6 @@ use bellwether::{Draft, Node, Timestamp};
 use bellwether_message::bucket::sets_value;
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::embedded::*;
-use bellwether_tests::port::free_on_loopback;
 
 use crate::streams::copy;
 
@@ -67,7 +66,7 @@ async fn get(node: &Node, key: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_read_sees_one_state_while_keys_are_overwritten() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, 1, None).await;
     let set_both = async |node: &Node, nth: u32| {
         let mut both = value("one", &nth.to_string(), Expect::Any);
@@ -134,7 +133,7 @@ async fn a_key_is_absent_and_free_from_its_age_on_also_right_after_a_restart() {
 #[tokio::test]
 async fn a_key_ends_at_its_own_age_and_no_earlier_value_returns() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, 5, None).await;
     set(&b, "stays", "always").await;
     set(&b, "job", "old").await;
@@ -173,7 +172,7 @@ async fn a_key_ends_at_its_own_age_and_no_earlier_value_returns() {
 #[tokio::test]
 async fn a_watcher_learns_that_a_lock_has_ended_although_it_was_taken_again_at_once() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, 1, None).await;
     let mut watchers = Vec::new();
     for selected in ["*", "job"] {
@@ -221,7 +220,7 @@ async fn a_longer_history_brings_nothing_back_also_after_a_crash() {
 #[tokio::test]
 async fn a_bucket_that_is_created_again_gives_no_revision_twice() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     create(&a, 1, None).await;
     assert_eq!((set(&a, "k", "1").await, set(&a, "k", "2").await), (1, 2));
     assert!(b.streams().delete(locks().stream()).await.unwrap());
@@ -251,7 +250,8 @@ async fn a_bucket_that_is_created_again_gives_no_revision_twice() {
 
 #[tokio::test]
 async fn a_node_that_has_not_joined_creates_a_bucket_only_as_its_named_home_and_overwrites_nothing() {
-    let (lab, address) = (Lab::default(), free_on_loopback());
+    let lab = Lab::default();
+    let address = lab.free_address();
     let start_a = async || lab.builder("a").listen(address).start().await.unwrap();
     let a = start_a().await;
     create(&a, 1, None).await;
@@ -284,7 +284,7 @@ async fn a_node_that_has_not_joined_creates_a_bucket_only_as_its_named_home_and_
 #[tokio::test]
 async fn a_program_that_sets_its_bucket_at_each_start_keeps_the_copies() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let mut settings = locks().settings(1).unwrap();
     settings.copies = 1;
     a.streams().set(locks().stream(), settings).await.unwrap();

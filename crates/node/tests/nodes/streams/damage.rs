@@ -9,9 +9,9 @@ use bellwether_tests::deadline::{eventually, patiently, soon};
 use bellwether_tests::embedded::*;
 use bellwether_text::with_causes;
 
-use crate::stream_copies::{folder_of, holders, lose, wait_until_gone, with_copies};
-use crate::stream_files::{files_of, keeps, put};
-use crate::streams_of_the_mesh::{orders, read};
+use crate::streams::copies::{folder_of, holders, lose, wait_until_gone, with_copies};
+use crate::streams::files::{files_of, keeps, put};
+use crate::streams::of_the_mesh::{orders, read};
 
 const ALL: [&str; 4] = ["1 one", "2 two", "3 other", "4 three"];
 
@@ -43,7 +43,7 @@ fn flip(lab: &Lab, node: &str, text: &str) {
 #[tokio::test]
 async fn a_read_gets_a_damaged_message_from_a_copy() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     fill(&a, 1).await;
     a.shutdown().await;
     flip(&lab, "a", "two");
@@ -63,7 +63,7 @@ async fn a_read_gets_a_damaged_message_from_a_copy() {
 #[tokio::test]
 async fn a_new_home_mends_its_files_before_it_checks_a_condition() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     fill(&a, 2).await;
     eventually("both have it", async || {
         keeps(&lab, "b", "three") && keeps(&lab, "c", "three")
@@ -84,7 +84,7 @@ async fn a_new_home_mends_its_files_before_it_checks_a_condition() {
 #[tokio::test]
 async fn damage_that_nobody_reads_is_found_and_mended_at_a_home_and_a_holder() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     fill(&a, 1).await;
     flip(&lab, "a", "two");
     flip(&lab, "b", "other");
@@ -140,7 +140,7 @@ async fn without_a_copy_the_loss_is_named_until_it_is_accepted() {
 #[tokio::test]
 async fn a_missing_first_file_comes_from_a_copy() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     fill(&a, 1).await;
     a.shutdown().await;
     let a = lab.start("a", &[&b]).await;

@@ -9,7 +9,7 @@ use bellwether_tests::deadline::{eventually, soon};
 use bellwether_tests::embedded::*;
 
 use crate::streams::copy;
-use crate::streams_of_the_mesh::{orders, settings};
+use crate::streams::of_the_mesh::{orders, settings};
 
 async fn fill(node: &Node, topics: &[u64]) {
     for topic in topics {
@@ -54,7 +54,7 @@ async fn restore(lab: &Lab, node: Node, seed: &Node) -> Node {
 #[tokio::test]
 async fn a_reader_is_told_of_messages_that_were_removed_before_it_came() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let (streams, mut limited) = (a.streams(), settings());
     limited.max_messages = Some(6);
     streams.set(&orders(), limited.clone()).await.unwrap();
@@ -90,7 +90,7 @@ async fn a_reader_is_told_of_messages_that_were_removed_before_it_came() {
 #[tokio::test]
 async fn a_position_is_refused_once_its_number_is_given_again() {
     let lab = Lab::default();
-    let [b, mut a] = lab.pair().await;
+    let [b, mut a] = lab.two_embedded().await;
     let home = a.id().to_string();
     a.streams().set(&orders(), settings()).await.unwrap();
     fill(&a, &[1, 2]).await;
@@ -134,7 +134,7 @@ async fn a_position_is_refused_once_its_number_is_given_again() {
 #[tokio::test]
 async fn a_process_runs_the_new_events_of_a_stream_that_was_set_back() {
     let lab = Lab::default();
-    let [b, a] = lab.pair().await;
+    let [b, a] = lab.two_embedded().await;
     let (checkout, processes) = (StreamName::new("checkout").unwrap(), b.processes());
     a.streams().set(&orders(), settings()).await.unwrap();
     let steps = ProcessSettings::new(orders(), "placed", [Step::new("ship")]);

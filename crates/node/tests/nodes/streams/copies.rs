@@ -11,7 +11,7 @@ use bellwether::{Node, NodeId};
 use bellwether_tests::deadline::{eventually, soon, until};
 use bellwether_tests::embedded::*;
 
-use crate::streams_of_the_mesh::{INSTANCE, append, next, orders, read, settings};
+use crate::streams::of_the_mesh::{INSTANCE, append, next, orders, read, settings};
 
 pub(crate) fn with_copies(copies: usize) -> StreamSettings {
     let mut settings = settings();
@@ -81,7 +81,7 @@ pub(crate) fn set_billing(node: &Node) {
 #[tokio::test]
 async fn a_stream_goes_on_from_its_copy_when_its_home_is_lost() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     for (version, text) in ["one", "two", "three"].into_iter().enumerate() {
         append(&b, text, Expect::Version(version as u64)).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_stream_goes_on_from_its_copy_when_its_home_is_lost() {
 #[tokio::test]
 async fn a_home_with_an_empty_or_older_disk_gets_its_stream_back() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     append(&a, "one", Expect::Version(0)).await.unwrap();
     lose(&lab, a).await;
@@ -164,7 +164,7 @@ async fn a_home_with_an_empty_or_older_disk_gets_its_stream_back() {
 #[tokio::test]
 async fn a_backup_from_before_a_stream_had_copies_is_completed_from_them() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), settings()).await.unwrap();
     let a = back_up(&lab, a, &b).await;
     wait_until_linked([&a, &b]).await;
@@ -181,7 +181,7 @@ async fn a_backup_from_before_a_stream_had_copies_is_completed_from_them() {
 #[tokio::test]
 async fn a_holder_takes_over_a_stream_whose_messages_are_all_removed() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     append(&a, "one", Expect::Version(0)).await.unwrap();
     // As a queue does it: the file stays.
@@ -199,7 +199,7 @@ async fn a_holder_takes_over_a_stream_whose_messages_are_all_removed() {
 #[tokio::test]
 async fn of_two_copies_that_differ_one_goes_on_and_the_other_branches() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     a.streams().set(&orders(), with_copies(2)).await.unwrap();
     append(&a, "one", Expect::Any).await.unwrap();
     holders(&a, 2).await;
@@ -227,7 +227,7 @@ async fn of_two_copies_that_differ_one_goes_on_and_the_other_branches() {
 #[tokio::test]
 async fn a_copy_that_was_begun_again_is_not_taken_for_the_stream() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     a.streams().set(&orders(), with_copies(2)).await.unwrap();
     append(&a, "one", Expect::Version(0)).await.unwrap();
     holders(&c, 2).await;
@@ -260,7 +260,7 @@ async fn a_copy_that_was_begun_again_is_not_taken_for_the_stream() {
 #[tokio::test]
 async fn without_its_copies_a_stream_is_read_but_takes_nothing() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     let err = b.streams().set_on(a.id(), &orders(), with_copies(2)).await.unwrap_err();
     assert!(
         matches!(err, SetStreamError::TooFewNodes { copies: 2, nodes: 1 }),
@@ -308,7 +308,7 @@ async fn without_its_copies_a_stream_is_read_but_takes_nothing() {
 #[tokio::test]
 async fn what_an_old_home_alone_has_becomes_a_stream_of_its_own() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     append(&a, "one", Expect::Version(0)).await.unwrap();
     b.shutdown().await;
@@ -358,7 +358,7 @@ async fn what_an_old_home_alone_has_becomes_a_stream_of_its_own() {
 async fn a_stream_moves_under_appends_readers_and_publishers() {
     for copies in [0, 1] {
         let lab = Lab::default();
-        let [a, b, c] = lab.three().await;
+        let [a, b, c] = lab.three_embedded().await;
         a.streams().set(&orders(), with_copies(copies)).await.unwrap();
         let mut readers = Vec::new();
         for node in [&a, &b, &c] {
@@ -410,7 +410,7 @@ async fn a_stream_moves_under_appends_readers_and_publishers() {
 #[tokio::test]
 async fn a_work_group_moves_with_its_stream_and_keeps_its_workers() {
     let lab = Lab::default();
-    let [a, b, c] = lab.three().await;
+    let [a, b, c] = lab.three_embedded().await;
     a.streams().set(&orders(), with_copies(1)).await.unwrap();
     set_billing(&a);
     until("all know the group", || {
@@ -447,7 +447,7 @@ async fn a_work_group_moves_with_its_stream_and_keeps_its_workers() {
 #[tokio::test]
 async fn a_move_that_cannot_be_made_changes_nothing() {
     let lab = Lab::default();
-    let [a, b] = lab.pair().await;
+    let [a, b] = lab.two_embedded().await;
     a.streams().set(&orders(), settings()).await.unwrap();
     append(&a, "one", Expect::Version(0)).await.unwrap();
     let err = a
