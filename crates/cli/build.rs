@@ -58,15 +58,10 @@ fn short(commit: &str) -> Option<String> {
     commit.get(..10).map(str::to_owned)
 }
 
-/// Runs this program again when the file changes, or one in the folder. Tests, benchmarks and pages are not part of the
-/// program.
+/// Runs this program again when the file changes, or one in the folder. Tests and pages are not part of the program.
 fn watch(path: &Path) {
     let is_page = path.extension().is_some_and(|extension| extension == "md");
-    if is_page
-        || path
-            .file_stem()
-            .is_some_and(|name| name == "tests" || name == "benches")
-    {
+    if is_page || path.file_stem().is_some_and(|name| name == "tests") {
         return;
     }
     match fs::read_dir(path) {

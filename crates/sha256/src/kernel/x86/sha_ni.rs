@@ -61,7 +61,7 @@ fn hash_outer(digests: &Digests<'_, LANES>) -> [State; LANES] {
 }
 
 /// Compresses one block of each of two messages. A compiler that undid their alternation would lose most of the gain:
-/// `cargo bench -p bellwether-sha256` shows it.
+/// `scripts/bench micro --bench sha256` shows it.
 #[inline]
 #[target_feature(enable = "sha,sse4.1")]
 fn compress(pair: &mut [Halves; 2], mut words: [[__m128i; 4]; 2]) {
