@@ -17,7 +17,7 @@ use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::join_problems::{self, Joining, Seed};
 use crate::snapshots;
-use crate::version::VERSION;
+use crate::version::Build;
 
 const CHECK: &str = "node";
 const ALERTS: &str = "alerts";
@@ -161,7 +161,7 @@ impl MeshState {
             members::names(&self.duplicates, &self.snapshots),
             check_alerts(&self.alerts),
             self.other.check(&self.members),
-            members::versions(&self.snapshots, VERSION),
+            members::versions(&self.snapshots, Build::current().version),
             self.clocks.evaluate(to_queried_us, round_trip_us),
             members::mtu(&self.snapshots),
             storage::check(&self.instances),

@@ -1,7 +1,7 @@
-//! The `bellwether` program: runs a node, or is a client of one.
+//! The commands of the `bellwether` program, which runs a node, or is a client of one.
 //!
 //! Contains no delivery logic: `start` and `demo` use [`bellwether::Node`], the other commands call a node's HTTP
-//! gateway. It is a library, which cargo compiles beside the gateway; a program would have to wait for that.
+//! gateway.
 
 mod arguments;
 mod ask;
@@ -29,8 +29,11 @@ mod version;
 
 use std::process::ExitCode;
 
+pub use self::version::Build;
+
 /// Runs the program with the arguments of this process.
-pub fn run() -> ExitCode {
+pub fn run(build: Build) -> ExitCode {
+    build.set_current();
     // Dropped last, also if this thread panics.
     let _last_lines = stderr::LastLines;
     let command = arguments::parse(std::env::args_os()).unwrap_or_else(|err| err.exit());

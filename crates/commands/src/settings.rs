@@ -16,7 +16,7 @@ use crate::arguments::values::variable;
 use crate::duration;
 use crate::failure::Failure;
 use crate::logging;
-use crate::version::VERSION;
+use crate::version::Build;
 
 /// The configuration of the service on this host, as the packages install it. Commands about the node on this host read
 /// it if no other file is named.
@@ -166,7 +166,7 @@ impl Settings {
     /// Merges and validates all three. Every call reads the environment and the file again.
     pub(crate) fn resolve(&self) -> Result<Config, Failure> {
         let mut config = Config::resolve(self.layer()?).map_err(Failure::usage)?;
-        config.version = VERSION;
+        config.version = Build::current().version;
         check_log(&config)?;
         Ok(with_stored_name(config.with_storage_of_programs()))
     }
