@@ -15,7 +15,7 @@ from pathlib import Path
 
 import yaml
 
-RELEASES = ["a5c2216", "542c9ad1", "551d8195"]
+RELEASES = ["a5c2216", "542c9ad1", "551d8195", "726617fd"]
 CHART = "deploy/helm/bellwether"
 # Fields of a workload that Kubernetes refuses to change.
 IMMUTABLE = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
@@ -82,8 +82,10 @@ def check_upgrade(what: str, old: Objects, new: Objects) -> None:
 
 
 def check_release(commit: str, folder: Path) -> None:
-    for kind in ("statefulset", "daemonset"):
+    for kind in ("statefulset", "daemonset", "persistent"):
         path = f"deploy/kubernetes/{kind}"
+        if kind == "persistent" and not (folder / path).exists():
+            continue
         check_upgrade(f"{path} of {commit}", kustomize(folder / path), kustomize(path))
     # `--reuse-values` replaces the defaults of the new chart with those of the installed chart.
     reusing = shutil.copytree(CHART, folder / "reusing")
@@ -93,7 +95,8 @@ def check_release(commit: str, folder: Path) -> None:
         old, what = render(folder / CHART, values, []), f"the chart of {commit} with {values}"
         check_upgrade(what, old, render(CHART, values, old.all))
         check_upgrade(f"{what}, --reuse-values", old, render(reusing, values, old.all))
-        check_upgrade(f"{what}, helm template", old, render(CHART, values, None))
+        # `helm template` sees no cluster, at the installation as at the upgrade.
+        check_upgrade(f"{what}, helm template", render(folder / CHART, values, None), render(CHART, values, None))
 
 
 def check_refused(values: dict, cluster: list[dict], words: str) -> None:
