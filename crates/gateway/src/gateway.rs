@@ -10,6 +10,7 @@ use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
 use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS};
+use bellwether_mesh::BoxFuture;
 use bellwether_outside::Endpoints;
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
@@ -180,28 +181,35 @@ impl Gateway {
     ///
     /// # Errors
     /// [`ServeError`], only before the first connection is accepted.
-    pub async fn serve(self, node: Node, access: Access, stop: CancellationToken) -> Result<(), ServeError> {
-        let listeners: io::Result<Vec<Listener>> = self.listeners.into_iter().map(BoundListener::listen).collect();
-        let listeners = listeners.map_err(ServeError)?;
-        let api = Api {
-            node,
-            access: access.clone(),
-            control: self.control,
-            endpoints: self.endpoints,
-            kept_snapshots: KeptSnapshots::default(),
-            dropped_log_lines: self.dropped_log_lines,
-        };
-        circuit_breaker::answer_nodes(&api.node);
-        let router = TowerToHyperService::new(api.router(self.hosts, self.origins));
-        let idle = Arc::new(IdleConnections::new(self.max_idle));
-        let serve = |client: AcceptedConnection, is_extra: bool| {
-            connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())
-        };
-        let connections = Connections::new("HTTP", access, self.max_idle);
-        connections
-            .serve(listeners, Listener::poll_accept, serve, &stop, STOP_WAIT)
-            .await;
-        Ok(())
+    pub fn serve(
+        self,
+        node: Node,
+        access: Access,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), ServeError>> {
+        Box::pin(async move {
+            let listeners: io::Result<Vec<Listener>> = self.listeners.into_iter().map(BoundListener::listen).collect();
+            let listeners = listeners.map_err(ServeError)?;
+            let api = Api {
+                node,
+                access: access.clone(),
+                control: self.control,
+                endpoints: self.endpoints,
+                kept_snapshots: KeptSnapshots::default(),
+                dropped_log_lines: self.dropped_log_lines,
+            };
+            circuit_breaker::answer_nodes(&api.node);
+            let router = TowerToHyperService::new(api.router(self.hosts, self.origins));
+            let idle = Arc::new(IdleConnections::new(self.max_idle));
+            let serve = |client: AcceptedConnection, is_extra: bool| {
+                connection::serve(client, router.clone(), idle.clone(), is_extra, stop.clone())
+            };
+            let connections = Connections::new("HTTP", access, self.max_idle);
+            connections
+                .serve(listeners, Listener::poll_accept, serve, &stop, STOP_WAIT)
+                .await;
+            Ok(())
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Work that may wait for the disk, which tasks must not do themselves.
 
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,10 @@ use tokio::time::sleep;
 /// [`StoredFeed::read`](bellwether_broker::StoredFeed::read).
 pub const READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
+/// Work and its result, without their types: the runtime's code for a task is compiled once, not for each caller.
+type Work = Box<dyn FnOnce() -> Done + Send>;
+type Done = Box<dyn Any + Send>;
+
 /// Runs `work` that uses a disk, on a thread that may wait for it. It is completed even if the future is dropped. In a
 /// simulation, which needs one order for everything, it runs at once, or after the [delay](Disk::next_delay) of the disk.
 pub async fn on_disk<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -21,7 +26,7 @@ pub async fn on_disk<T: Send + 'static>(disk: &dyn Disk, work: impl FnOnce() -> 
         return on_thread(work).await;
     }
     let Some(delay) = disk.next_delay() else { return work() };
-    result_of(after(delay, Box::new(work))).await
+    result_of(after(delay, erased(work))).await
 }
 
 /// Like [`on_disk`], but in a simulation too, other tasks run before the present task goes on.
@@ -35,20 +40,30 @@ pub(crate) async fn blocking<T: Send + 'static>(disk: &dyn Disk, work: impl FnOn
 
 /// Runs `work` on a thread that may wait for a disk. It is completed even if the future is dropped.
 pub async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    result_of(tokio::task::spawn_blocking(work)).await
+    result_of(begin_on_thread(erased(work))).await
 }
 
-/// Runs `work` after a delay, in a task of its own. `work` is boxed, so that the task is not compiled for each caller.
-fn after<T: Send + 'static>(delay: Duration, work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+fn erased<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Work {
+    Box::new(|| Box::new(work()))
+}
+
+fn begin_on_thread(work: Work) -> JoinHandle<Done> {
+    tokio::task::spawn_blocking(work)
+}
+
+/// Runs `work` after a delay, in a task of its own.
+fn after(delay: Duration, work: Work) -> JoinHandle<Done> {
     tokio::spawn(async move {
         sleep(delay).await;
         work()
     })
 }
 
-async fn result_of<T>(work: JoinHandle<T>) -> T {
+async fn result_of<T: 'static>(work: JoinHandle<Done>) -> T {
     match work.await {
-        Ok(done) => done,
+        Ok(done) => *done
+            .downcast()
+            .expect("the caller asks for the type that its work returns"),
         Err(err) if err.is_panic() => std::panic::resume_unwind(err.into_panic()),
         // The runtime ends, and this task with it.
         Err(_) => std::future::pending().await,

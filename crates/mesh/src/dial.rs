@@ -8,6 +8,7 @@ use bellwether_protocol::control::{FromAcceptor, Hello, MAX_FRAME, WIRE_VERSION,
 use bellwether_protocol::interest::InterestError;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::link_problem::DialFailure;
+use futures_core::future::BoxFuture;
 use quinn::{Connection, ConnectionError, RecvStream, SendStream, TransportErrorCode};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -50,30 +51,32 @@ impl Dialed {
 
 /// Dials a lane and sends the hello. Gives up after the time limit of [`DialLimits`](crate::dial_limits::DialLimits) or
 /// [`WELCOME_WITHIN`].
-pub(crate) async fn dial(
-    shared: &Shared,
-    link: &Link,
-    node: Option<&NodeId>,
+pub(crate) fn dial<'a>(
+    shared: &'a Shared,
+    link: &'a Link,
+    node: Option<&'a NodeId>,
     lane: Lane,
     number: u64,
-) -> Result<Dialed, LinkError> {
-    let connection = connect(shared, link, node, lane).await?;
-    let within = WELCOME_WITHIN + connection.rtt() * 2;
-    let welcomed = tokio::time::timeout(within, exchange_hello(shared, &connection, lane, number)).await;
-    // Keys may have been removed since the handshake.
-    if !shared.endpoints.trusts(&connection) {
-        Close::KeyRemoved.close(&connection);
-        return Err(LinkError::KeyRemoved);
-    }
-    match welcomed.unwrap_or(Err(LinkError::NoAnswer)) {
-        Ok((send, recv, welcome)) => Ok(Dialed {
-            connection,
-            send,
-            recv,
-            welcome,
-        }),
-        Err(err) => Err(refusal(shared, &connection).unwrap_or(err)),
-    }
+) -> BoxFuture<'a, Result<Dialed, LinkError>> {
+    Box::pin(async move {
+        let connection = connect(shared, link, node, lane).await?;
+        let within = WELCOME_WITHIN + connection.rtt() * 2;
+        let welcomed = tokio::time::timeout(within, exchange_hello(shared, &connection, lane, number)).await;
+        // Keys may have been removed since the handshake.
+        if !shared.endpoints.trusts(&connection) {
+            Close::KeyRemoved.close(&connection);
+            return Err(LinkError::KeyRemoved);
+        }
+        match welcomed.unwrap_or(Err(LinkError::NoAnswer)) {
+            Ok((send, recv, welcome)) => Ok(Dialed {
+                connection,
+                send,
+                recv,
+                welcome,
+            }),
+            Err(err) => Err(refusal(shared, &connection).unwrap_or(err)),
+        }
+    })
 }
 
 /// Opens a connection in its turn.

@@ -7,7 +7,6 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 use std::marker::PhantomData;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use bellwether_message::NodeId;
 use bellwether_protocol::control;
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
+use futures_core::future::BoxFuture;
 use quinn::{ReadError, ReadToEndError, RecvStream, SendStream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -114,9 +114,9 @@ impl Wire for Raw {
     }
 }
 
-type Asking<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, NoAnswer>> + Send + 'a>>;
+type Asking<'a> = BoxFuture<'a, Result<Vec<u8>, NoAnswer>>;
 /// An answer, or `None` if the question makes no sense.
-type Answering = Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send>>;
+type Answering = BoxFuture<'static, Option<Vec<u8>>>;
 type Answerer = Arc<dyn Fn(Vec<u8>) -> Answering + Send + Sync>;
 
 /// The parts of this node that answer questions, by subject.

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, Delivery, Gap, Live, Position, SubscribeError};
 use bellwether_message::{Envelope, Instance, Pattern, Source, SubscriptionScope};
 use futures_core::Stream;
+use futures_core::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -41,56 +42,58 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// [`SubscribeError`]; a queue group cannot be replayed.
-pub async fn subscribe(
-    broker: &Broker,
-    mesh: Option<&Mesh>,
-    supervisor: &Supervisor,
+pub fn subscribe<'a>(
+    broker: &'a Broker,
+    mesh: Option<&'a Mesh>,
+    supervisor: &'a Supervisor,
     instance: Instance,
     patterns: Vec<Pattern>,
     selection: Option<Arc<dyn MessageSelection>>,
     mut from: ReplayFrom,
-) -> Result<Subscription, SubscribeError> {
-    let mut subscription = broker.subscribe(instance, patterns)?;
-    if from != ReplayFrom::Live && subscription.patterns().iter().any(|pattern| pattern.queue().is_some()) {
-        return Err(SubscribeError::QueueReplay);
-    }
-    let scope = subscription.scope();
-    let mesh = mesh.map(|mesh| mesh.in_scope(scope));
-    if let Some(mesh) = &mesh {
-        let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
-        let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
-        let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
-    }
-    let reported_ends = from.take_reported_ends(instance);
-    let from = from.in_present_epoch(broker);
-    if from == ReplayFrom::Live {
-        return Ok(Subscription::from(subscription).selected_by(selection));
-    }
-    let absent = match &mesh {
-        Some(mesh) => mesh.absent_writers(instance).await,
-        None => Vec::new(),
-    };
-    subscription.stop_reading();
-    let (items, inbox) = mpsc::channel(replay::READ_AHEAD);
-    let mut delivered = Delivered::from(from.delivered(instance));
-    // Otherwise their ends would be reported before the first messages of the next epochs.
-    reported_ends.iter().for_each(|(source, _)| delivered.forget(source));
-    let patterns = subscription.patterns().into();
-    let anchor = (subscription, selection.clone());
-    let task = replay::run(
-        broker.clone(),
-        mesh,
-        anchor,
-        (from, absent.clone()),
-        reported_ends,
-        items,
-    );
-    supervisor.spawn("replay", task);
-    Ok(Subscription {
-        delivered,
-        absent,
-        selection,
-        ..Subscription::new((instance, scope), patterns, State::Replaying(inbox))
+) -> BoxFuture<'a, Result<Subscription, SubscribeError>> {
+    Box::pin(async move {
+        let mut subscription = broker.subscribe(instance, patterns)?;
+        if from != ReplayFrom::Live && subscription.patterns().iter().any(|pattern| pattern.queue().is_some()) {
+            return Err(SubscribeError::QueueReplay);
+        }
+        let scope = subscription.scope();
+        let mesh = mesh.map(|mesh| mesh.in_scope(scope));
+        if let Some(mesh) = &mesh {
+            let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
+            let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
+            let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
+        }
+        let reported_ends = from.take_reported_ends(instance);
+        let from = from.in_present_epoch(broker);
+        if from == ReplayFrom::Live {
+            return Ok(Subscription::from(subscription).selected_by(selection));
+        }
+        let absent = match &mesh {
+            Some(mesh) => mesh.absent_writers(instance).await,
+            None => Vec::new(),
+        };
+        subscription.stop_reading();
+        let (items, inbox) = mpsc::channel(replay::READ_AHEAD);
+        let mut delivered = Delivered::from(from.delivered(instance));
+        // Otherwise their ends would be reported before the first messages of the next epochs.
+        reported_ends.iter().for_each(|(source, _)| delivered.forget(source));
+        let patterns = subscription.patterns().into();
+        let anchor = (subscription, selection.clone());
+        let task = replay::run(
+            broker.clone(),
+            mesh,
+            anchor,
+            (from, absent.clone()),
+            reported_ends,
+            items,
+        );
+        supervisor.spawn("replay", task);
+        Ok(Subscription {
+            delivered,
+            absent,
+            selection,
+            ..Subscription::new((instance, scope), patterns, State::Replaying(inbox))
+        })
     })
 }
 

@@ -9,6 +9,7 @@ use bellwether_message::{NodeId, Opener, Source, StreamHeader, VerifyError};
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
 use bytes::Bytes;
+use futures_core::future::BoxFuture;
 use quinn::{Connection, RecvStream, SendStream};
 
 use crate::control_stream;
@@ -101,28 +102,34 @@ impl Mesh {
     ///
     /// # Errors
     /// [`NoWorkStream`].
-    pub async fn open_work_stream(&self, node: &NodeId, lane: Lane) -> Result<WorkStream, NoWorkStream> {
-        if let Some(other) = self.shared.in_other_zone(node) {
-            let opened = other.open(&self.shared, node, lane).await;
-            let (connection, mut send, recv) = opened.ok_or(NoWorkStream::NotLinked)?;
+    pub fn open_work_stream<'a>(
+        &'a self,
+        node: &'a NodeId,
+        lane: Lane,
+    ) -> BoxFuture<'a, Result<WorkStream, NoWorkStream>> {
+        Box::pin(async move {
+            if let Some(other) = self.shared.in_other_zone(node) {
+                let opened = other.open(&self.shared, node, lane).await;
+                let (connection, mut send, recv) = opened.ok_or(NoWorkStream::NotLinked)?;
+                let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
+                requested.map_err(|_| NoWorkStream::NotLinked)?;
+                let (node, epoch) = (node.clone(), other.epoch);
+                return Ok(WorkStream::new(Source { node, epoch }, true, &connection, (send, recv)));
+            }
+            let session = self.shared.links.to_node(node).ok_or(NoWorkStream::NotLinked)?;
+            if !session.features.has(Feature::Work) {
+                return Err(NoWorkStream::Unsupported);
+            }
+            let not_linked = |err: &dyn fmt::Display| {
+                tracing::debug!(peer = %node, %err, "cannot open a work stream");
+                NoWorkStream::NotLinked
+            };
+            let connection = session.lane(&self.shared, lane).await.map_err(|err| not_linked(&err))?;
+            let (mut send, recv) = connection.open_bi().await.map_err(|err| not_linked(&err))?;
             let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
-            requested.map_err(|_| NoWorkStream::NotLinked)?;
-            let (node, epoch) = (node.clone(), other.epoch);
-            return Ok(WorkStream::new(Source { node, epoch }, true, &connection, (send, recv)));
-        }
-        let session = self.shared.links.to_node(node).ok_or(NoWorkStream::NotLinked)?;
-        if !session.features.has(Feature::Work) {
-            return Err(NoWorkStream::Unsupported);
-        }
-        let not_linked = |err: &dyn fmt::Display| {
-            tracing::debug!(peer = %node, %err, "cannot open a work stream");
-            NoWorkStream::NotLinked
-        };
-        let connection = session.lane(&self.shared, lane).await.map_err(|err| not_linked(&err))?;
-        let (mut send, recv) = connection.open_bi().await.map_err(|err| not_linked(&err))?;
-        let requested = control_stream::write(&mut send, &WORK_REQUEST).await;
-        requested.map_err(|err| not_linked(&err))?;
-        Ok(WorkStream::new(session.peer.clone(), false, &connection, (send, recv)))
+            requested.map_err(|err| not_linked(&err))?;
+            Ok(WorkStream::new(session.peer.clone(), false, &connection, (send, recv)))
+        })
     }
 
     /// Returns the opener that verifies messages under this header.

@@ -10,6 +10,7 @@ use bellwether::Node;
 use bellwether::host::bind_second;
 use bellwether_access::Access;
 use bellwether_delivery::{Connections, DEFAULT_IDLE_CONNECTIONS, MovingStream};
+use bellwether_mesh::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -135,45 +136,52 @@ impl Nats {
     ///
     /// # Errors
     /// [`ServeError`], only before the first client is accepted.
-    pub async fn serve(self, node: Node, access: Access, stop: CancellationToken) -> Result<(), ServeError> {
-        let listeners: io::Result<Vec<_>> = self.listeners.into_iter().map(TcpListener::from_std).collect();
-        let listeners = listeners.map_err(|source| ServeError { source })?;
-        let own_url = self.settings.advertise.iter().cloned().collect::<Urls>();
-        let (urls_sender, urls) = watch::channel(own_url);
-        let announcing = announce::run(node.clone(), self.settings.advertise.clone(), urls_sender);
-        let connections = Connections::new("NATS", access.clone(), self.settings.max_idle).may_join_node();
-        let within = self.settings.drain + STOP_WAIT;
-        let server = Arc::new(ServerContext::new(node, access, self.settings, self.local_addr, urls));
-        exchange::load(&server);
-        server
-            .node
-            .streams()
-            .set_views(Arc::<ServerContext>::downgrade(&server));
-        let (shared, served) = (server.clone(), CancellationToken::new());
-        let mut id: u64 = 0;
-        let serve = |(stream, peer), is_over_limit| {
-            id += 1;
-            let connection = AcceptedConnection {
-                server: server.clone(),
-                id,
-                peer,
-                is_over_limit,
+    pub fn serve(
+        self,
+        node: Node,
+        access: Access,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), ServeError>> {
+        Box::pin(async move {
+            let listeners: io::Result<Vec<_>> = self.listeners.into_iter().map(TcpListener::from_std).collect();
+            let listeners = listeners.map_err(|source| ServeError { source })?;
+            let own_url = self.settings.advertise.iter().cloned().collect::<Urls>();
+            let (urls_sender, urls) = watch::channel(own_url);
+            let announcing = announce::run(node.clone(), self.settings.advertise.clone(), urls_sender);
+            let connections = Connections::new("NATS", access.clone(), self.settings.max_idle).may_join_node();
+            let within = self.settings.drain + STOP_WAIT;
+            let server = Arc::new(ServerContext::new(node, access, self.settings, self.local_addr, urls));
+            exchange::load(&server);
+            server
+                .node
+                .streams()
+                .set_views(Arc::<ServerContext>::downgrade(&server));
+            let (shared, served) = (server.clone(), CancellationToken::new());
+            let mut id: u64 = 0;
+            let serve = |(stream, peer), is_over_limit| {
+                id += 1;
+                let connection = AcceptedConnection {
+                    server: server.clone(),
+                    id,
+                    peer,
+                    is_over_limit,
+                };
+                let span = tracing::error_span!("nats", %peer);
+                connection.serve(stream, stop.clone()).instrument(span)
             };
-            let span = tracing::error_span!("nats", %peer);
-            connection.serve(stream, stop.clone()).instrument(span)
-        };
-        let serving = async {
-            connections
-                .serve(listeners, TcpListener::poll_accept, serve, &stop, within)
-                .await;
-            served.cancel();
-        };
-        tokio::join!(
-            serving,
-            stop.run_until_cancelled(announcing),
-            exchange::run(&shared, &served)
-        );
-        Ok(())
+            let serving = async {
+                connections
+                    .serve(listeners, TcpListener::poll_accept, serve, &stop, within)
+                    .await;
+                served.cancel();
+            };
+            tokio::join!(
+                serving,
+                stop.run_until_cancelled(announcing),
+                exchange::run(&shared, &served)
+            );
+            Ok(())
+        })
     }
 }
 

@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
-use bellwether_mesh::{Feature, living};
+use bellwether_mesh::{BoxFuture, Feature, living};
 use bellwether_message::{
     Draft, Envelope, HeadersView, Instance, MessageId, NATS_MESSAGE_ID, NodeId, Pattern, Place, Timestamp, Topic,
 };
@@ -808,14 +808,16 @@ impl Streams {
         purged.await?.map_err(|refused| refused.of_purge(name, &stream.home))
     }
 
-    async fn remove(&self, name: &StreamName, purge: Purge) -> Result<u64, PurgeError> {
-        let stream = self.0.directory.find(name).await?;
-        let purged = self
-            .0
-            .router
-            .ask_home(&stream.home, questions::Purge(stream.id, purge))
-            .await?;
-        purged.map_err(|refused| refused.of_purge(name, &stream.home))
+    fn remove<'a>(&'a self, name: &'a StreamName, purge: Purge) -> BoxFuture<'a, Result<u64, PurgeError>> {
+        Box::pin(async move {
+            let stream = self.0.directory.find(name).await?;
+            let purged = self
+                .0
+                .router
+                .ask_home(&stream.home, questions::Purge(stream.id, purge))
+                .await?;
+            purged.map_err(|refused| refused.of_purge(name, &stream.home))
+        })
     }
 }
 

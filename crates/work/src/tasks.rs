@@ -19,7 +19,7 @@ mod worker;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bellwether_mesh::{Member, MemberState};
+use bellwether_mesh::{BoxFuture, Member, MemberState};
 use bellwether_message::{MessageId, NodeId, Place};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -65,42 +65,47 @@ impl Groups {
     ///
     /// # Errors
     /// [`GroupError::Unknown`].
-    pub async fn mesh_figures(&self, name: &GroupName) -> Result<(GroupFigures, Vec<NodeId>), GroupError> {
-        let group = self.get(name)?;
-        let (home, mut asked) = (group.home(), Vec::new());
-        let members = self.origins().map(|origins| origins.mesh.members());
-        for Member { node, state, .. } in members.unwrap_or_default() {
-            if state != MemberState::Own && Some(&node) != home.as_ref() {
-                asked.push((group.ask(&node, Request::Metrics), node));
-            }
-        }
-        let deadline = Instant::now() + METRICS_WITHIN;
-        let (mut sum, mut silent) = (GroupFigures::default(), Vec::new());
-        if home.as_ref() != Some(&self.broker().source().node) {
-            sum.add(&group.metrics());
-        }
-        // The other nodes report an empty one.
-        let mut progress = None;
-        if let Some(home) = home {
-            let figures = self.figures_at_home(&group, &home);
-            match timeout_at(deadline, figures).await {
-                Ok(Some(figures)) => {
-                    sum.add(&figures);
-                    progress = figures.progress;
+    pub fn mesh_figures<'a>(
+        &'a self,
+        name: &'a GroupName,
+    ) -> BoxFuture<'a, Result<(GroupFigures, Vec<NodeId>), GroupError>> {
+        Box::pin(async move {
+            let group = self.get(name)?;
+            let (home, mut asked) = (group.home(), Vec::new());
+            let members = self.origins().map(|origins| origins.mesh.members());
+            for Member { node, state, .. } in members.unwrap_or_default() {
+                if state != MemberState::Own && Some(&node) != home.as_ref() {
+                    asked.push((group.ask(&node, Request::Metrics), node));
                 }
-                _ => silent.push(home),
             }
-        }
-        for (replied, node) in asked {
-            match timeout_at(deadline, replied).await {
-                Ok(Ok(Ok(Some(metrics)))) => sum.add(&metrics),
-                // A new group has not reached the node yet, which has nothing to count.
-                Ok(Ok(Err(Refusal::UnknownGroup))) => {}
-                _ => silent.push(node),
+            let deadline = Instant::now() + METRICS_WITHIN;
+            let (mut sum, mut silent) = (GroupFigures::default(), Vec::new());
+            if home.as_ref() != Some(&self.broker().source().node) {
+                sum.add(&group.metrics());
             }
-        }
-        sum.progress = progress;
-        Ok((sum, silent))
+            // The other nodes report an empty one.
+            let mut progress = None;
+            if let Some(home) = home {
+                let figures = self.figures_at_home(&group, &home);
+                match timeout_at(deadline, figures).await {
+                    Ok(Some(figures)) => {
+                        sum.add(&figures);
+                        progress = figures.progress;
+                    }
+                    _ => silent.push(home),
+                }
+            }
+            for (replied, node) in asked {
+                match timeout_at(deadline, replied).await {
+                    Ok(Ok(Ok(Some(metrics)))) => sum.add(&metrics),
+                    // A new group has not reached the node yet, which has nothing to count.
+                    Ok(Ok(Err(Refusal::UnknownGroup))) => {}
+                    _ => silent.push(node),
+                }
+            }
+            sum.progress = progress;
+            Ok((sum, silent))
+        })
     }
 
     /// Starts a worker of a group on this node.

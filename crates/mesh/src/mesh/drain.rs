@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::NodeId;
+use futures_core::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::Mesh;
@@ -19,42 +20,44 @@ impl Mesh {
     /// Stops cleanly: announces that this node leaves, sends the rest of its feeds with their ends, and waits until the
     /// peers have confirmed everything or `within` has passed. The broker must refuse publishes before. Returns the
     /// peers that have not confirmed. All connections are closed.
-    pub async fn drain(&self, within: Duration) -> Vec<NodeId> {
-        let deadline = Instant::now() + within;
-        let mut notified = HashSet::new();
-        // Every member that is present at any moment of the drain has to confirm everything, even if it goes down
-        // meanwhile, unless it leaves.
-        let mut awaited = BTreeSet::new();
-        let mut leaving = Box::pin(zones::leave(&self.shared));
-        let unconfirmed = loop {
-            // Links may come back while this waits. Each is notified, and its feeds are ended, once.
-            for session in self.shared.links.sessions() {
-                if notified.insert((session.peer.clone(), session.number)) {
-                    // If the command queue is full, the close code has the same effect.
-                    let _ = session.link.commands.try_send(Command::Leave);
-                    session.end_feeds(&self.shared);
+    pub fn drain(&self, within: Duration) -> BoxFuture<'_, Vec<NodeId>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + within;
+            let mut notified = HashSet::new();
+            // Every member that is present at any moment of the drain has to confirm everything, even if it goes down
+            // meanwhile, unless it leaves.
+            let mut awaited = BTreeSet::new();
+            let mut leaving = Box::pin(zones::leave(&self.shared));
+            let unconfirmed = loop {
+                // Links may come back while this waits. Each is notified, and its feeds are ended, once.
+                for session in self.shared.links.sessions() {
+                    if notified.insert((session.peer.clone(), session.number)) {
+                        // If the command queue is full, the close code has the same effect.
+                        let _ = session.link.commands.try_send(Command::Leave);
+                        session.end_feeds(&self.shared);
+                    }
                 }
-            }
-            let undrained = self.undrained_peers();
-            awaited.extend(undrained.iter().cloned());
-            let members = self.members();
-            let is_member = |node: &NodeId| members.binary_search_by(|member| member.node.cmp(node)).is_ok();
-            awaited.retain(|node| !self.is_drained(node) && is_member(node));
-            if undrained.is_empty() || Instant::now() >= deadline {
-                break awaited.into_iter().collect();
-            }
-            let _ = tokio::time::timeout(DRAIN_POLL, &mut leaving).await;
-        };
-        drop(leaving);
-        let reason = match self.shared.leaves_for_good.load(Ordering::Acquire) {
-            true => FOR_GOOD,
-            false => Close::Leaving.name(),
-        };
-        let close = self.shared.endpoints.close(Close::Leaving.code(), reason.as_bytes());
-        // Peers that are gone do not answer the close. Three probe time-outs are enough for peers that still run.
-        let _ = tokio::time::timeout(Duration::from_millis(500), close).await;
-        self.shared.answerers.end();
-        unconfirmed
+                let undrained = self.undrained_peers();
+                awaited.extend(undrained.iter().cloned());
+                let members = self.members();
+                let is_member = |node: &NodeId| members.binary_search_by(|member| member.node.cmp(node)).is_ok();
+                awaited.retain(|node| !self.is_drained(node) && is_member(node));
+                if undrained.is_empty() || Instant::now() >= deadline {
+                    break awaited.into_iter().collect();
+                }
+                let _ = tokio::time::timeout(DRAIN_POLL, &mut leaving).await;
+            };
+            drop(leaving);
+            let reason = match self.shared.leaves_for_good.load(Ordering::Acquire) {
+                true => FOR_GOOD,
+                false => Close::Leaving.name(),
+            };
+            let close = self.shared.endpoints.close(Close::Leaving.code(), reason.as_bytes());
+            // Peers that are gone do not answer the close. Three probe time-outs are enough for peers that still run.
+            let _ = tokio::time::timeout(Duration::from_millis(500), close).await;
+            self.shared.answerers.end();
+            unconfirmed
+        })
     }
 
     /// Live members that have not acknowledged everything, or to which there is no link. As long as this node is not

@@ -15,6 +15,7 @@ use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::own_address::{AddressSettings, Choice, NoAddress};
 use bellwether_protocol::roster::Roster;
 use bellwether_protocol::upstream::Upstreams;
+use futures_core::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -98,118 +99,120 @@ impl Mesh {
     ///
     /// # Errors
     /// [`MeshError`]; nothing is left running once the supervisor is stopped.
-    pub async fn start(
+    pub fn start(
         mut settings: MeshSettings,
         broker: Broker,
         supervisor: Supervisor,
         sockets: Arc<dyn SocketFactory>,
-    ) -> Result<Self, MeshError> {
-        let own = Source::clone(broker.source());
-        let (unauthenticated, wakeups) = (Arc::new(UnauthenticatedPeers::default()), Wakeups::default());
-        for member in &mut settings.known_members {
-            // The zone of this node may have changed.
-            member
-                .zone
-                .take_if(|zone| settings.zone.as_ref().is_none_or(|own| own == zone));
-        }
-        let features = match settings.stream_votes {
-            true => Features::all(),
-            false => Features::all().without(Feature::StreamVotes),
-        };
-        let bind = |address| {
-            let zone = settings.zone.as_ref();
-            let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, zone, features)?;
-            let second = settings.listen_also;
-            let bound = QuicEndpoints::bind(sockets.clone(), identity, address, second, &unauthenticated, &wakeups);
-            bound.map_err(|source| match source.kind() {
-                io::ErrorKind::AddrInUse => MeshError::InUse { address },
-                io::ErrorKind::AddrNotAvailable => MeshError::NotOurs { address },
-                _ => MeshError::Bind { address, source },
+    ) -> BoxFuture<'static, Result<Self, MeshError>> {
+        Box::pin(async move {
+            let own = Source::clone(broker.source());
+            let (unauthenticated, wakeups) = (Arc::new(UnauthenticatedPeers::default()), Wakeups::default());
+            for member in &mut settings.known_members {
+                // The zone of this node may have changed.
+                member
+                    .zone
+                    .take_if(|zone| settings.zone.as_ref().is_none_or(|own| own == zone));
+            }
+            let features = match settings.stream_votes {
+                true => Features::all(),
+                false => Features::all().without(Feature::StreamVotes),
+            };
+            let bind = |address| {
+                let zone = settings.zone.as_ref();
+                let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, zone, features)?;
+                let second = settings.listen_also;
+                let bound = QuicEndpoints::bind(sockets.clone(), identity, address, second, &unauthenticated, &wakeups);
+                bound.map_err(|source| match source.kind() {
+                    io::ErrorKind::AddrInUse => MeshError::InUse { address },
+                    io::ErrorKind::AddrNotAvailable => MeshError::NotOurs { address },
+                    _ => MeshError::Bind { address, source },
+                })
+            };
+            let (endpoints, keeper, address_problem) = listen(&settings, &sockets, bind).await?;
+            let advertise = keeper.current.advertise;
+            let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
+            let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
+            let (gossip_inbox, inbox) = mpsc::channel(INBOX);
+            let own_member = Member {
+                node: own.node.clone(),
+                epoch: own.epoch,
+                address: advertise,
+                state: MemberState::Own,
+                inbound: true,
+                outbound: true,
+                version: settings.program_version.clone(),
+            };
+            let sources = match settings.zone {
+                Some(_) => {
+                    broker.enter_zone();
+                    Upstreams::of_zones(broker.clone())
+                }
+                None => Upstreams::new(broker.clone()),
+            };
+            let shared = Arc::new(Shared {
+                cluster: settings.cluster.clone(),
+                features,
+                program_version: settings.program_version,
+                keyring: watch::Sender::new(settings.keyring),
+                replacing_keyring: Mutex::default(),
+                advertise: watch::Sender::new(advertise),
+                address_problem: Mutex::default(),
+                endpoints,
+                sources,
+                zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
+                confirmations: watch::Sender::default(),
+                broker,
+                links: Links::default(),
+                dial_limits: DialLimits::default(),
+                copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
+                supervisor,
+                unauthenticated,
+                gossip_inbox,
+                gossip: Mutex::default(),
+                work_streams: settings.work_streams,
+                answerers: Answerers::default(),
+                members: watch::Sender::new(vec![own_member.clone()]),
+                roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
+                seeds: Mutex::default(),
+                known_members: Mutex::new(known_members),
+                known_changed: watch::Sender::default(),
+                leaves_for_good: AtomicBool::new(false),
+                duplicates: Mutex::default(),
+                started: Instant::now(),
+                wakeups: wakeups.clone(),
+                has_joined: AtomicBool::new(has_joined),
+                newer_epoch: AtomicU64::new(0),
+                own: own.clone(),
+            });
+            shared.set_address_problem(address_problem);
+            let weak = Arc::downgrade(&shared);
+            let round_trips = move || {
+                weak.upgrade()
+                    .map(|shared| shared.links.shortest_round_trips())
+                    .unwrap_or_default()
+            };
+            let gossip = GossipSettings {
+                own,
+                advertise,
+                cluster: settings.cluster,
+                interval: settings.gossip_interval,
+                wakeups,
+                round_trips: Arc::new(round_trips),
+            };
+            let weak = Arc::downgrade(&shared);
+            let send = move |to, message, owners: &dyn Fn() -> Vec<Source>| {
+                if let Some(shared) = weak.upgrade() {
+                    send_gossip(&shared, to, message, owners);
+                }
+            };
+            let gossip = Gossip::start(gossip, Arc::new(send), inbox);
+            let gossip = gossip.await.map_err(MeshError::Gossip)?;
+            shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
+            Ok(Self {
+                shared,
+                is_limited_to_zone: false,
             })
-        };
-        let (endpoints, keeper, address_problem) = listen(&settings, &sockets, bind).await?;
-        let advertise = keeper.current.advertise;
-        let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
-        let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
-        let (gossip_inbox, inbox) = mpsc::channel(INBOX);
-        let own_member = Member {
-            node: own.node.clone(),
-            epoch: own.epoch,
-            address: advertise,
-            state: MemberState::Own,
-            inbound: true,
-            outbound: true,
-            version: settings.program_version.clone(),
-        };
-        let sources = match settings.zone {
-            Some(_) => {
-                broker.enter_zone();
-                Upstreams::of_zones(broker.clone())
-            }
-            None => Upstreams::new(broker.clone()),
-        };
-        let shared = Arc::new(Shared {
-            cluster: settings.cluster.clone(),
-            features,
-            program_version: settings.program_version,
-            keyring: watch::Sender::new(settings.keyring),
-            replacing_keyring: Mutex::default(),
-            advertise: watch::Sender::new(advertise),
-            address_problem: Mutex::default(),
-            endpoints,
-            sources,
-            zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
-            confirmations: watch::Sender::default(),
-            broker,
-            links: Links::default(),
-            dial_limits: DialLimits::default(),
-            copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
-            supervisor,
-            unauthenticated,
-            gossip_inbox,
-            gossip: Mutex::default(),
-            work_streams: settings.work_streams,
-            answerers: Answerers::default(),
-            members: watch::Sender::new(vec![own_member.clone()]),
-            roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
-            seeds: Mutex::default(),
-            known_members: Mutex::new(known_members),
-            known_changed: watch::Sender::default(),
-            leaves_for_good: AtomicBool::new(false),
-            duplicates: Mutex::default(),
-            started: Instant::now(),
-            wakeups: wakeups.clone(),
-            has_joined: AtomicBool::new(has_joined),
-            newer_epoch: AtomicU64::new(0),
-            own: own.clone(),
-        });
-        shared.set_address_problem(address_problem);
-        let weak = Arc::downgrade(&shared);
-        let round_trips = move || {
-            weak.upgrade()
-                .map(|shared| shared.links.shortest_round_trips())
-                .unwrap_or_default()
-        };
-        let gossip = GossipSettings {
-            own,
-            advertise,
-            cluster: settings.cluster,
-            interval: settings.gossip_interval,
-            wakeups,
-            round_trips: Arc::new(round_trips),
-        };
-        let weak = Arc::downgrade(&shared);
-        let send = move |to, message, owners: &dyn Fn() -> Vec<Source>| {
-            if let Some(shared) = weak.upgrade() {
-                send_gossip(&shared, to, message, owners);
-            }
-        };
-        let gossip = Gossip::start(gossip, Arc::new(send), inbox);
-        let gossip = gossip.await.map_err(MeshError::Gossip)?;
-        shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
-        Ok(Self {
-            shared,
-            is_limited_to_zone: false,
         })
     }
 }

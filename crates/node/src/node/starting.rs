@@ -9,7 +9,7 @@ use std::time::Duration;
 use bellwether_broker::Broker;
 use bellwether_config::{Config, ConfigError};
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Mesh, MeshError, MeshSettings, Supervisor};
+use bellwether_mesh::{BoxFuture, Mesh, MeshError, MeshSettings, Supervisor};
 use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallClock};
 use bellwether_processes::{self as processes, Inboxes};
 use bellwether_reporting::ReportingNode;
@@ -76,145 +76,147 @@ impl Node {
         Self::start_on(config, host, spans, Some((newer, refused))).await
     }
 
-    pub(crate) async fn start_on(
+    pub(crate) fn start_on(
         config: Config,
         (host, disk): (Host, Arc<dyn Disk>),
         spans: Spans,
         above: Option<(Epoch, &Self)>,
-    ) -> Result<Self, StartError> {
-        config.check()?;
-        let clock = host.clock;
-        let data_dir = config.data_directory();
-        // A disk in memory has no other owner.
-        let (lock, former_names) = match disk.may_block() {
-            true => (
-                DirectoryLock::take(&data_dir, &config.name)?,
-                stored_names::note(&data_dir, &config),
-            ),
-            false => (None, Vec::new()),
-        };
-        let mut epoch = take_epoch(&data_dir, clock, above.map(|(newer, _)| newer));
-        // The epoch file was lost or damaged, and the clock was set back.
-        if let Some(newest) = Feeds::newest_epoch(&*disk, &data_dir, &config).filter(|newest| *newest >= epoch) {
-            epoch = take_epoch(&data_dir, clock, Some(newest));
-        }
-        let source = Source {
-            node: config.name.clone(),
-            epoch,
-        };
-        let ring = match config.secrets.is_empty() {
-            true => None,
-            false => Some(Arc::new(KeyRing::new(&config.cluster, config.secrets.iter())?)),
-        };
-        let broker = Broker::with_clock(&config.cluster, source, ring.as_deref(), &config.instances, clock);
-        if let Some((_, refused)) = above {
-            broker.continue_from(refused.broker());
-        }
-        // Before anything is published.
-        let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
-        let supervisor = Supervisor::default();
-        let (sender, work_streams) = mpsc::channel(WORK_STREAMS);
-        let members_file = MembersFile::of(&config, &data_dir, disk.may_block());
-        let mesh = match ring {
-            Some(ring) => {
-                let mut settings = mesh_settings(&config, ring);
-                (settings.work_streams, settings.copies) = (Some(sender), copies);
-                settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
-                Some(Mesh::start(settings, broker.clone(), supervisor.clone(), host.sockets).await?)
+    ) -> BoxFuture<'_, Result<Self, StartError>> {
+        Box::pin(async move {
+            config.check()?;
+            let clock = host.clock;
+            let data_dir = config.data_directory();
+            // A disk in memory has no other owner.
+            let (lock, former_names) = match disk.may_block() {
+                true => (
+                    DirectoryLock::take(&data_dir, &config.name)?,
+                    stored_names::note(&data_dir, &config),
+                ),
+                false => (None, Vec::new()),
+            };
+            let mut epoch = take_epoch(&data_dir, clock, above.map(|(newer, _)| newer));
+            // The epoch file was lost or damaged, and the clock was set back.
+            if let Some(newest) = Feeds::newest_epoch(&*disk, &data_dir, &config).filter(|newest| *newest >= epoch) {
+                epoch = take_epoch(&data_dir, clock, Some(newest));
             }
-            None => {
-                tracing::warn!(
-                    node = %config.name,
-                    "no secret is configured: this node serves local clients only, and its messages are unsigned"
-                );
-                None
+            let source = Source {
+                node: config.name.clone(),
+                epoch,
+            };
+            let ring = match config.secrets.is_empty() {
+                true => None,
+                false => Some(Arc::new(KeyRing::new(&config.cluster, config.secrets.iter())?)),
+            };
+            let broker = Broker::with_clock(&config.cluster, source, ring.as_deref(), &config.instances, clock);
+            if let Some((_, refused)) = above {
+                broker.continue_from(refused.broker());
             }
-        };
-        feeds.start(&supervisor)?;
-        if let Some((file, mesh)) = members_file.clone().zip(mesh.clone()) {
-            supervisor.spawn_forever("store members", file.keep_current(mesh));
-        }
-        supervisor.spawn_forever("tick", tick(broker.clone(), mesh.clone()));
-        let reporting = ReportingNode::start(broker.clone(), mesh.clone(), supervisor.clone(), &config, &data_dir);
-        let refused = above.map(|(_, refused)| refused.later_messages());
-        let now = (broker.timestamp(), reporting.uptime());
-        let (later, keeper) = LaterMessages::open(disk.clone(), &data_dir, now, refused);
-        let elsewhere = Arc::new(Elsewhere::default());
-        if let Some(mesh) = &mesh {
-            later.answer_nodes(mesh, &config.name);
-            elsewhere.answer_nodes(mesh, &broker, &later);
-        }
-        let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
-        let folder = (disk.clone(), StateFolder::groups(&data_dir, &config.name));
-        let streams = Home::new(NodeParts {
-            cluster: &config.cluster,
-            disk,
-            data_dir: &data_dir,
-            broker: &broker,
-            mesh: mesh.as_ref(),
-            supervisor: &supervisor,
-            host: Box::new(HostOfStreams {
-                event_types: event_types.clone(),
-                reporting: reporting.clone(),
-            }),
-        });
-        streams.start();
-        let inboxes = Arc::new(Inboxes::default());
-        let messages = work::messages(&streams, &inboxes);
-        let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
-        streams.homed().set_groups(groups.states());
-        let parts = processes::NodeParts {
-            broker: broker.clone(),
-            mesh: mesh.clone(),
-            supervisor: supervisor.clone(),
-            home: streams.clone(),
-            groups: groups.clone(),
-            inboxes,
-        };
-        let (witness, requests) = Witness::new();
-        let node = Self {
-            inner: Arc::new(Inner {
-                drain_timeout: AtomicU64::new(config.drain_timeout.as_millis() as u64),
-                lost_at_stop: AtomicU64::new(0),
-                cluster: config.cluster,
-                broker,
-                supervisor,
-                mesh,
-                data_dir,
-                lock: Mutex::new(lock),
-                former_names,
-                nats_own_subjects: config.nats.map(|_| config.nats_own_subjects),
-                members_file,
-                reporting,
-                spans,
-                feeds,
-                event_types,
-                later,
-                elsewhere,
-                groups,
-                streams,
-                processes: parts.into_processes(),
-                witness,
-            }),
-        };
-        node.supervisor()
-            .spawn_forever("publish later", keeper.run(node.clone()));
-        node.supervisor()
-            .spawn("report former names", stored_names::report(node.clone()));
-        node.supervisor()
-            .spawn("report lost work", work::report_losses(node.clone()));
-        node.supervisor()
-            .spawn_forever("report absent workers", work::report_absent_workers(node.clone()));
-        let reporting = crate::streams::report_problems(node.clone());
-        node.supervisor().spawn_forever("report problems of streams", reporting);
-        storage::delete_when_captured(&node);
-        let publishing = snapshot::publish_on_request(node.clone());
-        node.supervisor().spawn_forever("publish snapshots", publishing);
-        let witnessing = witness::run(node.clone(), requests);
-        node.supervisor().spawn_forever("publish heads of feeds", witnessing);
-        node.supervisor()
-            .spawn_forever("processes", processes::run(node.processes()));
-        Ok(node)
+            // Before anything is published.
+            let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
+            let supervisor = Supervisor::default();
+            let (sender, work_streams) = mpsc::channel(WORK_STREAMS);
+            let members_file = MembersFile::of(&config, &data_dir, disk.may_block());
+            let mesh = match ring {
+                Some(ring) => {
+                    let mut settings = mesh_settings(&config, ring);
+                    (settings.work_streams, settings.copies) = (Some(sender), copies);
+                    settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
+                    Some(Mesh::start(settings, broker.clone(), supervisor.clone(), host.sockets).await?)
+                }
+                None => {
+                    tracing::warn!(
+                        node = %config.name,
+                        "no secret is configured: this node serves local clients only, and its messages are unsigned"
+                    );
+                    None
+                }
+            };
+            feeds.start(&supervisor)?;
+            if let Some((file, mesh)) = members_file.clone().zip(mesh.clone()) {
+                supervisor.spawn_forever("store members", file.keep_current(mesh));
+            }
+            supervisor.spawn_forever("tick", tick(broker.clone(), mesh.clone()));
+            let reporting = ReportingNode::start(broker.clone(), mesh.clone(), supervisor.clone(), &config, &data_dir);
+            let refused = above.map(|(_, refused)| refused.later_messages());
+            let now = (broker.timestamp(), reporting.uptime());
+            let (later, keeper) = LaterMessages::open(disk.clone(), &data_dir, now, refused);
+            let elsewhere = Arc::new(Elsewhere::default());
+            if let Some(mesh) = &mesh {
+                later.answer_nodes(mesh, &config.name);
+                elsewhere.answer_nodes(mesh, &broker, &later);
+            }
+            let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
+            let folder = (disk.clone(), StateFolder::groups(&data_dir, &config.name));
+            let streams = Home::new(NodeParts {
+                cluster: &config.cluster,
+                disk,
+                data_dir: &data_dir,
+                broker: &broker,
+                mesh: mesh.as_ref(),
+                supervisor: &supervisor,
+                host: Box::new(HostOfStreams {
+                    event_types: event_types.clone(),
+                    reporting: reporting.clone(),
+                }),
+            });
+            streams.start();
+            let inboxes = Arc::new(Inboxes::default());
+            let messages = work::messages(&streams, &inboxes);
+            let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
+            streams.homed().set_groups(groups.states());
+            let parts = processes::NodeParts {
+                broker: broker.clone(),
+                mesh: mesh.clone(),
+                supervisor: supervisor.clone(),
+                home: streams.clone(),
+                groups: groups.clone(),
+                inboxes,
+            };
+            let (witness, requests) = Witness::new();
+            let node = Self {
+                inner: Arc::new(Inner {
+                    drain_timeout: AtomicU64::new(config.drain_timeout.as_millis() as u64),
+                    lost_at_stop: AtomicU64::new(0),
+                    cluster: config.cluster,
+                    broker,
+                    supervisor,
+                    mesh,
+                    data_dir,
+                    lock: Mutex::new(lock),
+                    former_names,
+                    nats_own_subjects: config.nats.map(|_| config.nats_own_subjects),
+                    members_file,
+                    reporting,
+                    spans,
+                    feeds,
+                    event_types,
+                    later,
+                    elsewhere,
+                    groups,
+                    streams,
+                    processes: parts.into_processes(),
+                    witness,
+                }),
+            };
+            node.supervisor()
+                .spawn_forever("publish later", keeper.run(node.clone()));
+            node.supervisor()
+                .spawn("report former names", stored_names::report(node.clone()));
+            node.supervisor()
+                .spawn("report lost work", work::report_losses(node.clone()));
+            node.supervisor()
+                .spawn_forever("report absent workers", work::report_absent_workers(node.clone()));
+            let reporting = crate::streams::report_problems(node.clone());
+            node.supervisor().spawn_forever("report problems of streams", reporting);
+            storage::delete_when_captured(&node);
+            let publishing = snapshot::publish_on_request(node.clone());
+            node.supervisor().spawn_forever("publish snapshots", publishing);
+            let witnessing = witness::run(node.clone(), requests);
+            node.supervisor().spawn_forever("publish heads of feeds", witnessing);
+            node.supervisor()
+                .spawn_forever("processes", processes::run(node.processes()));
+            Ok(node)
+        })
     }
 }
 

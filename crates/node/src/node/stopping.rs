@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bellwether_mesh::Mesh;
+use bellwether_mesh::{BoxFuture, Mesh};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId};
 use bellwether_reporting::ReportingNode;
@@ -35,65 +35,67 @@ impl Node {
         self.stop_within(Duration::from_millis(within).min(LEAVE_TIMEOUT)).await
     }
 
-    async fn stop_within(&self, within: Duration) -> Stopped {
-        let inner = &self.inner;
-        let starts_again = self.newer_epoch().is_some();
-        // The next epoch of a refused node takes over its memory. After an earlier stop, the files are not this node's.
-        let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
-        // While its links are still up.
-        inner.mesh.iter().for_each(Mesh::note_members);
-        let keeps_others = keeps_waiting && !is_planted(Planted::WaitingWorkDropped);
-        ReportingNode::report_stop(&inner.reporting);
-        // Clients are refused at once. The node itself has one more message, for its witnesses.
-        let others = Instance::ALL.into_iter().filter(|other| *other != Instance::Security);
-        others.for_each(|other| inner.broker.refuse_publishes_in(other));
-        // The next epoch of a refused node continues its feeds.
-        if !starts_again {
-            inner.witness.publish_last().await;
-        }
-        inner.broker.refuse_publishes_in(Instance::Security);
-        let began = Instant::now();
-        // The other half of the time is for the feeds.
-        if keeps_waiting {
-            for stream in inner.streams.hand_over_all(within / 2).await {
-                tracing::warn!(%stream, "the node stops, and the copies of its stream are incomplete: keep its data directory");
+    fn stop_within(&self, within: Duration) -> BoxFuture<'_, Stopped> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            let starts_again = self.newer_epoch().is_some();
+            // The next epoch of a refused node takes over its memory. After an earlier stop, the files are not this node's.
+            let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
+            // While its links are still up.
+            inner.mesh.iter().for_each(Mesh::note_members);
+            let keeps_others = keeps_waiting && !is_planted(Planted::WaitingWorkDropped);
+            ReportingNode::report_stop(&inner.reporting);
+            // Clients are refused at once. The node itself has one more message, for its witnesses.
+            let others = Instance::ALL.into_iter().filter(|other| *other != Instance::Security);
+            others.for_each(|other| inner.broker.refuse_publishes_in(other));
+            // The next epoch of a refused node continues its feeds.
+            if !starts_again {
+                inner.witness.publish_last().await;
             }
-        }
-        let left = (within / 2).saturating_sub(began.elapsed()).max(within / 8);
-        let uncaptured = async {
-            match keeps_others {
-                true => self.uncaptured(left).await,
-                false => Vec::new(),
+            inner.broker.refuse_publishes_in(Instance::Security);
+            let began = Instant::now();
+            // The other half of the time is for the feeds.
+            if keeps_waiting {
+                for stream in inner.streams.hand_over_all(within / 2).await {
+                    tracing::warn!(%stream, "the node stops, and the copies of its stream are incomplete: keep its data directory");
+                }
             }
-        };
-        let ((), uncaptured) = tokio::join!(inner.groups.drain(left), uncaptured);
-        inner.streams.stop().await;
-        let within = within.saturating_sub(began.elapsed());
-        let began = Instant::now();
-        // First, so that the copies on other nodes get the ends of the feeds.
-        inner.feeds.stop(within / 2).await;
-        let mut lost = inner.later.stop(keeps_others).await;
-        // A full disk leaves half of the time to the peers.
-        let within = within.saturating_sub(began.elapsed()).max(within / 2);
-        let unconfirmed = match &inner.mesh {
-            Some(mesh) => mesh.drain(within).await,
-            None => Vec::new(),
-        };
-        ReportingNode::end(&inner.reporting);
-        match starts_again {
-            true => inner.broker.interrupt_subscriptions(),
-            false => inner.broker.end_subscriptions(),
-        }
-        inner.supervisor.stop().await;
-        if let (Some(file), Some(mesh), true) = (&inner.members_file, &inner.mesh, keeps_waiting) {
-            file.close(mesh).await;
-        }
-        inner.event_types.stop().await;
-        lost += self.keep_uncaptured(uncaptured).await;
-        lost += inner.groups.close(keeps_waiting).await;
-        inner.lost_at_stop.fetch_add(lost, Ordering::Relaxed);
-        drop(inner.lock.lock().take());
-        Stopped { unconfirmed }
+            let left = (within / 2).saturating_sub(began.elapsed()).max(within / 8);
+            let uncaptured = async {
+                match keeps_others {
+                    true => self.uncaptured(left).await,
+                    false => Vec::new(),
+                }
+            };
+            let ((), uncaptured) = tokio::join!(inner.groups.drain(left), uncaptured);
+            inner.streams.stop().await;
+            let within = within.saturating_sub(began.elapsed());
+            let began = Instant::now();
+            // First, so that the copies on other nodes get the ends of the feeds.
+            inner.feeds.stop(within / 2).await;
+            let mut lost = inner.later.stop(keeps_others).await;
+            // A full disk leaves half of the time to the peers.
+            let within = within.saturating_sub(began.elapsed()).max(within / 2);
+            let unconfirmed = match &inner.mesh {
+                Some(mesh) => mesh.drain(within).await,
+                None => Vec::new(),
+            };
+            ReportingNode::end(&inner.reporting);
+            match starts_again {
+                true => inner.broker.interrupt_subscriptions(),
+                false => inner.broker.end_subscriptions(),
+            }
+            inner.supervisor.stop().await;
+            if let (Some(file), Some(mesh), true) = (&inner.members_file, &inner.mesh, keeps_waiting) {
+                file.close(mesh).await;
+            }
+            inner.event_types.stop().await;
+            lost += self.keep_uncaptured(uncaptured).await;
+            lost += inner.groups.close(keeps_waiting).await;
+            inner.lost_at_stop.fetch_add(lost, Ordering::Relaxed);
+            drop(inner.lock.lock().take());
+            Stopped { unconfirmed }
+        })
     }
 
     /// Number of waiting messages in memory that a stop could not write to the data directory, at most. The log has the

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
-use bellwether_mesh::on_disk;
+use bellwether_mesh::{BoxFuture, on_disk};
 use bellwether_message::{Envelope, Pattern, Timestamp};
 
 use super::homed::Homed;
@@ -168,20 +168,27 @@ impl StreamFeed {
     }
 
     /// Counts the selected messages from the number `next` on. Also returns the number of the last one of the stream.
-    pub async fn count(&self, next: u64, patterns: &[Pattern], newest_through: u64) -> Result<(u64, u64), StreamError> {
-        let (stream, last) = (self.stream.clone(), self.stream.stored.borrow().last);
-        let later = self.selection(patterns).after((next - 1).max(newest_through));
-        let newest = (next <= newest_through).then(|| ReadStream {
-            until: newest_through,
-            ..self.selection(patterns).after(next - 1).last_per_topic()
-        });
-        let counting = move || {
-            let newest = newest.map_or(Ok(0), |newest| stream.count(&newest))?;
-            Ok::<_, io::Error>(newest + stream.count(&later)?)
-        };
-        let counted = on_disk(&*self.stream.node.disk, counting).await;
-        let counted = counted.map_err(|err| self.stream.storage_error(err))?;
-        Ok((counted, last))
+    pub fn count<'a>(
+        &'a self,
+        next: u64,
+        patterns: &'a [Pattern],
+        newest_through: u64,
+    ) -> BoxFuture<'a, Result<(u64, u64), StreamError>> {
+        Box::pin(async move {
+            let (stream, last) = (self.stream.clone(), self.stream.stored.borrow().last);
+            let later = self.selection(patterns).after((next - 1).max(newest_through));
+            let newest = (next <= newest_through).then(|| ReadStream {
+                until: newest_through,
+                ..self.selection(patterns).after(next - 1).last_per_topic()
+            });
+            let counting = move || {
+                let newest = newest.map_or(Ok(0), |newest| stream.count(&newest))?;
+                Ok::<_, io::Error>(newest + stream.count(&later)?)
+            };
+            let counted = on_disk(&*self.stream.node.disk, counting).await;
+            let counted = counted.map_err(|err| self.stream.storage_error(err))?;
+            Ok((counted, last))
+        })
     }
 
     fn selection(&self, patterns: &[Pattern]) -> ReadStream {

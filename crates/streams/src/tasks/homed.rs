@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_lock::Mutex;
-use bellwether_mesh::on_disk;
+use bellwether_mesh::{BoxFuture, on_disk};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
@@ -154,26 +154,28 @@ impl Homed {
         open.chain(self.holdings.all()).collect()
     }
 
-    async fn open_first(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
-        let definition = self.become_complete(id).await?;
-        let (served, own_copy) = self.holdings.begin_serving(&definition).await?;
-        let stream = loop {
-            let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
-            let opened = on_disk(&*self.node.disk, move || this.open_files(&known)).await;
-            let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
-            if !self.mend_opened(&stream).await {
-                break stream;
+    fn open_first(self: &Arc<Self>, id: StreamId) -> BoxFuture<'_, Result<Arc<Stream>, StreamError>> {
+        Box::pin(async move {
+            let definition = self.become_complete(id).await?;
+            let (served, own_copy) = self.holdings.begin_serving(&definition).await?;
+            let stream = loop {
+                let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
+                let opened = on_disk(&*self.node.disk, move || this.open_files(&known)).await;
+                let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
+                if !self.mend_opened(&stream).await {
+                    break stream;
+                }
+            };
+            served.by(&stream);
+            *stream.served.lock() = Some(served);
+            stream.copying.on(Event::OwnCopy(own_copy));
+            self.directory.add_follower(id, &stream.copying);
+            if definition.has_elections() {
+                self.start_copying(&stream);
+                self.establish(&stream).await?;
             }
-        };
-        served.by(&stream);
-        *stream.served.lock() = Some(served);
-        stream.copying.on(Event::OwnCopy(own_copy));
-        self.directory.add_follower(id, &stream.copying);
-        if definition.has_elections() {
-            self.start_copying(&stream);
-            self.establish(&stream).await?;
-        }
-        Ok(stream)
+            Ok(stream)
+        })
     }
 
     fn start_copying(self: &Arc<Self>, stream: &Arc<Stream>) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_mesh::{Lane, MemberState, Mesh, Subject};
+use bellwether_mesh::{BoxFuture, Lane, MemberState, Mesh, Subject};
 use bellwether_message::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -62,35 +62,37 @@ impl Groups {
     ///
     /// # Errors
     /// [`OutcomeError`].
-    pub async fn outcome(
-        &self,
-        name: &GroupName,
+    pub fn outcome<'a>(
+        &'a self,
+        name: &'a GroupName,
         (first, last): (u64, u64),
         within: Duration,
-    ) -> Result<MessageOutcome, OutcomeError> {
-        let (began, numbers) = (Instant::now(), (first.max(1), last));
-        let (mut answered_at, mut pause) = (began, FIRST_PAUSE);
-        loop {
-            let group = self.get(name)?;
-            group
-                .stream()
-                .ok_or_else(|| OutcomeError::NoStream { name: name.clone() })?;
-            // Without its stream, the group is about to be deleted.
-            let home = group.home().ok_or_else(|| GroupError::Unknown { name: name.clone() })?;
-            let outcome = match home == self.broker().source().node {
-                _ if numbers.0 > numbers.1 => Some(MessageOutcome::Done),
-                true => group.outcome(numbers, began + within).await,
-                false => self.outcome_at(&home, name, numbers).await,
-            };
-            match outcome {
-                Some(MessageOutcome::Open) if began.elapsed() < within => answered_at = Instant::now(),
-                Some(outcome) => return Ok(outcome),
-                None if began.elapsed() < within || answered_at.elapsed() < AWAY_WITHIN => {}
-                None => return Err(OutcomeError::HomeAway { home }),
+    ) -> BoxFuture<'a, Result<MessageOutcome, OutcomeError>> {
+        Box::pin(async move {
+            let (began, numbers) = (Instant::now(), (first.max(1), last));
+            let (mut answered_at, mut pause) = (began, FIRST_PAUSE);
+            loop {
+                let group = self.get(name)?;
+                group
+                    .stream()
+                    .ok_or_else(|| OutcomeError::NoStream { name: name.clone() })?;
+                // Without its stream, the group is about to be deleted.
+                let home = group.home().ok_or_else(|| GroupError::Unknown { name: name.clone() })?;
+                let outcome = match home == self.broker().source().node {
+                    _ if numbers.0 > numbers.1 => Some(MessageOutcome::Done),
+                    true => group.outcome(numbers, began + within).await,
+                    false => self.outcome_at(&home, name, numbers).await,
+                };
+                match outcome {
+                    Some(MessageOutcome::Open) if began.elapsed() < within => answered_at = Instant::now(),
+                    Some(outcome) => return Ok(outcome),
+                    None if began.elapsed() < within || answered_at.elapsed() < AWAY_WITHIN => {}
+                    None => return Err(OutcomeError::HomeAway { home }),
+                }
+                sleep(pause).await;
+                pause = LAST_PAUSE.min(pause * 2);
             }
-            sleep(pause).await;
-            pause = LAST_PAUSE.min(pause * 2);
-        }
+        })
     }
 
     async fn outcome_at(&self, home: &NodeId, name: &GroupName, numbers: (u64, u64)) -> Option<MessageOutcome> {

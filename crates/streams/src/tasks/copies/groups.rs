@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
+use bellwether_mesh::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::{CopyError, CopyUpdate};
@@ -49,15 +50,22 @@ impl Homed {
 
     /// Waits until enough holders for a majority have synced the present progress of a group in `term`. The caller syncs
     /// it on this node.
-    pub async fn confirm_group(self: &Arc<Self>, id: StreamId, term: u64, group: &str) -> Result<(), StreamError> {
-        let stream = self.open_own(id).await?;
-        if stream.copying.definition.borrow().term != term {
-            let home = self.node.own().clone();
-            return Err(StreamError::HomeAway { home });
-        }
-        let changed = &stream.copying.changed_groups;
-        changed.send_modify(|changed| changed.on_change(group, true));
-        stream.confirm().await
+    pub fn confirm_group<'a>(
+        self: &'a Arc<Self>,
+        id: StreamId,
+        term: u64,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<(), StreamError>> {
+        Box::pin(async move {
+            let stream = self.open_own(id).await?;
+            if stream.copying.definition.borrow().term != term {
+                let home = self.node.own().clone();
+                return Err(StreamError::HomeAway { home });
+            }
+            let changed = &stream.copying.changed_groups;
+            changed.send_modify(|changed| changed.on_change(group, true));
+            stream.confirm().await
+        })
     }
 
     /// Whether the voters of a stream elect its home.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether_mesh::Feature;
+use bellwether_mesh::{BoxFuture, Feature};
 use bellwether_message::NodeId;
 use tokio::time::{Instant, sleep};
 
@@ -128,50 +128,55 @@ impl Router {
 
     /// Deletes a stream, at its home. If the home is gone, it deletes its files when it returns. Returns whether there was
     /// one.
-    pub(crate) async fn delete(self: &Arc<Self>, name: &StreamName) -> Result<bool, StreamError> {
-        let stream = match self.directory.find(name).await {
-            Err(StreamError::Unknown { .. }) => return Ok(false),
-            found => found?,
-        };
-        let is_gone = !self.node.members().iter().any(|member| member.node == stream.home);
-        // Without a majority, no home will be elected.
-        let has_no_home = || !self.node.running().contains(&stream.home) && self.node.check_voters(&stream).is_err();
-        if (is_gone || (stream.has_elections() && has_no_home())) && stream.home != *self.node.own() {
-            return self.homed.delete_here(stream.id, true).await;
-        }
-        let deleted = self.ask_home(&stream.home, Delete(stream.id)).await?;
-        let deleted = deleted.map_err(|refused| refused.of_stream(name, &stream.home))?;
-        let was_there = deleted.is_some();
-        self.directory.learn(deleted);
-        Ok(was_there)
+    pub(crate) fn delete<'a>(self: &'a Arc<Self>, name: &'a StreamName) -> BoxFuture<'a, Result<bool, StreamError>> {
+        Box::pin(async move {
+            let stream = match self.directory.find(name).await {
+                Err(StreamError::Unknown { .. }) => return Ok(false),
+                found => found?,
+            };
+            let is_gone = !self.node.members().iter().any(|member| member.node == stream.home);
+            // Without a majority, no home will be elected.
+            let has_no_home =
+                || !self.node.running().contains(&stream.home) && self.node.check_voters(&stream).is_err();
+            if (is_gone || (stream.has_elections() && has_no_home())) && stream.home != *self.node.own() {
+                return self.homed.delete_here(stream.id, true).await;
+            }
+            let deleted = self.ask_home(&stream.home, Delete(stream.id)).await?;
+            let deleted = deleted.map_err(|refused| refused.of_stream(name, &stream.home))?;
+            let was_there = deleted.is_some();
+            self.directory.learn(deleted);
+            Ok(was_there)
+        })
     }
 
     /// Gives a stream another home, and waits until it can be used there.
-    pub(crate) async fn move_to(
-        self: &Arc<Self>,
-        name: &StreamName,
-        to: &NodeId,
+    pub(crate) fn move_to<'a>(
+        self: &'a Arc<Self>,
+        name: &'a StreamName,
+        to: &'a NodeId,
         former: Former,
-    ) -> Result<(), MoveError> {
-        let stream = self.directory.find(name).await?;
-        if to != self.node.own() && !self.node.can_be_home(to) {
-            return Err(MoveError::NoSuchNode { node: to.clone() });
-        }
-        let (asked, moved) = match former {
-            Former::IsLostWithCopies if self.node.lacks(to, Feature::StreamElections) => {
-                return Err(outdated(to).into());
+    ) -> BoxFuture<'a, Result<(), MoveError>> {
+        Box::pin(async move {
+            let stream = self.directory.find(name).await?;
+            if to != self.node.own() && !self.node.can_be_home(to) {
+                return Err(MoveError::NoSuchNode { node: to.clone() });
             }
-            Former::IsLostWithCopies => (to, self.ask_home(to, AcceptLoss(stream.id)).await?),
-            Former::IsLost => (to, self.ask_home(to, TakeOver(stream.id)).await?),
-            Former::Runs => (
-                &stream.home,
-                self.ask_home(&stream.home, HandOver(stream.id, to.clone())).await?,
-            ),
-        };
-        self.directory
-            .learn([moved.map_err(|refused| refused.of_move(name, asked))?]);
-        let opened = self.ask_home(to, FiguresOf(stream.id)).await?;
-        Ok(opened.map(drop).map_err(|refused| refused.of_stream(name, to))?)
+            let (asked, moved) = match former {
+                Former::IsLostWithCopies if self.node.lacks(to, Feature::StreamElections) => {
+                    return Err(outdated(to).into());
+                }
+                Former::IsLostWithCopies => (to, self.ask_home(to, AcceptLoss(stream.id)).await?),
+                Former::IsLost => (to, self.ask_home(to, TakeOver(stream.id)).await?),
+                Former::Runs => (
+                    &stream.home,
+                    self.ask_home(&stream.home, HandOver(stream.id, to.clone())).await?,
+                ),
+            };
+            self.directory
+                .learn([moved.map_err(|refused| refused.of_move(name, asked))?]);
+            let opened = self.ask_home(to, FiguresOf(stream.id)).await?;
+            Ok(opened.map(drop).map_err(|refused| refused.of_stream(name, to))?)
+        })
     }
 
     /// Makes this node the home of a stream whose home is lost.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, Subject};
+use bellwether_mesh::{BoxFuture, Lane, Subject};
 use bellwether_message::Place;
 use bellwether_streams::StreamError;
 use serde::{Deserialize, Serialize};
@@ -64,34 +64,36 @@ impl Group {
         if numbers.is_empty() || !self.stream.is_some_and(has_elections) {
             return Confirmed::AllBut(Vec::new());
         }
-        // Boxed, because it would otherwise be a part of each answer.
-        Box::pin(self.confirm_in_turn(numbers)).await
+        self.confirm_in_turn(numbers).await
     }
 
-    async fn confirm_in_turn(self: &Arc<Self>, numbers: Vec<u64>) -> Confirmed {
-        loop {
-            let (reply, mut replied) = oneshot::channel();
-            self.confirming.waiting.lock().push((numbers.clone(), reply));
-            let _turn = tokio::select! {
-                biased;
-                replied = &mut replied => match replied {
-                    Ok(confirmed) => return confirmed,
-                    // The caller whose turn it was has gone.
-                    Err(_) => continue,
-                },
-                turn = self.confirming.turn.acquire() => turn,
-            };
-            let waiting = std::mem::take(&mut *self.confirming.waiting.lock());
-            let all = waiting.iter().flat_map(|(numbers, _)| numbers).copied().collect();
-            let confirmed = self.confirm_at_home(all).await;
-            for (_, reply) in waiting {
-                // A caller that has gone needs no answer.
-                let _ = reply.send(confirmed.clone());
+    /// Boxed, because it would otherwise be a part of each answer.
+    fn confirm_in_turn(self: &Arc<Self>, numbers: Vec<u64>) -> BoxFuture<'_, Confirmed> {
+        Box::pin(async move {
+            loop {
+                let (reply, mut replied) = oneshot::channel();
+                self.confirming.waiting.lock().push((numbers.clone(), reply));
+                let _turn = tokio::select! {
+                    biased;
+                    replied = &mut replied => match replied {
+                        Ok(confirmed) => return confirmed,
+                        // The caller whose turn it was has gone.
+                        Err(_) => continue,
+                    },
+                    turn = self.confirming.turn.acquire() => turn,
+                };
+                let waiting = std::mem::take(&mut *self.confirming.waiting.lock());
+                let all = waiting.iter().flat_map(|(numbers, _)| numbers).copied().collect();
+                let confirmed = self.confirm_at_home(all).await;
+                for (_, reply) in waiting {
+                    // A caller that has gone needs no answer.
+                    let _ = reply.send(confirmed.clone());
+                }
+                if let Ok(confirmed) = replied.try_recv() {
+                    return confirmed;
+                }
             }
-            if let Ok(confirmed) = replied.try_recv() {
-                return confirmed;
-            }
-        }
+        })
     }
 
     async fn confirm_at_home(self: &Arc<Self>, numbers: Vec<u64>) -> Confirmed {
