@@ -4,6 +4,8 @@ use std::env::{split_paths, var_os};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use crate::program::find_installed;
+
 /// Variable with the paths of the programs of earlier releases, separated by `:`, the newest last. `scripts/test`
 /// sets it from `BELLWETHER_EARLIER`, a name that the program would refuse as an unknown setting.
 const EARLIER: &str = "EARLIER_RELEASES";
@@ -18,6 +20,15 @@ pub fn skip(reason: impl fmt::Display) {
     let in_ci = var_os("CI").is_some_and(|ci| !ci.is_empty());
     assert!(!in_ci, "CI must not skip this: {reason}");
     println!("skipped: {reason}");
+}
+
+/// Whether a program that a test needs is installed. If not, [skips](skip) the test.
+pub fn has_program(name: &str) -> bool {
+    let is_installed = find_installed(name).is_some();
+    if !is_installed {
+        skip(format_args!("{name} is not installed"));
+    }
+    is_installed
 }
 
 /// The programs of the earlier releases that suit a test, the newest last. Without one, prints that the test is skipped, which is

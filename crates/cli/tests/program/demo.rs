@@ -3,9 +3,10 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::program::run::{Run, bellwether, lines_of, run};
+use crate::program::run::{Run, bellwether, lines_of, run, signal};
 
 /// Starts a demo that runs until it is stopped. Only its standard error can be read.
 fn start_demo() -> Child {
@@ -81,8 +82,8 @@ fn the_commands_that_the_demo_prints_work_in_another_terminal() {
     let alerts = format!("{program} --node http://{address} alerts");
     assert!(Run::of(&mut terminal(&alerts)).output().contains("disk full"));
     // Ends although a client is connected, which ends with it.
-    let asked = Command::new("kill").arg(demo.id().to_string()).status();
-    assert!(asked.unwrap().success() && demo.wait().unwrap().success());
+    signal(&demo, Signal::TERM);
+    assert!(demo.wait().unwrap().success());
     subscriber.kill().unwrap();
     subscriber.wait().unwrap();
 }
@@ -102,9 +103,9 @@ fn the_demo_kills_a_node_and_loses_nothing() {
             break;
         }
     }
-    let asked = Command::new("kill").arg(demo.id().to_string()).status();
+    signal(&demo, Signal::TERM);
     told.extend(shown);
-    assert!(asked.unwrap().success() && demo.wait().unwrap().success(), "{told:#?}");
+    assert!(demo.wait().unwrap().success(), "{told:#?}");
     for words in [
         "killed with SIGKILL",
         "an alert is open",

@@ -1,6 +1,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
+use bellwether_tests::environment::has_program;
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::program::fake_node::FakeNode;
@@ -43,7 +45,7 @@ fn a_node_with_tls_and_access_control_is_healthy_until_it_hangs() {
     ];
     Run::of(bellwether(&["healthcheck"]).envs(variables)).output();
 
-    node.signal("-STOP");
+    node.signal(Signal::STOP);
     let hanging = Run::of(bellwether(&["healthcheck"]).envs(variables));
     hanging.expect(1, &["does not answer"]);
 }
@@ -62,6 +64,9 @@ fn the_node_that_is_named_is_checked() {
 /// The recipe for a certificate in the documentation, as a user would run it.
 #[test]
 fn clients_accept_the_certificate_that_the_documentation_creates() {
+    if !has_program("openssl") {
+        return;
+    }
     let page = include_str!("../../../manual/operations/installation.md");
     let (_, recipe) = page.split_once("\nnames=").expect("the recipe sets the names first");
     let (recipe, _) = recipe.split_once("\nEND\n").expect("the recipe ends with its settings");

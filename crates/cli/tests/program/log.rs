@@ -4,12 +4,13 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::program::run::{Run, bellwether, lines_of, words};
+use crate::program::run::{Run, bellwether, lines_of, signal, words};
 
 /// A node with an HTTP listener at a Unix socket. Each test chooses where its log is written.
 struct Node {
@@ -73,8 +74,7 @@ impl Node {
     }
 
     fn stop(mut self) {
-        let id = self.child.id().to_string();
-        assert!(Command::new("kill").arg(id).status().unwrap().success());
+        signal(&self.child, Signal::TERM);
         assert_eq!(self.child.wait().unwrap().code(), Some(0));
     }
 }

@@ -1,10 +1,11 @@
 use std::io::{BufRead, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Child, ChildStderr, Stdio};
 
 use bellwether_tests::Lab;
+use rustix::process::Signal;
 
-use crate::program::run::{Run, bellwether, lines_of, run, words};
+use crate::program::run::{Run, bellwether, lines_of, run, signal, words};
 
 /// A node on a free port of its lab. It has no mesh unless it is given a secret.
 pub(crate) struct RunningNode {
@@ -93,17 +94,13 @@ impl RunningNode {
         TcpStream::connect(self.url.strip_prefix("http://").unwrap()).unwrap()
     }
 
-    pub(crate) fn signal(&self, signal: &str) {
-        let sent = Command::new("kill")
-            .args([signal, &self.child.id().to_string()])
-            .status()
-            .unwrap();
-        assert!(sent.success());
+    pub(crate) fn signal(&self, which: Signal) {
+        signal(&self.child, which);
     }
 
     /// Asks the node to stop, which it must do cleanly. Returns the rest of its log.
     pub(crate) fn stop(mut self) -> String {
-        self.signal("-TERM");
+        self.signal(Signal::TERM);
         let mut rest = String::new();
         self.log.read_to_string(&mut rest).unwrap();
         assert_eq!(self.child.wait().unwrap().code(), Some(0), "{rest}");

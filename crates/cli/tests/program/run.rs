@@ -1,8 +1,9 @@
 //! Runs the program and captures its output.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// The program with these arguments and an empty environment.
@@ -10,6 +11,11 @@ pub(crate) fn bellwether(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bellwether"));
     command.env_clear().args(arguments).stdin(Stdio::null());
     command
+}
+
+/// Sends a signal to a running command.
+pub(crate) fn signal(child: &Child, signal: Signal) {
+    kill_process(Pid::from_child(child), signal).unwrap();
 }
 
 /// The arguments in a line, for those without spaces.

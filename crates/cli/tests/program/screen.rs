@@ -6,11 +6,12 @@ use std::process::{Child, Command};
 
 use rustix::fs::{Mode, OFlags, open};
 use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::process::Signal;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
 
 use crate::program::node::RunningNode;
-use crate::program::run::bellwether;
+use crate::program::run::{bellwether, signal};
 
 /// Escape sequences that enter and leave the alternate screen.
 const ENTER_SCREEN: &str = "\x1b[?1049h";
@@ -144,10 +145,7 @@ fn top_reacts_to_keys_and_restores_the_terminal() {
         terminal.press("\t");
         terminal.wait_for("diagnostics");
         match end {
-            "SIGTERM" => {
-                let id = terminal.child.id().to_string();
-                assert!(Command::new("kill").arg(id).status().unwrap().success());
-            }
+            "SIGTERM" => signal(&terminal.child, Signal::TERM),
             keys => terminal.press(keys),
         }
         terminal.wait_for(LEAVE_SCREEN);

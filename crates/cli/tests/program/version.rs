@@ -2,6 +2,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, iter};
 
+use bellwether_tests::environment::has_program;
+
 use crate::program::node::RunningNode;
 use crate::program::run::run;
 
@@ -70,6 +72,9 @@ impl Project {
 
 #[test]
 fn the_time_of_a_commit_is_later_than_that_of_the_one_before() {
+    if !has_program("git") {
+        return;
+    }
     let project = Project::new(".");
     let builds = iter::repeat_with(|| {
         project.commit();
@@ -82,6 +87,9 @@ fn the_time_of_a_commit_is_later_than_that_of_the_one_before() {
 
 #[test]
 fn changed_sources_are_dirty_and_changed_pages_are_not() {
+    if !has_program("git") {
+        return;
+    }
     let project = Project::new(".");
     let (clean, time) = project.build();
     project.write("README.md", "changed");
@@ -93,6 +101,9 @@ fn changed_sources_are_dirty_and_changed_pages_are_not() {
 
 #[test]
 fn sources_in_the_repository_of_another_project_have_the_commit_of_their_archive() {
+    if !has_program("git") {
+        return;
+    }
     let project = Project::new("vendor");
     let package = project.0.path().join("vendor/crates/cli");
     assert_eq!(build::of_repository(&package), None);

@@ -2,11 +2,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::program::fake_node::{FakeNode, accept, read_request, respond};
 use crate::program::node::RunningNode;
-use crate::program::run::{Run, bellwether, lines_of, run, words};
+use crate::program::run::{Run, bellwether, lines_of, run, signal, words};
 
 fn group(node: &RunningNode) -> Value {
     node.run(&["groups", "show", "mail", "--format", "json"]).json()
@@ -120,10 +121,7 @@ fn on_sigterm_a_command_that_runs_may_end() {
     assert_eq!(log.next().unwrap(), "working on `mail`");
     node.run(&["pub", "events", "letters:new", "one"]).output();
     wait_for(&started);
-    let sent = std::process::Command::new("kill")
-        .args(["-TERM", &worker.id().to_string()])
-        .status();
-    assert!(sent.unwrap().success());
+    signal(&worker, Signal::TERM);
     assert!(log.next().unwrap().starts_with("SIGTERM: waiting for the commands"));
     std::fs::write(&go, "").unwrap();
     assert_eq!(worker.wait().unwrap().code(), Some(0));
