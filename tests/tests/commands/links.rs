@@ -8,9 +8,14 @@ use super::pages::{pages, root};
 #[test]
 fn every_link_leads_to_a_file_and_a_heading_and_none_leaves_the_manual() {
     let manual = root().join("crates/manual").canonicalize().unwrap();
-    let of_tests = ["README.md", "BENCHMARKS.md", "PROMISES.md"].map(|name| root().join("tests").join(name));
+    let of_developers = [
+        "tests/README.md",
+        "tests/BENCHMARKS.md",
+        "tests/PROMISES.md",
+        ".github/CONTRIBUTING.md",
+    ];
     let (mut links, mut wrong) = (0, Vec::new());
-    for page in pages().into_iter().chain(of_tests) {
+    for page in pages().into_iter().chain(of_developers.map(|page| root().join(page))) {
         let page = page.canonicalize().unwrap();
         let text = read(&page).text;
         for link in text
