@@ -13,19 +13,27 @@ concurrency:
 
 jobs:
   linux:
+    name: ${{ matrix.part }}
+    # One job for each part. `quick` is what scripts/test runs without arguments.
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [quick, programs, scenarios, clients, simulations, planted, deploy, documentation]
     runs-on: ubuntu-24.04
     # As root on Debian, scripts/test installs what the tests need, and can cut links between nodes.
     container:
       image: rust:1.95-bookworm
       options: --privileged
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+          # The charts of earlier releases come from the history.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
-      - run: scripts/test
+      - run: scripts/test ${{ matrix.part }}
 
   macos:
     runs-on: macos-15

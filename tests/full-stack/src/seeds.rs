@@ -5,19 +5,24 @@
 
 use std::io::{self, Read};
 use std::ops::Range;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use bellwether_lock::Mutex;
 use bellwether_message::planted::Planted;
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 
 use crate::outcome::Outcome;
 
-/// Real time after which a seed counts as hanging.
-const SEED_WITHIN: Duration = Duration::from_secs(120);
+/// Processor time after which a seed counts as hanging. It does not depend on what else the machine does.
+const PROCESSOR_SECONDS: u64 = 120;
+/// Real time after which a seed counts as hanging that uses no processor time. Seeds may run beside other tests, at the
+/// lowest priority.
+const SEED_WITHIN: Duration = Duration::from_mins(30);
 /// How often a running process is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -69,6 +74,7 @@ fn run_seed(program: &Path, seed: u64, bug: Option<Planted>) -> Result<Outcome, 
         .stderr(Stdio::piped())
         .spawn()
         .map_err(|err| format!("cannot start the process: {err}"))?;
+    limit_processor_time(&child).map_err(|err| format!("cannot limit the time of the process: {err}"))?;
     let (out, errors) = (drain(child.stdout.take()), drain(child.stderr.take()));
     let ended = wait(&mut child).map_err(|err| format!("cannot wait for the process: {err}"));
     let text = |reader: thread::JoinHandle<Vec<u8>>| {
@@ -76,10 +82,24 @@ fn run_seed(program: &Path, seed: u64, bug: Option<Planted>) -> Result<Outcome, 
         String::from_utf8_lossy(&bytes).into_owned()
     };
     let (out, errors) = (text(out), text(errors));
-    if !ended? {
+    let Some(status) = ended? else {
         return Err(format!("the process did not end within {SEED_WITHIN:?} of real time"));
+    };
+    if status.signal() == Some(Signal::XCPU.as_raw()) {
+        return Err(format!(
+            "the process did not end within {PROCESSOR_SECONDS} s of processor time"
+        ));
     }
     serde_json::from_str(&out).map_err(|err| format!("the process ended without an outcome ({err}): {}", errors.trim()))
+}
+
+fn limit_processor_time(child: &Child) -> io::Result<()> {
+    let limit = Rlimit {
+        current: Some(PROCESSOR_SECONDS),
+        maximum: getrlimit(Resource::Cpu).maximum,
+    };
+    prlimit(Some(Pid::from_child(child)), Resource::Cpu, limit)?;
+    Ok(())
 }
 
 /// Reads an output to its end on a thread, so that its writer never blocks.
@@ -94,20 +114,20 @@ fn drain(output: Option<impl Read + Send + 'static>) -> thread::JoinHandle<Vec<u
     })
 }
 
-/// Waits for the process to end. Returns false if it hung and was killed.
+/// Waits for the process to end. Returns `None` if it hung and was killed.
 #[expect(
     clippy::disallowed_methods,
     reason = "there is no async runtime here that could be blocked"
 )]
-fn wait(child: &mut Child) -> io::Result<bool> {
+fn wait(child: &mut Child) -> io::Result<Option<ExitStatus>> {
     let deadline = Instant::now() + SEED_WITHIN;
     while child.try_wait()?.is_none() {
         if Instant::now() >= deadline {
             child.kill()?;
             child.wait()?;
-            return Ok(false);
+            return Ok(None);
         }
         thread::sleep(POLL_INTERVAL);
     }
-    Ok(true)
+    child.try_wait()
 }

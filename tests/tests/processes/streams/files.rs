@@ -17,7 +17,7 @@ use super::ledger::Ledger;
 use super::load::Load;
 use super::{put, until_all_know};
 
-/// Number of keys, and how often each is set: in `scripts/test`, and in `scripts/soak`.
+/// Number of keys, and how often each is set: in `scripts/test all`, and in `scripts/soak`.
 const SIZES: [(usize, usize); 2] = [(4_000, 6), (100_000, 100)];
 /// Values that are sent before the first answer is read.
 const WINDOW: usize = 500;

@@ -1,0 +1,3 @@
+//! This package has no code; see its `Cargo.toml`.
+
+fn main() {}
