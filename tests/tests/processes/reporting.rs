@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bellwether_tests::deadline::soon;
 use bellwether_tests::{Item, Lab, Message, NodeCommand, Process, Stream};
 use tokio::time::Instant;
 
@@ -26,14 +27,16 @@ async fn start_three(lab: &Lab) -> [Process; 3] {
 
 /// Waits for the first message about one node. Returns it, and those about the node that follow it closely.
 async fn messages_about(stream: &mut Stream, node: &str) -> Vec<Message> {
-    let mut messages = Vec::new();
-    while messages.is_empty() {
-        if let Item::Message(message) = stream.next().await.expect("the stream is open")
-            && message.originating_node == node
-        {
-            messages.push(*message);
+    let first = async {
+        loop {
+            if let Item::Message(message) = stream.next().await.expect("the stream is open")
+                && message.originating_node == node
+            {
+                return *message;
+            }
         }
-    }
+    };
+    let mut messages = vec![soon(&format!("a report about {node}"), first).await];
     messages.extend(messages_within(stream, DUPLICATES_WITHIN).await);
     messages.retain(|message| message.originating_node == node);
     messages
