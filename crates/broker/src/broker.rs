@@ -1,6 +1,7 @@
 //! The ten instances of one node.
 
 mod capacity;
+mod catch_up;
 mod continuation;
 mod deliver;
 mod exchange;
@@ -26,8 +27,11 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_message::views::ClientInfo;
 use bellwether_message::{Epoch, Instance, KeyRing, Sealer, Source, SubscriptionScope, Timestamp, WallClock};
+use tokio::sync::Notify;
 
 pub use self::capacity::FreeCapacity;
+use self::catch_up::Pushed;
+pub use self::catch_up::Waiting;
 pub(crate) use self::exchange::Exchange;
 pub use self::feed::{BacklogExtent, FeedWatch};
 pub use self::publish::PublishError;
@@ -54,6 +58,8 @@ pub struct Broker {
     client: Option<Arc<ClientInfo>>,
     /// The scope of the subscriptions made through this handle.
     scope: SubscriptionScope,
+    /// When the subscriptions made through this handle begin, if they [catch up](Self::catching_up).
+    catches_up_since: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -63,8 +69,7 @@ struct Inner {
     interest: Arc<SharedInterest>,
     /// Whether each slot is in use.
     slots: Mutex<Vec<bool>>,
-    /// Number of queue seats ever created; the next one's number.
-    seats: AtomicU64,
+    has_waiting: Notify,
     now_ms: AtomicU64,
     clock: WallClock,
     /// Earlier epochs of this node whose feeds the present one continues.
@@ -104,7 +109,7 @@ impl Broker {
                 exchanges,
                 interest,
                 slots: Mutex::default(),
-                seats: AtomicU64::new(0),
+                has_waiting: Notify::new(),
                 now_ms: AtomicU64::new(0),
                 clock,
                 continued: OnceLock::new(),
@@ -112,6 +117,7 @@ impl Broker {
             is_nodes_own: false,
             client: None,
             scope: SubscriptionScope::Mesh,
+            catches_up_since: None,
         }
     }
 
@@ -124,6 +130,7 @@ impl Broker {
             is_nodes_own: true,
             client: None,
             scope: SubscriptionScope::Mesh,
+            catches_up_since: None,
         }
     }
 
@@ -135,6 +142,7 @@ impl Broker {
             is_nodes_own: false,
             client,
             scope: SubscriptionScope::Mesh,
+            catches_up_since: None,
         }
     }
 
@@ -154,20 +162,31 @@ impl Broker {
         &self.exchange(instance).counters
     }
 
-    /// Advances the broker's time to `now`, the time since it started, evicts messages that are too old, and wakes the
-    /// [watches](TopicWatch) of instances on disk if that is due. Call it about once a second.
+    /// Advances the broker's time to `now`, the time since it started, and does what is due: evicts messages that are too
+    /// old, wakes the [watches](TopicWatch) of instances on disk, gives up catch-ups, and reports what queue groups have
+    /// dropped. Call it about once a second.
     pub fn tick(&self, now: Duration) {
         self.inner.now_ms.store(now.as_millis() as u64, Ordering::Relaxed);
         for exchange in &self.inner.exchanges {
+            let mut pushed = Pushed::default();
             let raised = {
                 let mut locked = exchange.lock();
                 let state = &mut *locked;
+                state.now = now;
+                state.timeline.record(now, self.timestamp(), state.backlog.head());
+                state.give_up_catch_ups(&mut pushed, |running| running.is_overdue(now));
+                let is_catching_up = !state.catching_up.is_empty();
+                exchange.may_catch_up.store(is_catching_up, Ordering::Relaxed);
                 state.backlog.expire(now, &state.settings);
                 if exchange.store.get().is_some() {
                     state.watches.tick(state.backlog.head(), now);
                 }
-                state.watches.take_raised()
+                match state.report_dropped(&mut pushed) {
+                    true => state.raise_signals(),
+                    false => state.watches.take_raised(),
+                }
             };
+            exchange.finish(pushed);
             raised.iter().for_each(|signal| signal.notify());
         }
     }

@@ -19,6 +19,16 @@ pub enum Delivery {
 }
 
 impl Delivery {
+    /// The feed of a message or a gap, with its first and its last seq.
+    #[doc(hidden)]
+    pub fn extent(&self) -> Option<(&Arc<Source>, u64, u64)> {
+        match self {
+            Self::Message(envelope) => Some((envelope.source(), envelope.seq(), envelope.seq())),
+            Self::Gap(gap) => Some((&gap.source, gap.first, gap.last)),
+            Self::EpochEnded(_) | Self::Live(_) => None,
+        }
+    }
+
     /// Size that counts against a buffer's capacity in bytes.
     pub(crate) fn cost(&self) -> usize {
         match self {
@@ -80,7 +90,7 @@ named! {
         Restarted = "restarted",
         /// Frames that arrived in their place failed verification.
         Unverified = "unverified",
-        /// The node that has them could not be asked for a replay.
+        /// The node that has them could not be asked for them in time, or could not reach a member of the queue group.
         Unreachable = "unreachable",
         /// The files of the node that published them are damaged.
         Storage = "storage",

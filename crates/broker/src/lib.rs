@@ -8,13 +8,16 @@ pub mod matcher;
 
 mod backlog;
 mod broker;
+mod catch_up;
 mod gates;
 mod interest;
+mod on_the_way;
 mod pattern_group;
 mod queue_group;
 mod ring;
 mod subscription;
 mod tap_buffer;
+mod timeline;
 
 mod counters;
 mod delivery;
@@ -32,8 +35,9 @@ mod signal;
 pub use self::backlog::BatchTail;
 pub use self::broker::{
     Attempt, BacklogExtent, Broker, FeedWatch, FreeCapacity, NotPublished, NotStored, PublishError, QueueSeat, Queues,
-    StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch, Wakeups,
+    StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch, Waiting, Wakeups,
 };
+pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
 pub use self::feed_store::{FeedStore, StoreFigures, Stored, StoredFeed};
@@ -41,8 +45,10 @@ pub use self::gates::{Scope, SourceSlot};
 pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS};
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};
 pub use self::published_keys::KEY_WINDOW;
+pub use self::queue_group::{Dropped, Presence};
 pub use self::routes::TopicCount;
 pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule, Share};
 pub use self::settings::{InstanceSettings, Overflow, Storage};
-pub use self::subscription::{Position, Subscription};
+pub use self::subscription::{Answering, Position, Subscription};
 pub use self::tap_buffer::Tapped;
+pub use self::timeline::{Located, Timeline};

@@ -9,12 +9,14 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Pattern, SubscriptionScope};
 
 use crate::InstanceSettings;
+use crate::catch_up::{CatchUps, Running};
 use crate::delivery::{Delivery, Gap};
 use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::ring::Ring;
 
-/// What the subscriptions of a group have in common: their patterns, sorted and without duplicates, and their scope.
-pub(crate) type GroupKey = (Box<[Pattern]>, SubscriptionScope);
+/// What the subscriptions of a group have in common: their patterns, sorted and without duplicates, their scope, and
+/// whether they catch up.
+pub(crate) type GroupKey = (Box<[Pattern]>, SubscriptionScope, bool);
 
 /// The subscriptions of one instance that have the same patterns and scope.
 ///
@@ -26,6 +28,7 @@ pub(crate) struct PatternGroup {
     pub(crate) patterns: Box<[Pattern]>,
     /// [`SubscriptionScope::Zone`] only if this node is in a zone.
     pub(crate) scope: SubscriptionScope,
+    pub(crate) catches_up: bool,
     inner: Mutex<Inner>,
 }
 
@@ -38,21 +41,38 @@ pub(crate) struct Inner {
     is_filling: bool,
     /// For how many more messages this member of a queue group may be chosen. `None`: for any number.
     may_take: Option<u64>,
+    /// `None` if the group does not catch up.
+    pub(crate) catch_ups: Option<Box<CatchUps>>,
+    /// False for a member of a queue group: nothing is fetched for it, so nothing has to wait.
+    holds_back: bool,
 }
 
 impl PatternGroup {
-    pub(crate) fn new((patterns, scope): GroupKey, settings: &InstanceSettings) -> Self {
+    pub(crate) fn new(
+        (patterns, scope, catches_up): GroupKey,
+        catch_ups: Option<CatchUps>,
+        settings: &InstanceSettings,
+    ) -> Self {
         let ring = Ring::new(settings);
+        let holds_back = patterns.iter().all(|pattern| pattern.queue().is_none());
         Self {
             patterns,
             scope,
+            catches_up,
             inner: Mutex::new(Inner {
                 ring,
                 live_from: Vec::new(),
                 is_filling: false,
                 may_take: None,
+                catch_ups: catch_ups.map(Box::new),
+                holds_back,
             }),
         }
+    }
+
+    /// A key for sorting that differs between any two groups.
+    pub(crate) fn order(&self) -> (&[Pattern], bool, bool) {
+        (&self.patterns, self.scope == SubscriptionScope::Zone, self.catches_up)
     }
 
     /// Whether the group receives the sources of a scope.
@@ -120,30 +140,55 @@ impl Inner {
         while !range.is_empty() && batch.seq_at(range.start) < from {
             range.start += 1;
         }
+        if let Some(running) = self.holding(slot) {
+            let messages = batch.clone().range(range).map(Delivery::Message);
+            messages.for_each(|message| running.hold(message));
+            return 0;
+        }
         self.ring.push_batch(batch, range, wake)
     }
 
-    /// Reports a gap in another source's feed, from where the gate is open. Returns the number of seqs in it: an upper
-    /// bound for the matching messages that are missing.
+    /// The catch-ups that are running.
+    pub(crate) fn running(&self) -> &[Running] {
+        self.catch_ups.as_ref().map_or(&[], |catch_ups| &catch_ups.running)
+    }
+
+    /// The catch-up for which the deliveries of a source wait.
+    #[inline]
+    fn holding(&mut self, slot: SourceSlot) -> Option<&mut Running> {
+        self.catch_ups.as_mut().filter(|_| self.holds_back)?.of_slot(slot)
+    }
+
+    /// Reports a gap in another source's feed, from where the gate is open. Returns an upper bound for the matching
+    /// messages that are missing.
     pub(crate) fn push_gap(&mut self, slot: SourceSlot, gap: &Gap, wake: &mut Vec<Waker>) -> u64 {
         let first = (gap.first - u64::from(gap.first > 1 && is_planted(Planted::GapTooWide))).max(self.live_from(slot));
         if first > gap.last {
             return 0;
         }
-        let count = gap.last - first + 1;
+        let count = gap.count.min(gap.last - first + 1);
         let gap = Gap {
             first,
             count,
             exact: false,
             ..gap.clone()
         };
-        self.ring.push(Delivery::Gap(gap), wake);
+        self.push_if_open(slot, Delivery::Gap(gap), wake);
         count
     }
 
     /// Adds an item about a source unless its gate is closed.
     pub(crate) fn push_if_open(&mut self, slot: SourceSlot, item: Delivery, wake: &mut Vec<Waker>) {
-        if self.live_from(slot) != CLOSED {
+        // Nothing follows an end, so it waits in a queue group, too.
+        let waits = self.holds_back || matches!(item, Delivery::EpochEnded(_));
+        if let Some(running) = self
+            .catch_ups
+            .as_mut()
+            .filter(|_| waits)
+            .and_then(|all| all.of_slot(slot))
+        {
+            running.hold(item);
+        } else if self.live_from(slot) != CLOSED {
             self.ring.push(item, wake);
         }
     }

@@ -183,7 +183,7 @@ static NO_RECEIVERS: Route = Route {
 };
 
 impl Route {
-    /// Whether messages on the topic have no receiver.
+    /// Whether messages on the topic have no receiver, not even one that is away.
     pub(crate) fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.queue_groups.is_empty() && self.taps.is_empty()
     }
@@ -198,7 +198,7 @@ impl Route {
         let topic = std::str::from_utf8(topic).unwrap_or_default();
         groups.for_each_match(topic, |group| route.groups.push(group.clone()));
         // A group with several matching patterns still gets the message once.
-        route.groups.sort_by(|a, b| a.patterns.cmp(&b.patterns));
+        route.groups.sort_by(|a, b| a.order().cmp(&b.order()));
         route.groups.dedup_by(|a, b| Arc::ptr_eq(a, b));
         queue_groups.for_each_match(topic, |pattern| route.queue_groups.push(pattern.clone()));
         taps.for_each_match(topic, |(tap, _)| route.taps.push(*tap));

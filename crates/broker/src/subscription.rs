@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bellwether_message::{Instance, Pattern, Source, SubscriptionScope};
@@ -25,10 +25,33 @@ pub struct Subscription {
     exchange: Arc<Exchange>,
     group: Arc<PatternGroup>,
     cursor: CursorId,
-    /// Last seq of each feed when the subscription began.
-    since: Vec<LastSeq>,
+    since: Since,
     /// Deliveries taken from the ring and not yet returned.
     ready: VecDeque<Delivery>,
+}
+
+/// The feeds as they were when a subscription began.
+#[derive(Debug)]
+pub(crate) struct Since {
+    /// The last seq of each feed. The subscription receives later messages.
+    pub(crate) last_seqs: Vec<LastSeq>,
+    /// The sources with which its group was catching up.
+    pub(crate) catching_up: Vec<Arc<Source>>,
+}
+
+/// A subscribe that waits for other nodes. Dropping this says that it is answered: a subscription that catches up then
+/// fetches what nodes publish before they confirm it.
+#[derive(Debug)]
+pub struct Answering(Weak<PatternGroup>);
+
+impl Drop for Answering {
+    fn drop(&mut self) {
+        if let Some(group) = self.0.upgrade()
+            && let Some(catch_ups) = &mut group.lock().catch_ups
+        {
+            catch_ups.is_answered = true;
+        }
+    }
 }
 
 /// The seq from which a subscription receives a feed.
@@ -41,12 +64,7 @@ pub struct Position {
 }
 
 impl Subscription {
-    pub(crate) fn new(
-        exchange: Arc<Exchange>,
-        group: Arc<PatternGroup>,
-        cursor: CursorId,
-        since: Vec<LastSeq>,
-    ) -> Self {
+    pub(crate) fn new(exchange: Arc<Exchange>, group: Arc<PatternGroup>, cursor: CursorId, since: Since) -> Self {
         Self {
             exchange,
             group,
@@ -123,7 +141,18 @@ impl Subscription {
     /// Returns the seq from which it receives each feed known at present. Earlier messages are available only by a
     /// replay.
     pub fn positions(&self) -> Vec<Position> {
-        self.exchange.positions(&self.group, &self.since)
+        self.exchange.positions(&self.group, &self.since.last_seqs)
+    }
+
+    /// The sources of which it may also receive messages before their [positions](Self::positions), and of earlier epochs,
+    /// because it has joined subscriptions that were catching up with them.
+    pub fn joined_catch_ups(&self) -> &[Arc<Source>] {
+        &self.since.catching_up
+    }
+
+    /// Returns a value to keep while the subscribe waits for other nodes.
+    pub fn answering(&self) -> Answering {
+        Answering(Arc::downgrade(&self.group))
     }
 
     /// Whether the source has confirmed to send every message that matches.

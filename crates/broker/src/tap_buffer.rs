@@ -8,6 +8,7 @@ use std::time::Duration;
 use bellwether_message::{Envelope, Pattern, Source};
 
 use crate::delivery::Gap;
+use crate::queue_group::Dropped;
 use crate::ring::usable_capacity;
 use crate::settings::InstanceSettings;
 
@@ -48,6 +49,8 @@ pub enum Tapped {
     /// Queue groups may have chosen the reader for messages of a feed, from the first to the last of these seqs, and
     /// will not get them.
     LostChoices(usize, u64, u64),
+    /// Messages of a feed that may have reached no member of a queue group, and that may be long past.
+    Dropped(usize, Pattern, Dropped),
     /// Nothing else of a feed has matched, up to this seq.
     Skipped(usize, u64),
     /// The source of a feed has stopped cleanly, and this was its last seq.

@@ -13,6 +13,7 @@ use bellwether_protocol::acks::{AWAITED_FOR, Acks};
 use bellwether_protocol::address::canonical;
 use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
 use bellwether_protocol::copies::COPY_REQUEST;
+use bellwether_protocol::feature::Feature;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::interest::InterestAnnouncer;
 use bellwether_protocol::lane::Lane;
@@ -30,6 +31,7 @@ use self::streams::receive;
 use crate::close::{Close, is_given_up};
 use crate::control_stream::{self, ControlError};
 use crate::copies::{self, MAX_COPY_STREAMS};
+use crate::identity::certified_features;
 use crate::questions::{self, MAX_QUESTIONS, QUESTION};
 use crate::reader::StreamError;
 use crate::replay::{self, AnswerError, MAX_REPLAYS};
@@ -310,6 +312,9 @@ impl Inbound<'_> {
     async fn run_control(&self, mut send: SendStream, recv: RecvStream) -> Result<(), ControlError> {
         let mut versions = self.shared.broker.interest_version();
         let mut announcer = InterestAnnouncer::in_scope(self.upstream.scope, self.upstream.slot);
+        if !certified_features(self.connection).has(Feature::QueueSeats) {
+            announcer.expect_no_seats();
+        }
         let mut acks = Acks::new(self.shared.sources.flood_counts());
         self.send_interest(&mut send, &mut announcer, &mut acks).await?;
         let (sender, mut inbox) = control_stream::inbox();

@@ -25,6 +25,7 @@ mod metrics;
 mod unauthenticated;
 
 mod blocking;
+mod catch_up;
 mod close;
 mod confirmation;
 mod control_stream;
@@ -81,6 +82,7 @@ pub use bellwether_protocol::known_members::KnownMember;
 pub use bellwether_protocol::lane::Lane;
 pub use bellwether_protocol::member::{Member, MemberState, living};
 pub use bellwether_protocol::own_address::{HostAddress, NoAddress};
+pub use bellwether_protocol::roster::Unlinked;
 pub use bellwether_protocol::seed::SeedStatus;
 /// What a large asynchronous function returns if other crates call it. The body of an `async fn` is compiled in each crate
 /// that awaits it, with all that the body awaits. In a box, it is compiled once, in its own crate. Not for the path of a

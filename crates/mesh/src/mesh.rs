@@ -2,6 +2,7 @@
 
 mod drain;
 mod interest;
+mod reach;
 mod sharing;
 mod start;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_broker::{Broker, Scope};
+use bellwether_broker::{Broker, Scope, SourceSlot};
 use bellwether_message::{Instance, StreamHeader};
 use bellwether_protocol::feed_reader::{FeedReader, ReceiveError};
 use bellwether_protocol::frame::{FrameError, MAX_STREAM_HEADER};
@@ -54,6 +54,7 @@ pub(crate) async fn receive(
     let mut chunks = vec![Bytes::new(); CHUNKS.0];
     while let Some(read) = stream.read_chunks(&mut chunks).await? {
         let next = chunks_at_once(&chunks, read);
+        wait_for_catch_ups(&shared.broker, header.instance, Some(upstream.slot)).await;
         wait_for_capacity(&shared.broker, header.instance, upstream.scope, &mut hold_budget).await;
         if keyring.has_changed().unwrap_or(false) {
             reader.replace_keyring(keyring.borrow_and_update().clone())?;
@@ -91,6 +92,14 @@ fn chunks_at_once(chunks: &[Bytes], read: usize) -> usize {
         true => fitting,
         // The stream has brought no more, and needs no memory for more.
         false => fitting.min(chunks.len()),
+    }
+}
+
+/// Holds the stream of a source, or with `None` of a zone, back while half a buffer of its messages waits for a catch-up.
+/// The broker limits that time.
+pub(crate) async fn wait_for_catch_ups(broker: &Broker, instance: Instance, slot: Option<SourceSlot>) {
+    while broker.holds_back_much(instance, slot) {
+        tokio::time::sleep(CAPACITY_POLL).await;
     }
 }
 

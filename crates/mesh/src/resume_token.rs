@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bellwether_broker::EpochEnded;
 use bellwether_message::{Epoch, Instance, NodeId, Source};
 
 use crate::subscription::FeedPosition;
@@ -27,7 +28,8 @@ const MAX_BYTES: usize = 3_000;
 /// later than it was, so a stream that continues there repeats messages, but misses none.
 ///
 /// A feed whose position is unknown, but which is read live, has the seq [`FeedPosition::LIVE`]. A feed that is missing
-/// is read from its first message, so the token names every feed that the stream knows. Where feeds are kept on disk,
+/// is read from its first message, so the token names every feed that the stream knows, but for those of nodes that are
+/// long gone. Where feeds are kept on disk,
 /// it also names feeds of which nothing was delivered, so that older feeds of their nodes are not read from the disk.
 /// There, a feed that was read to its end is named together with seq 0 of the epoch that is one higher. A resume continues
 /// after its last seq, but does not report its end again.
@@ -167,6 +169,25 @@ impl ResumeToken {
         });
     }
 
+    /// Removes all feeds of a node.
+    pub(crate) fn remove_node(&mut self, instance: Instance, node: &NodeId) {
+        self.remove_where(instance, |known| known.node == *node);
+    }
+
+    /// Whether the token names a feed that has ended, and nothing that its node has published after that end.
+    pub(crate) fn ends_at(&self, ended: &EpochEnded) -> bool {
+        let (instance, source) = (ended.instance, &ended.source);
+        let of_node = self.sources.iter().filter(|known| known.source.node == source.node);
+        let newest = of_node
+            .flat_map(SourcePosition::feeds)
+            .filter(|feed| feed.instance == instance)
+            .last();
+        newest.is_some_and(|feed| {
+            let is_at_end = feed.source == *source && (feed.seq <= ended.last_seq || feed.seq == FeedPosition::LIVE);
+            is_at_end || feed.is_start_after(source)
+        })
+    }
+
     /// Whether the token names the feed.
     pub fn contains(&self, instance: Instance, source: &Arc<Source>) -> bool {
         self.seq(instance, source).is_some()
@@ -228,7 +249,8 @@ impl ResumeToken {
             .binary_search_by(|known| sort_key(&known.source).cmp(&sort_key(source)))
     }
 
-    fn seq(&self, instance: Instance, source: &Source) -> Option<u64> {
+    /// The seq with which the token names a feed.
+    pub(crate) fn seq(&self, instance: Instance, source: &Source) -> Option<u64> {
         let of_source = self.sources.get(self.find(source).ok()?)?;
         of_source.seqs.get(instance.index()).copied().flatten()
     }

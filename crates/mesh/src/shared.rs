@@ -15,7 +15,7 @@ use bellwether_protocol::conflict::Duplicates;
 use bellwether_protocol::feature::Features;
 use bellwether_protocol::known_members::KnownMembers;
 use bellwether_protocol::link_problem::{DialFailure, LinkProblem};
-use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::member::{Member, MemberState, presence};
 use bellwether_protocol::own_address::NoAddress;
 use bellwether_protocol::replay::ReplayStart;
 use bellwether_protocol::roster::Roster;
@@ -72,6 +72,8 @@ pub(crate) struct Shared {
     pub(crate) sources: Upstreams<SourceConnections>,
     /// Notified when a source has confirmed a subscription, or has gone.
     pub(crate) confirmations: watch::Sender<()>,
+    /// See [`Mesh::watch_reach`](crate::Mesh::watch_reach).
+    pub(crate) reach_changed: watch::Sender<()>,
     pub(crate) links: Links,
     pub(crate) dial_limits: DialLimits,
     /// `None` if no instance has copies.
@@ -208,6 +210,8 @@ impl Shared {
                 log_changes(known, &members);
                 *known = members;
             }
+            // Also without a change: a link to a node that is gone may have ended only now.
+            self.broker.update_seats(|peer| presence(known, peer));
             changed
         });
         for (node, address) in dial_targets.iter().filter(|_| !is_stopping) {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bellwether_broker::{Broker, Delivery, Gap, Live, Position, SubscribeError};
+use bellwether_broker::{Answering, Broker, Delivery, Gap, Live, Position, SubscribeError};
 use bellwether_message::{Envelope, Instance, Pattern, Source, SubscriptionScope};
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
@@ -56,13 +56,14 @@ pub fn subscribe<'a>(
         if from != ReplayFrom::Live && subscription.patterns().iter().any(|pattern| pattern.queue().is_some()) {
             return Err(SubscribeError::QueueReplay);
         }
-        let scope = subscription.scope();
+        let (scope, answering) = (subscription.scope(), subscription.answering());
         let mesh = mesh.map(|mesh| mesh.in_scope(scope));
         if let Some(mesh) = &mesh {
             let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
             let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
             let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
         }
+        drop(answering);
         let reported_ends = from.take_reported_ends(instance);
         let from = from.in_present_epoch(broker);
         if from == ReplayFrom::Live {
@@ -239,6 +240,15 @@ impl Subscription {
     pub fn leave_queue_group_after(&self, messages: u64) {
         if let State::Live(subscription) = &self.state {
             subscription.leave_queue_group_after(messages.saturating_sub(u64::from(self.next.is_some())));
+        }
+    }
+
+    /// Returns a value to keep while a subscription that was made at once waits for other nodes.
+    #[doc(hidden)]
+    pub fn answering(&self) -> Option<Answering> {
+        match &self.state {
+            State::Live(subscription) => Some(subscription.answering()),
+            _ => None,
         }
     }
 

@@ -73,6 +73,7 @@ impl FeedWriter {
     }
 
     pub(crate) fn on_ack(&self, ack: &Ack) {
+        self.lock().on_ack(ack.seq);
         self.window.lock().on_ack(ack.seq, ack.capacity_until);
     }
 

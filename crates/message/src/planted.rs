@@ -164,6 +164,14 @@ planted! {
     VoteNotSynced,
     /// The home answers a read without asking whether it still is the home.
     ReadNotConfirmed,
+    /// A node that confirms a subscription after its answer sends only the messages from then on.
+    LateNodeBeginsAnew,
+    /// An epoch that began and ended without a link is neither fetched nor reported.
+    MissedEpochForgotten,
+    /// A peer loses its seats in queue groups with its link, and is not told what it misses.
+    AbsentSeatDropped,
+    /// A relay that is dead, or no longer read, is still chosen by queue groups, and no member is told.
+    DeadRelayKeepsTurns,
 }
 
 impl Planted {
@@ -191,7 +199,19 @@ impl Planted {
     pub const OUTAGES: [Self; 2] = [Self::LostLaneKept, Self::SilentNodeForgotten];
 
     /// The bugs of relays between zones that the simulation of whole nodes must find.
-    pub const ZONES: [Self; 3] = [Self::TapLiveTooEarly, Self::HoleForgotten, Self::GapNotPassedOn];
+    pub const ZONES: [Self; 4] = [
+        Self::TapLiveTooEarly,
+        Self::HoleForgotten,
+        Self::GapNotPassedOn,
+        Self::DeadRelayKeepsTurns,
+    ];
+
+    /// The bugs that lose messages around a cut, which both simulations must find.
+    pub const CUTS: [Self; 3] = [
+        Self::LateNodeBeginsAnew,
+        Self::MissedEpochForgotten,
+        Self::AbsentSeatDropped,
+    ];
 
     /// The bugs of work groups.
     pub const WORK: [Self; 5] = [

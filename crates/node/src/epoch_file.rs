@@ -1,11 +1,15 @@
-//! The file that makes a node's epoch rise at every start, even when the clock was set back.
+//! The file that makes a node's epoch rise at every start, even when the clock was set back, and the list of its epochs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bellwether_message::{Epoch, WallClock};
 use bellwether_store::replace_file;
-use bellwether_store::states::{EPOCH, read_epoch};
+use bellwether_store::states::{EPOCH, EPOCHS, read_epoch};
+
+/// Maximum number of epochs in the list. When full, the oldest is forgotten: a subscriber that has missed it is not told.
+const MAX_LISTED: usize = 256;
 
 /// Takes and stores the epoch of this start: the last one plus 1, or the time in milliseconds if that is higher.
 ///
@@ -46,6 +50,30 @@ fn replace(directory: &Path, choose: impl FnOnce(u64) -> u64) -> Result<Epoch, E
     let epoch = choose(last);
     replace_file(&path, format!("{epoch}\n").as_bytes()).map_err(fail("write"))?;
     Ok(Epoch(epoch))
+}
+
+/// The epochs of the earlier starts, the oldest first. Call it before this start takes its epoch. Damaged lines are left out.
+pub(crate) fn earlier(directory: &Path) -> Vec<Epoch> {
+    // The last epoch is missing in the list if an earlier release has taken it.
+    let files = [EPOCHS, EPOCH].map(|name| fs::read(directory.join(name)).unwrap_or_default());
+    let lines = files.iter().flat_map(|text| text.split(|byte| *byte == b'\n'));
+    let epochs: BTreeSet<Epoch> = lines.filter_map(read_epoch).collect();
+    epochs.into_iter().collect()
+}
+
+/// Stores the list of the `earlier` epochs and the `present` one. Returns the earlier epochs that it has.
+pub(crate) fn remember(directory: &Path, mut earlier: Vec<Epoch>, present: Epoch) -> Vec<Epoch> {
+    earlier.retain(|epoch| *epoch < present);
+    earlier.drain(..earlier.len().saturating_sub(MAX_LISTED - 1));
+    // The file of the last epoch has the present one.
+    if !earlier.is_empty() {
+        let lines: Vec<String> = earlier.iter().chain([&present]).map(Epoch::to_string).collect();
+        let path = directory.join(EPOCHS);
+        if let Err(err) = replace_file(&path, (lines.join("\n") + "\n").as_bytes()) {
+            tracing::warn!(path = %path.display(), %err, "cannot store the list of epochs: subscribers may not be told of one that they have missed");
+        }
+    }
+    earlier
 }
 
 /// The epoch by the clock alone: milliseconds since 1970, at least 1.
@@ -89,6 +117,31 @@ mod tests {
             raise(directory.path(), Epoch(newer)).unwrap();
         }
         assert_eq!(next(directory.path(), CLOCK).unwrap(), Epoch(100_000_000_000_000));
+    }
+
+    /// Returns the earlier epochs, counted from the first.
+    fn start(directory: &Path) -> Vec<u64> {
+        let earlier = earlier(directory);
+        let earlier = remember(directory, earlier, next(directory, CLOCK).unwrap());
+        earlier.iter().map(|epoch| epoch.0 - 1_800_000_000_000).collect()
+    }
+
+    #[test]
+    fn a_start_knows_the_latest_epochs_before_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        assert_eq!([start(directory), start(directory)], [vec![], vec![0]]);
+        // An earlier release does not write the list.
+        next(directory, CLOCK).unwrap();
+        assert_eq!(start(directory), [0, 1, 2]);
+        let lines = (0..300).map(|nth| format!("{}\r\n", 1_800_000_000_000_u64 + nth));
+        fs::write(
+            directory.join(EPOCHS),
+            "half a num\n".to_owned() + &lines.collect::<String>(),
+        )
+        .unwrap();
+        raise(directory, Epoch(1_800_000_000_299)).unwrap();
+        assert_eq!(start(directory), Vec::from_iter(301 - MAX_LISTED as u64..300));
     }
 
     #[test]

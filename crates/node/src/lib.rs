@@ -71,6 +71,7 @@ mod os_process;
 mod problems;
 pub mod processes;
 pub mod publishing;
+mod reach;
 mod readiness;
 mod reporting;
 mod selection;
@@ -138,6 +139,7 @@ pub mod subscriptions {
     #[doc(inline)]
     pub use bellwether_message::{SubscriptionScope, SubscriptionScopeError};
 
+    pub use crate::reach::Reach;
     pub use crate::selection::SubscribeOptions;
     #[doc(hidden)]
     pub use bellwether_mesh::StreamPosition;

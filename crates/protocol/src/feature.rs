@@ -35,6 +35,8 @@ named! {
         StreamElections = "stream-elections",
         /// Has a disk that lasts, and may be a voter of streams. It depends on a setting.
         StreamVotes = "stream-votes",
+        /// Keeps the seats of absent members of queue groups, and sends and reads [`Dropped`](crate::mark::Mark::Dropped).
+        QueueSeats = "queue-seats",
     }
 }
 

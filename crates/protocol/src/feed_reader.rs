@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bellwether_broker::{Broker, DropReason, EpochEnded, Gap, GapCause, MAX_PATTERNS, SourceSlot};
+use bellwether_broker::{Broker, DropReason, Dropped, EpochEnded, Gap, GapCause, MAX_PATTERNS, SourceSlot};
 use bellwether_message::{
     BatchBuilder, Instance, KeyId, KeyRing, Opener, Pattern, Source, StreamHeader, Verified, VerifyError,
 };
@@ -212,6 +212,15 @@ impl FrameReader {
                 feed.on_gap(first, last)?;
                 self.deliver_gap(first, last, GapCause::Storage, broker);
             }
+            Mark::Dropped {
+                pattern,
+                first,
+                last,
+                count,
+            } => {
+                let group = Pattern::new(pattern).map_err(|_| OrderError)?;
+                broker.deliver_dropped(self.slot, self.instance, &group, dropped(first, last, count)?);
+            }
             Mark::Skipped { through } => {
                 feed.on_skipped(through)?;
                 broker.skip(self.slot, self.instance, through);
@@ -293,6 +302,12 @@ fn deliver(
         broker.deliver_chosen(slot, instance, &batch, chosen);
         chosen.clear();
     }
+}
+
+/// Checks the numbers of a report about a queue group.
+pub(crate) fn dropped(first: u64, last: u64, count: u64) -> Result<Dropped, OrderError> {
+    let all = Dropped::up_to(first, last).filter(|all| first > 0 && (1..=all.count).contains(&count));
+    all.map(|all| Dropped { count, ..all }).ok_or(OrderError)
 }
 
 pub(crate) fn opener(keyring: &KeyRing, cluster: &str, header: &StreamHeader) -> Result<Opener, ReceiveError> {

@@ -13,6 +13,7 @@ pub struct InterestAnnouncer {
     scope: Scope,
     /// Version that was announced last; `None` before the first frame.
     announced_version: Option<u64>,
+    keeps_seats: bool,
 }
 
 impl InterestAnnouncer {
@@ -27,7 +28,14 @@ impl InterestAnnouncer {
             slot,
             scope,
             announced_version: None,
+            keeps_seats: true,
         }
+    }
+
+    /// For a source without the feature [`QueueSeats`](crate::feature::Feature::QueueSeats). Queue groups are announced as
+    /// new, so that its confirmations show from where on it chooses this node again.
+    pub fn expect_no_seats(&mut self) {
+        self.keeps_seats = false;
     }
 
     /// Returns the frames that announce all changes since the last call; at first, the whole interest.
@@ -68,7 +76,10 @@ impl InterestAnnouncer {
                 instance,
                 pattern,
                 added,
-                live_from: broker.live_from(self.slot, entry.instance, &entry.pattern).unwrap_or(0),
+                live_from: match entry.pattern.queue() {
+                    Some(_) if !self.keeps_seats => 0,
+                    _ => broker.live_from(self.slot, entry.instance, &entry.pattern).unwrap_or(0),
+                },
             }),
             false => InterestChange::Remove {
                 instance,

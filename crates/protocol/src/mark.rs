@@ -53,4 +53,15 @@ pub enum Mark<'a> {
         /// Last seq that is lost.
         last: u64,
     },
+    /// Messages may have reached no member of a queue group. They may lie before or after this place in the stream.
+    Dropped {
+        /// Pattern of the queue group.
+        pattern: &'a str,
+        /// First seq of these messages.
+        first: u64,
+        /// Last seq of these messages.
+        last: u64,
+        /// Upper bound for their number.
+        count: u64,
+    },
 }

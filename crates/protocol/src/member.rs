@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use bellwether_message::{Epoch, NodeId};
+use bellwether_broker::Presence;
+use bellwether_message::{Epoch, NodeId, Source};
 use serde::Serialize;
 
 /// One entry of the membership view. This node has an entry too.
@@ -22,6 +23,19 @@ pub enum MemberState {
     Suspect,
     /// The member did not answer, or has been without a link for too long. Kept in the view for five minutes.
     Down,
+}
+
+/// What a view that is sorted by node id says about a peer.
+pub fn presence(members: &[Member], peer: &Source) -> Presence {
+    let row = members.binary_search_by(|member| member.node.cmp(&peer.node)).ok();
+    match row
+        .and_then(|at| members.get(at))
+        .filter(|member| member.epoch == peer.epoch)
+    {
+        Some(member) if member.state == MemberState::Down => Presence::Down,
+        Some(_) => Presence::Up,
+        None => Presence::Gone,
+    }
 }
 
 /// The members that are not down, with their epochs.

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bellwether_broker::matcher::Matcher;
-use bellwether_broker::{BatchTail, Broker, GapCause, QueueSeat, Stored};
+use bellwether_broker::{BatchTail, Broker, Dropped, GapCause, QueueSeat, Stored};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern, SealError, Sealer};
 use foldhash::fast::RandomState;
@@ -53,6 +53,10 @@ pub struct OutgoingFeed {
     queue_groups: usize,
     /// The peer may have been chosen for messages up to this seq by queue groups that it has left since.
     chosen_through: u64,
+    /// Reports of dropped messages that are not sent yet, each with its queue group.
+    dropped: Vec<(Pattern, Dropped)>,
+    /// Up to this seq, the peer has got its messages of queue groups, or a report.
+    choices_through: u64,
     scratch: Vec<BatchTail>,
     /// Whether the peer's whole interest has arrived. Until then the cursor does not move, because messages of an
     /// earlier link would be skipped if they were matched against a part of it.
@@ -108,6 +112,8 @@ impl OutgoingFeed {
             seat: None,
             queue_groups: 0,
             chosen_through: 0,
+            dropped: Vec::new(),
+            choices_through: next - 1,
             scratch: Vec::new(),
             interest_known: false,
             is_first_read: true,
@@ -119,7 +125,18 @@ impl OutgoingFeed {
 
     /// Lets the peer take part in queue groups.
     pub fn set_queue_membership(&mut self, seat: QueueSeat) {
+        seat.on_ack(self.accounted_through);
         self.seat = Some(seat);
+    }
+
+    /// Reports to the peer what its queue groups drop. By default, nothing is reported.
+    pub fn report_dropped(&mut self) {
+        self.seat.iter().for_each(QueueSeat::report_dropped);
+    }
+
+    /// Records that the peer has everything up to this seq.
+    pub fn on_ack(&self, seq: u64) {
+        self.seat.iter().for_each(|seat| seat.on_ack(seq));
     }
 
     /// Reports to the peer which messages are missing because files are damaged. By default, they count as deleted.
@@ -210,6 +227,7 @@ impl OutgoingFeed {
         let sealer = self.announce_key(broker, out)?;
         let sealer = &*sealer;
         self.confirm_patterns(sealer, out)?;
+        self.put_dropped(sealer, out)?;
         let mut messages = 0;
         loop {
             let mut tails = std::mem::take(&mut self.scratch);

@@ -40,6 +40,19 @@ pub struct Gossiped {
     pub address: SocketAddr,
 }
 
+/// A running node with which a link is missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unlinked {
+    /// Its name.
+    pub node: NodeId,
+    /// Address that it advertises for dialing.
+    pub address: SocketAddr,
+    /// Whether its link to this node is up.
+    pub inbound: bool,
+    /// Whether the link from this node to it is up.
+    pub outbound: bool,
+}
+
 /// Direction of a link, seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
@@ -233,6 +246,23 @@ impl Roster {
     /// Whether gossip names nodes that were never linked with this node.
     pub fn has_unlinked_nodes(&self) -> bool {
         self.gossip.keys().any(|node| !self.rows.contains_key(node))
+    }
+
+    /// The nodes that run, as their gossip shows, and with which a link is missing in either direction.
+    pub fn unlinked(&self) -> Vec<Unlinked> {
+        let unlinked = self.gossip.iter().filter_map(|(node, gossiped)| {
+            let row = self.rows.get(node).filter(|row| row.epoch == gossiped.source.epoch);
+            let (inbound, outbound) = row.map_or((false, false), |row| (row.inbound, row.outbound));
+            let (node, address) = (node.clone(), gossiped.address);
+            let is_leaving = row.is_some_and(|row| row.leaving);
+            (!(is_leaving || inbound && outbound)).then_some(Unlinked {
+                node,
+                address,
+                inbound,
+                outbound,
+            })
+        });
+        unlinked.collect()
     }
 
     /// Whether the first join is complete: every node that gossip names, and every member, is linked in both

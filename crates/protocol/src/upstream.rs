@@ -141,7 +141,7 @@ impl<C: Carrier> Upstreams<C> {
         if upstream.link.fetch_max(link, Ordering::AcqRel) >= link {
             return Err(LinkRefused::Replaced);
         }
-        upstream.gone_reported.store(false, Ordering::Release);
+        self.on_running(&upstream);
         Ok(upstream)
     }
 
@@ -158,8 +158,14 @@ impl<C: Carrier> Upstreams<C> {
             _ => {}
         }
         let upstream = self.find_or_add(&mut table, source, (Scope::Mesh, true), from_start)?;
-        upstream.gone_reported.store(false, Ordering::Release);
+        self.on_running(&upstream);
         Ok(upstream)
+    }
+
+    fn on_running(&self, upstream: &Upstream<C>) {
+        if upstream.gone_reported.swap(false, Ordering::AcqRel) {
+            self.broker.on_back(upstream.slot);
+        }
     }
 
     /// `kind` is the scope of the source, and whether it is relayed. Neither changes within an epoch.
@@ -182,7 +188,7 @@ impl<C: Carrier> Upstreams<C> {
                 }
                 let past = self.past.lock().get(&source.node).map(|past| past.source.epoch);
                 let is_restart = past.is_some_and(|past| past < source.epoch);
-                let upstream = Arc::new(self.add(source, kind, from_start || is_restart));
+                let upstream = Arc::new(self.add(source, kind, from_start || is_restart, past));
                 if table.len() >= self.max_sources {
                     self.evict_one(table);
                 }
@@ -192,9 +198,15 @@ impl<C: Carrier> Upstreams<C> {
         }
     }
 
-    fn add(&self, source: &Source, (scope, is_relayed): (Scope, bool), from_start: bool) -> Upstream<C> {
+    fn add(
+        &self,
+        source: &Source,
+        (scope, is_relayed): (Scope, bool),
+        from_start: bool,
+        previous: Option<Epoch>,
+    ) -> Upstream<C> {
         let source = Arc::new(source.clone());
-        let slot = self.broker.attach_in(scope, source.clone(), from_start);
+        let slot = self.broker.attach_in(scope, source.clone(), from_start, previous);
         self.relayed.fetch_add(usize::from(is_relayed), Ordering::Relaxed);
         let feed = if from_start {
             IncomingFeed::from_start()

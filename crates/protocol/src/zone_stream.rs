@@ -7,6 +7,7 @@
 //! Both directions have the [frames](crate::frame) of a data stream. A message has the number of its feed in place of
 //! the distance. Marks are `ToSender` or `FromSender`, without a signature. Unknown marks are skipped.
 
+mod doubt;
 mod positions;
 mod reader;
 mod relayed_feed;
@@ -57,6 +58,8 @@ enum FromSender<'a> {
     Skipped(u32, u64),
     /// The last seq of the feed.
     Ended(u32, u64),
+    /// The pattern of a queue group, and the first seq, last seq and number of messages that may have reached no member.
+    Dropped(u32, &'a str, u64, u64, u64),
 }
 
 fn put<T: Encode>(mark: &T, out: &mut BytesMut) {

@@ -26,6 +26,8 @@ const COPIES: &str = "copies";
 pub const ALERTS: &str = "alerts.json";
 /// File in the data directory with the last epoch, as a decimal number and a line feed.
 pub const EPOCH: &str = "epoch";
+/// File in the data directory with the latest epochs, one on each line.
+pub const EPOCHS: &str = "epochs";
 /// File in the data directory with the mesh to which a node belongs.
 pub const MESH: &str = "mesh.json";
 /// File in the data directory with the members that a node remembers.

@@ -140,7 +140,12 @@ impl ZoneCounts {
         let sender = broker(first, keyring);
         sender.enter_zone();
         let origins = other.nodes.iter().filter(|node| *node != first);
-        let attach = |origin: Broker| (sender.attach_in(Scope::Zone, origin.source().clone(), false), origin);
+        let attach = |origin: Broker| {
+            (
+                sender.attach_in(Scope::Zone, origin.source().clone(), false, None),
+                origin,
+            )
+        };
         let origins: Vec<_> = origins.map(|node| attach(broker(node, keyring))).collect();
         let mut line = Stream::new(sender.tap(EVENTS, Scope::Zone));
         let to_member = |_| Stream::new(relay.broker.tap(EVENTS, Scope::Mesh));

@@ -1,11 +1,13 @@
 //! Free capacity in the buffers of an instance, for publishers that wait for it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_message::Instance;
 
 use super::Broker;
 use crate::gates::Scope;
+use crate::pattern_group::PatternGroup;
 use crate::ring::usable_capacity;
 
 /// Free capacity in the buffers of an instance's subscriptions.
@@ -52,6 +54,12 @@ impl Broker {
             messages: filling.map_or(all, |free| free.min(all)),
             is_all: filling.is_none(),
         };
+        // What is held back enters the buffer all at once.
+        let most_held = |group: &Arc<PatternGroup>| group.lock().running().iter().map(|running| running.held().0).max();
+        if let Some(held @ 1..) = state.catching_up.iter().filter_map(most_held).max() {
+            capacity.messages = capacity.messages.saturating_sub(held);
+            capacity.is_all = false;
+        }
         let settings = state.settings;
         let taps = state.taps.values_mut().filter(|tap| tap.scope == sources);
         for (free, is_filling) in taps.filter_map(|tap| tap.buffer.free_capacity(&settings, now)) {

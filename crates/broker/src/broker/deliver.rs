@@ -5,11 +5,12 @@ use std::task::Waker;
 use bellwether_message::{Batch, Instance, Pattern};
 
 use super::Broker;
+use super::catch_up::Pushed;
 use super::state::list_if_filling;
 use crate::counters::DropReason;
 use crate::delivery::{Delivery, EpochEnded, Gap, GapCause};
 use crate::gates::SourceSlot;
-use crate::queue_group::QueueGroup;
+use crate::queue_group::{Dropped, QueueGroup};
 
 impl Broker {
     /// Delivers verified messages of another source, in feed order, to the subscriptions that match them.
@@ -21,14 +22,14 @@ impl Broker {
     /// groups. `chosen` lists them: position in the batch, and the queue group of which one subscription gets it.
     pub fn deliver_chosen(&self, slot: SourceSlot, instance: Instance, batch: &Batch, chosen: &[(usize, Pattern)]) {
         let exchange = self.exchange(instance);
-        let (mut wake, mut lost, mut has_left) = (Vec::new(), 0, false);
+        let (mut pushed, mut has_left) = (Pushed::default(), false);
         {
             let mut locked = exchange.lock();
             let state = &mut *locked;
             for (range, topic) in batch.topic_runs() {
                 for group in &state.routes.lookup(topic, range.len()).groups {
                     let mut inner = group.lock();
-                    lost += inner.push_batch(slot, batch, range.clone(), &mut wake);
+                    pushed.lost += inner.push_batch(slot, batch, range.clone(), &mut pushed.wake);
                     list_if_filling(&mut state.filling, group, &mut inner);
                 }
             }
@@ -57,7 +58,7 @@ impl Broker {
                 let mut satisfied = None;
                 if let Some(worker) = worker.as_ref().or(leaving) {
                     let mut inner = worker.lock();
-                    lost += inner.push_batch(slot, batch, *index..*index + 1, &mut wake);
+                    pushed.lost += inner.push_batch(slot, batch, *index..*index + 1, &mut pushed.wake);
                     list_if_filling(&mut state.filling, worker, &mut inner);
                     satisfied = inner.on_chosen().then(|| worker.clone());
                 }
@@ -69,19 +70,19 @@ impl Broker {
             if !state.taps.is_empty() {
                 state.tap_batch(slot, batch, &for_taps);
             }
+            state.limit_held(&mut pushed);
             state.set_last_seq(slot, batch.last_seq());
             state.newest_cost = batch.cost_at(batch.len().saturating_sub(1));
         }
         exchange.counters.received.add(batch.len() as u64);
-        exchange.count_lost(lost);
         if has_left {
             exchange.interest.announce();
         }
-        wake.into_iter().for_each(Waker::wake);
+        exchange.finish(pushed);
     }
 
-    /// Notifies subscriptions that messages of another source will not arrive. `gap.count` is recomputed for each as an
-    /// upper bound.
+    /// Notifies subscriptions that messages of another source will not arrive. Each gets the part of the gap that
+    /// its gate lets through.
     pub fn deliver_gap(&self, slot: SourceSlot, gap: &Gap) {
         let exchange = self.exchange(gap.instance);
         let mut wake = Vec::new();
@@ -118,19 +119,35 @@ impl Broker {
         wake.into_iter().for_each(Waker::wake);
     }
 
+    /// Notifies one member of a queue group that messages of another source may have reached no member.
+    pub fn deliver_dropped(&self, slot: SourceSlot, instance: Instance, group: &Pattern, dropped: Dropped) {
+        let (exchange, mut pushed) = (self.exchange(instance), Pushed::default());
+        exchange.lock().deliver_dropped(Some(slot), group, dropped, &mut pushed);
+        exchange.finish(pushed);
+    }
+
     /// Notifies subscriptions that another source's feed has ended.
     pub fn deliver_end(&self, slot: SourceSlot, ended: &EpochEnded) {
         let mut wake = Vec::new();
         {
             let mut state = self.exchange(ended.instance).lock();
             for group in state.all_groups() {
-                let end = Delivery::EpochEnded(ended.clone());
-                group.lock().push_if_open(slot, end, &mut wake);
+                let (mut inner, mut ended) = (group.lock(), ended.clone());
+                // A catch-up accounts for everything before the gate, even if the link has not come so far.
+                if group.catches_up && ended.tail_unknown {
+                    ended.last_seq = ended.last_seq.max(inner.live_from(slot).saturating_sub(1));
+                }
+                inner.push_if_open(slot, Delivery::EpochEnded(ended), &mut wake);
             }
             // Each reader of a tap decides by itself when a silent source counts as gone.
-            if let Some(known) = state.slots.get_mut(slot.0).filter(|_| !ended.tail_unknown) {
-                (known.passed, known.has_ended) = (ended.last_seq, true);
-                state.restate_taps(slot);
+            let subscribed = state.subscribed;
+            match state.slots.get_mut(slot.0) {
+                Some(known) if ended.tail_unknown => known.gone_after = Some(subscribed),
+                Some(known) => {
+                    (known.passed, known.has_ended) = (ended.last_seq, true);
+                    state.restate_taps(slot);
+                }
+                None => {}
             }
         }
         wake.into_iter().for_each(Waker::wake);

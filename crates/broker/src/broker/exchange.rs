@@ -1,7 +1,8 @@
 //! One instance of one node: the parts that are read without its lock, and the state behind it.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, MutexGuard, OnceLock};
+use std::task::Waker;
 
 use arc_swap::ArcSwap;
 use bellwether_lock::Mutex;
@@ -9,6 +10,7 @@ use bellwether_message::views::ClientInfo;
 use bellwether_message::{Envelope, Epoch, Instance, MessageId, Sealer, Source, WallClock};
 use tokio::sync::watch;
 
+use super::catch_up::Pushed;
 use super::state::State;
 use super::storage::StoredProgress;
 use crate::counters::{Counters, DropReason};
@@ -40,6 +42,8 @@ pub(crate) struct Exchange {
     pub(super) keys: PublishedKeys,
     /// See [`Broker::last_slow_client`](super::Broker::last_slow_client).
     pub(crate) last_slow_client: Mutex<Option<Arc<ClientInfo>>>,
+    /// False only if no group catches up. Read for each chunk of a stream, so without the lock.
+    pub(super) may_catch_up: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -67,6 +71,7 @@ impl Exchange {
             own_from: AtomicU64::new(1),
             keys: PublishedKeys::default(),
             last_slow_client: Mutex::default(),
+            may_catch_up: AtomicBool::new(false),
             state,
         }
     }
@@ -87,6 +92,12 @@ impl Exchange {
         if lost > 0 {
             self.counters.dropped(DropReason::SlowSubscriber).add(lost);
         }
+    }
+
+    /// Counts what buffers have lost, and wakes their readers. Call it without the lock.
+    pub(super) fn finish(&self, pushed: Pushed) {
+        self.count_lost(pushed.lost);
+        pushed.wake.into_iter().for_each(Waker::wake);
     }
 
     /// Id of a message that this node has published.

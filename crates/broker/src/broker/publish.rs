@@ -188,7 +188,12 @@ impl Exchange {
         };
         route.groups.iter().for_each(&mut push);
         for pattern in &route.queue_groups {
-            match queue_group::choose(&mut state.queue_groups, pattern, state.scopes.contains(&Scope::Zone)) {
+            match queue_group::choose(
+                &mut state.queue_groups,
+                pattern,
+                state.scopes.contains(&Scope::Zone),
+                seq,
+            ) {
                 Some(Chosen::Local(worker)) => {
                     push(worker);
                     if worker.lock().on_chosen() {

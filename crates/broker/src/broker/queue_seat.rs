@@ -1,21 +1,30 @@
-//! A link's seat in the queue groups of this node's feed.
+//! The seats of links in the queue groups of this node's feed, and the reports of what these groups drop.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern, Source};
 
+use super::catch_up::Pushed;
+use super::state::State;
 use super::{Broker, Exchange};
+use crate::delivery::{Delivery, Gap, GapCause};
+use crate::gates::{Scope, SourceSlot};
+use crate::queue_group::{Dropped, Presence, SeatedLink};
 
-/// The seat by which a link takes part in the queue groups of one instance. Once it is dropped, the peer is no longer
-/// chosen. Earlier choices remain for the peer's next link: as long as the backlog has their messages, or, for an
-/// instance on disk, the newest ones.
+/// Maximum number of messages that are searched, under the lock, for the messages of a queue group without members. Of
+/// more messages, all count as dropped.
+const MAX_SEARCHED: u64 = 4_096;
+
+/// The seat by which a link takes part in the queue groups of one instance. Once it is dropped, the peer counts as absent.
+/// Earlier choices remain for the peer's next link: as long as the backlog has their messages, or, for an instance on disk,
+/// the newest ones.
 #[derive(Debug)]
 pub struct QueueSeat {
     exchange: Arc<Exchange>,
-    peer: Arc<Source>,
-    number: u64,
+    link: Arc<SeatedLink>,
 }
 
 impl Broker {
@@ -23,44 +32,186 @@ impl Broker {
     pub fn queue_seat(&self, instance: Instance, peer: Arc<Source>) -> QueueSeat {
         QueueSeat {
             exchange: self.exchange(instance).clone(),
-            peer,
-            number: self.inner.seats.fetch_add(1, Ordering::Relaxed),
+            link: SeatedLink::new(peer),
+        }
+    }
+
+    /// The last seq of this node's feed that may have matched a queue group while the group had no member here.
+    pub fn last_unchosen(&self, instance: Instance, pattern: &Pattern) -> u64 {
+        let mut state = self.exchange(instance).lock();
+        let group = state.queue_groups.get(pattern);
+        let last = group.map_or(state.backlog.head(), |group| group.began_after);
+        let before = last
+            .saturating_sub(MAX_SEARCHED)
+            .max(state.backlog.oldest() - 1)
+            .min(last);
+        let messages = state.backlog.envelopes_from(before + 1).take((last - before) as usize);
+        let matching = messages.filter(|message| pattern.receives(message.topic()));
+        matching.last().map_or(before, |message| message.seq())
+    }
+
+    /// Tells the queue groups which peers are down or gone. Call it when the members change, and about once a second.
+    pub fn update_seats(&self, presence: impl Fn(&Source) -> Presence) {
+        for exchange in &self.inner.exchanges {
+            exchange.lock().update_seats(&|peer| Some(presence(peer)));
+        }
+    }
+
+    /// Removes the seats of lost links to a peer. Call it once a new link has joined all queue groups of that peer.
+    pub fn remove_lost_seats(&self, peer: &Source) {
+        for exchange in &self.inner.exchanges {
+            exchange
+                .lock()
+                .update_seats(&|other| (other == peer).then_some(Presence::Gone));
         }
     }
 }
 
 impl QueueSeat {
-    /// Joins a queue group in which the peer has subscriptions. Returns the newest seq; the peer may be chosen for
-    /// later ones.
-    pub fn join(&self, pattern: &Pattern) -> u64 {
+    /// Says that the peer can be told of [dropped](Dropped) messages.
+    pub fn report_dropped(&self) {
+        self.link.takes_reports.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that the peer has everything up to this seq.
+    pub fn on_ack(&self, seq: u64) {
+        self.link.acked.fetch_max(seq, Ordering::Relaxed);
+    }
+
+    /// Joins a queue group in which the peer has subscriptions, which want the messages from the seq `from` on, or with
+    /// `u64::MAX` only new ones. Returns the newest seq, after which the peer may be chosen, and the wanted messages for which the group had no member.
+    pub fn join(&self, pattern: &Pattern, from: u64) -> (u64, Option<Dropped>) {
         let mut state = self.exchange.lock();
-        state.change_queue_group(pattern, |queue_group| {
-            queue_group.add_seat(self.number, self.peer.clone())
+        let (
+            mut began_after,
+            State {
+                queue_groups, choices, ..
+            },
+        ) = (0, &mut *state);
+        if let Some(group) = queue_groups.get_mut(pattern).filter(|_| from == u64::MAX) {
+            group.give_up_on_peer(&self.link.peer, (pattern, choices));
+        }
+        state.change_queue_group(pattern, |group| {
+            group.add_seat(&self.link);
+            began_after = group.began_after;
         });
-        state.backlog.head()
+        let is_reported = self.link.takes_reports.load(Ordering::Relaxed) && !is_planted(Planted::AbsentSeatDropped);
+        let unchosen = Dropped::up_to(from, began_after).filter(|_| is_reported);
+        let dropped = unchosen.and_then(|all| {
+            if all.count > MAX_SEARCHED || all.first < state.backlog.oldest() {
+                return Some(all);
+            }
+            let messages = state.backlog.envelopes_from(all.first).take(all.count as usize);
+            let matching = messages.filter(|message| pattern.receives(message.topic()));
+            Dropped::of(matching.map(|message| message.seq()))
+        });
+        (state.backlog.head(), dropped)
     }
 
     /// Leaves a queue group in which the peer has no more subscriptions. Returns the newest seq; the peer may have been
     /// chosen for this and earlier ones.
     pub fn leave(&self, pattern: &Pattern) -> u64 {
         let mut state = self.exchange.lock();
-        state.change_queue_group(pattern, |queue_group| queue_group.remove_seat(self.number));
+        state.change_queue_group(pattern, |group| group.remove_seat(&self.link));
         state.backlog.head()
     }
 
     /// Appends the messages among these seqs for which the peer was chosen to `out`, in the feed's order: the seq and
     /// the queue group.
     pub fn chosen(&self, seqs: RangeInclusive<u64>, out: &mut Vec<(u64, Pattern)>) {
-        self.exchange.lock().choices.for_peer(&self.peer, seqs, out);
+        self.exchange.lock().choices.for_peer(&self.link.peer, seqs, out);
+    }
+
+    /// Appends the reports that this link is to send to `out`. Returns the seq up to which choices are forgotten; 0 for a
+    /// peer that cannot be told.
+    pub fn take_dropped(&self, out: &mut Vec<(Pattern, Dropped)>) -> u64 {
+        if !self.link.takes_reports.load(Ordering::Relaxed) {
+            return 0;
+        }
+        let mut state = self.exchange.lock();
+        if state.has_dropped {
+            let (now, groups) = (state.now, state.queue_groups.iter_mut());
+            out.extend(
+                groups.filter_map(|(pattern, group)| Some((pattern.clone(), group.take_report(&self.link, now)?))),
+            );
+            out.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        }
+        state.choices.forgotten_through
     }
 }
 
 impl Drop for QueueSeat {
     fn drop(&mut self) {
         let mut state = self.exchange.lock();
-        let all: Vec<Pattern> = state.queue_groups.keys().cloned().collect();
-        for pattern in &all {
-            state.change_queue_group(pattern, |queue_group| queue_group.remove_seat(self.number));
+        self.link.is_lost.store(true, Ordering::Relaxed);
+        state.update_seats(&|_| None);
+    }
+}
+
+impl State {
+    fn update_seats(&mut self, presence: &dyn Fn(&Source) -> Option<Presence>) {
+        let mut empty = Vec::new();
+        for (pattern, group) in &mut self.queue_groups {
+            group.update_seats(presence, (pattern, &self.choices));
+            empty.extend(group.is_empty().then(|| pattern.clone()));
         }
+        empty
+            .iter()
+            .for_each(|pattern| self.change_queue_group(pattern, |_| {}));
+    }
+
+    /// Reports what queue groups have dropped of this node's feed: to a member here, else by a link, else by a tap. Returns
+    /// whether links have reports to send. To be called at each tick.
+    pub(super) fn report_dropped(&mut self, pushed: &mut Pushed) -> bool {
+        let mut here = Vec::new();
+        self.has_dropped = false;
+        self.taps
+            .values_mut()
+            .for_each(|tap| tap.on_the_way.forget_older(self.now));
+        for (pattern, group) in &mut self.queue_groups {
+            group.give_up_on_absent(self.now, (pattern, &self.choices));
+            if group.workers().is_empty() && group.can_report_to_peer() {
+                self.has_dropped |= group.dropped.is_some();
+            } else if !group.workers().is_empty() || group.taps > 0 {
+                here.extend(group.dropped.take().map(|dropped| (pattern.clone(), dropped)));
+            }
+        }
+        here.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        for (pattern, dropped) in here {
+            self.deliver_dropped(None, &pattern, dropped, pushed);
+        }
+        self.has_dropped
+    }
+
+    /// Gives a report to one member of a queue group, or else to a tap. `None` stands for this node's own feed.
+    pub(super) fn deliver_dropped(
+        &mut self,
+        slot: Option<SourceSlot>,
+        pattern: &Pattern,
+        dropped: Dropped,
+        pushed: &mut Pushed,
+    ) {
+        let (source, scope) = match slot {
+            Some(slot) => match self.last_seqs.get(slot.0) {
+                Some(Some(last)) => (last.source.clone(), self.scope_of(slot)),
+                _ => return,
+            },
+            None => (self.sealer.source().clone(), Scope::Zone),
+        };
+        let group = self.queue_groups.get_mut(pattern);
+        let Some(worker) = group.and_then(|group| group.choose_worker(scope)) else {
+            return self.tap_dropped(slot, pattern, dropped);
+        };
+        let gap = Gap {
+            count: dropped.count,
+            ..Gap::up_to(
+                source,
+                self.instance,
+                dropped.first,
+                dropped.last,
+                GapCause::Unreachable,
+            )
+        };
+        pushed.lost += worker.lock().ring.push(Delivery::Gap(gap), &mut pushed.wake);
     }
 }

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Instance, Pattern, Source};
+use bellwether_message::{Epoch, Instance, Pattern, Source};
 
+use super::catch_up::Pushed;
 use super::{Broker, Exchange};
 use crate::gates::{CLOSED, Gate, Scope, SourceSlot};
+use crate::queue_group::Dropped;
 
 /// Last seq of a source's feed that has arrived in this instance.
 #[derive(Debug, Clone)]
@@ -15,7 +17,7 @@ pub(crate) struct LastSeq {
     pub(crate) seq: u64,
 }
 
-/// The scope of a source, and what taps need to know of its feed in this instance.
+/// The scope of a source, and what taps and catch-ups need to know of its feed in this instance.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct SlotState {
     pub(super) scope: Scope,
@@ -23,17 +25,29 @@ pub(super) struct SlotState {
     pub(super) passed: u64,
     /// Whether the source has stopped cleanly.
     pub(super) has_ended: bool,
+    /// The last epoch of its node that was attached before.
+    pub(super) previous: Option<Epoch>,
+    /// Number of the newest subscription when the source was attached.
+    pub(super) attached_after: u64,
+    /// Number of the newest subscription when its end was reported as unknown. `None` again if it comes back.
+    pub(super) gone_after: Option<u64>,
 }
 
 impl Broker {
     /// Assigns a slot to another source, so that its messages can be delivered. With `from_start`, existing
     /// subscriptions receive it from its first message.
     pub fn attach(&self, source: Arc<Source>, from_start: bool) -> SourceSlot {
-        self.attach_in(Scope::Mesh, source, from_start)
+        self.attach_in(Scope::Mesh, source, from_start, None)
     }
 
-    /// Like [`attach`](Self::attach), for a source of any scope.
-    pub fn attach_in(&self, scope: Scope, source: Arc<Source>, from_start: bool) -> SourceSlot {
+    /// Like [`attach`](Self::attach), for a source of any scope. `previous` is the last epoch of its node that was attached.
+    pub fn attach_in(
+        &self,
+        scope: Scope,
+        source: Arc<Source>,
+        from_start: bool,
+        previous: Option<Epoch>,
+    ) -> SourceSlot {
         let mut slots = self.inner.slots.lock();
         let free = slots.iter().position(|in_use| !in_use).unwrap_or(slots.len());
         match slots.get_mut(free) {
@@ -49,6 +63,8 @@ impl Broker {
             }
             state.slots[slot.0] = SlotState {
                 scope,
+                previous,
+                attached_after: state.subscribed,
                 ..SlotState::default()
             };
             let source = source.clone();
@@ -56,6 +72,9 @@ impl Broker {
             if from_start {
                 let (live_from, confirmed) = (1, false);
                 state.set_gates(slot, Gate { live_from, confirmed });
+                let groups: Vec<_> = state.all_groups().filter(|group| group.catches_up).cloned().collect();
+                groups.iter().for_each(|group| state.begin_catch_up(group, slot, true));
+                self.announce_waiting(&state);
             }
             state.restate_taps(slot);
         }
@@ -80,15 +99,27 @@ impl Broker {
         true
     }
 
-    /// Removes a source. Its slot may be assigned to another.
+    /// Records that a source whose end was reported as unknown is back.
+    pub fn on_back(&self, slot: SourceSlot) {
+        for exchange in &self.inner.exchanges {
+            if let Some(known) = exchange.lock().slots.get_mut(slot.0) {
+                known.gone_after = None;
+            }
+        }
+    }
+
+    /// Removes a source whose epoch is over. Its slot may be assigned to another.
     pub fn detach(&self, slot: SourceSlot) {
         for exchange in &self.inner.exchanges {
-            let mut state = exchange.lock();
+            let (mut state, mut pushed) = (exchange.lock(), Pushed::default());
+            state.end_source_in_groups(slot, &mut pushed);
             if let Some(last) = state.last_seqs.get_mut(slot.0) {
                 *last = None;
             }
             state.set_gates(slot, Gate::default());
             state.forget_in_taps(slot);
+            drop(state);
+            exchange.finish(pushed);
         }
         if let Some(in_use) = self.inner.slots.lock().get_mut(slot.0) {
             *in_use = false;
@@ -99,7 +130,8 @@ impl Broker {
     /// `added` is the version of the interest that announced the pattern. Returns false and changes nothing if that
     /// entry has been removed.
     pub fn confirm(&self, slot: SourceSlot, instance: Instance, pattern: &Pattern, added: u64, live_from: u64) -> bool {
-        let mut state = self.exchange(instance).lock();
+        let (exchange, mut pushed) = (self.exchange(instance), Pushed::default());
+        let mut state = exchange.lock();
         let scope = state.scope_of(slot);
         let Some(gates) = state
             .gates_mut(scope)
@@ -108,13 +140,27 @@ impl Broker {
         else {
             return false;
         };
+        // A source that keeps no seats of absent members says from where on it chooses this node again.
+        let before = gates.get(slot).live_from;
+        let has_rejoined = pattern.queue().is_some() && before < live_from;
         *gates.get_mut(slot) = Gate {
-            live_from,
+            live_from: if has_rejoined { before } else { live_from },
             confirmed: true,
         };
-        let groups = gates.groups.clone();
-        groups.iter().for_each(|group| state.refresh_group(group, slot));
+        for group in gates.groups.clone() {
+            let was_closed = group.lock().live_from(slot) == CLOSED;
+            state.refresh_group(&group, slot);
+            if was_closed {
+                state.begin_catch_up(&group, slot, false);
+            }
+        }
+        self.announce_waiting(&state);
         state.restate_taps(slot);
+        if has_rejoined && let Some(dropped) = Dropped::up_to(before.max(state.passed(slot) + 1), live_from - 1) {
+            state.deliver_dropped(Some(slot), pattern, dropped, &mut pushed);
+        }
+        drop(state);
+        exchange.finish(pushed);
         true
     }
 

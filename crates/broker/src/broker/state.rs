@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether_message::{Envelope, Instance, Pattern, Sealer, Segment};
 
 use super::sources::SlotState;
 use super::tap::{MAX_TAPPED_PATTERNS, TapState};
 use super::topic_watch::TopicWatches;
-use super::{BacklogExtent, LastSeq, PublishError, StorageProblem, SubscribeError};
+use super::{BacklogExtent, LastSeq, PublishError, StorageProblem, SubscribeError, Waiting};
 use crate::backlog::Backlog;
+use crate::catch_up::{CatchUps, Moment};
 use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
 use crate::interest::{Interest, SharedInterest};
 use crate::pattern_group::{self, GroupKey, PatternGroup};
@@ -17,18 +19,28 @@ use crate::queue_group::{Choices, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
 use crate::signal::Signal;
+use crate::timeline::Timeline;
 
 #[derive(Debug)]
 pub(super) struct State {
-    instance: Instance,
+    pub(super) instance: Instance,
+    /// The time of the last tick.
+    pub(super) now: Duration,
     pub(super) interest: Arc<SharedInterest>,
     pub(super) settings: InstanceSettings,
     /// Signs the messages.
     pub(super) sealer: Arc<Sealer>,
     pub(super) backlog: Backlog,
+    pub(super) timeline: Timeline,
     /// Memory for copies of messages that this node's buffers receive while the batch is still open.
     pub(super) segment: Segment,
     pub(super) groups: HashMap<GroupKey, Arc<PatternGroup>>,
+    /// Number of subscriptions ever made. It tells whether a subscription is older than an event.
+    pub(super) subscribed: u64,
+    /// The groups that wait for messages that they may have missed.
+    pub(super) catching_up: Vec<Arc<PatternGroup>>,
+    /// Their catch-ups that were not [taken](super::Broker::take_waiting) yet.
+    pub(super) waiting: Vec<Waiting>,
     /// Queue groups that have members, here or at a peer.
     pub(super) queue_groups: HashMap<Pattern, QueueGroup>,
     /// Subscriptions that have left their queue group. They get only messages for which other sources chose this node
@@ -36,6 +48,8 @@ pub(super) struct State {
     pub(super) leaving: Vec<Arc<PatternGroup>>,
     /// Which peers queue groups have chosen for messages of this node.
     pub(super) choices: Choices,
+    /// Whether a queue group had a report for a link to send at the last tick.
+    pub(super) has_dropped: bool,
     /// Which groups get the messages of a topic.
     pub(super) routes: Routes,
     /// From which seq on each source sends the messages of a pattern, for each scope.
@@ -85,15 +99,21 @@ impl State {
     ) -> Self {
         Self {
             instance,
+            now: Duration::ZERO,
             interest,
             settings,
             backlog: Backlog::new(sealer.source().clone()),
             sealer,
             segment: Segment::default(),
+            timeline: Timeline::default(),
             groups: HashMap::new(),
+            subscribed: 0,
+            catching_up: Vec::new(),
+            waiting: Vec::new(),
             queue_groups: HashMap::new(),
             leaving: Vec::new(),
             choices: Choices::default(),
+            has_dropped: false,
             routes: Routes::default(),
             gates: Default::default(),
             scopes: &[Scope::Mesh],
@@ -167,8 +187,22 @@ impl State {
         }
     }
 
-    pub(super) fn add_group(&mut self, key: GroupKey) -> Result<Arc<PatternGroup>, SubscribeError> {
-        let group = Arc::new(PatternGroup::new(key.clone(), &self.settings));
+    /// The last seq of a source that is accounted for here.
+    pub(super) fn passed(&self, slot: SourceSlot) -> u64 {
+        let last = self.last_seqs.get(slot.0).and_then(Option::as_ref);
+        let known = last.zip(self.slots.get(slot.0));
+        known.map_or(0, |(last, known)| last.seq.max(known.passed))
+    }
+
+    /// `since`: when the group begins, if it catches up.
+    pub(super) fn add_group(
+        &mut self,
+        key: GroupKey,
+        since: Option<Moment>,
+    ) -> Result<Arc<PatternGroup>, SubscribeError> {
+        let passed = (0..self.slots.len()).map(|slot| self.passed(SourceSlot(slot)));
+        let catch_ups = since.map(|since| CatchUps::new(since, self.subscribed, passed.collect()));
+        let group = Arc::new(PatternGroup::new(key.clone(), catch_ups, &self.settings));
         let patterns = &group.patterns;
         {
             // All stay locked, so that other instances cannot take the capacity meanwhile.
@@ -200,7 +234,8 @@ impl State {
             self.change_queue_group(queue_group, |queue_group| queue_group.remove_worker(group));
         } else {
             self.routes.remove_group(group);
-            self.groups.remove(&(group.patterns.clone(), group.scope));
+            self.groups
+                .remove(&(group.patterns.clone(), group.scope, group.catches_up));
         }
         self.filling.retain(|known| !Arc::ptr_eq(known, group));
         for scope in self.scopes.iter().filter(|scope| group.receives(**scope)) {
@@ -297,7 +332,7 @@ impl State {
     pub(super) fn change_queue_group(&mut self, pattern: &Pattern, change: impl FnOnce(&mut QueueGroup)) {
         let group = self.queue_groups.entry(pattern.clone()).or_insert_with(|| {
             self.routes.add_queue_group(pattern);
-            QueueGroup::default()
+            QueueGroup::new(self.backlog.head())
         });
         change(group);
         if group.marker.is_none() && self.scopes.contains(&Scope::Zone) {

@@ -1,10 +1,9 @@
 //! How the instances end with the node.
 
-use std::task::Waker;
-
 use bellwether_message::Instance;
 
 use super::Broker;
+use super::catch_up::Pushed;
 use crate::delivery::{Delivery, EpochEnded};
 
 impl Broker {
@@ -39,9 +38,10 @@ impl Broker {
 
     fn close_subscriptions(&self, is_feed_over: bool) {
         for exchange in &self.inner.exchanges {
-            let mut wake = Vec::new();
+            let mut pushed = Pushed::default();
             let mut state = exchange.lock();
             state.closed = true;
+            state.give_up_catch_ups(&mut pushed, |_| true);
             let last_seq = state.backlog.head();
             let ended = EpochEnded {
                 source: exchange.source.clone(),
@@ -51,10 +51,10 @@ impl Broker {
             };
             let last = (is_feed_over && last_seq > 0).then_some(Delivery::EpochEnded(ended));
             for group in state.all_groups() {
-                group.lock().ring.close(last.clone(), &mut wake);
+                group.lock().ring.close(last.clone(), &mut pushed.wake);
             }
             drop(state);
-            wake.into_iter().for_each(Waker::wake);
+            exchange.finish(pushed);
         }
     }
 }

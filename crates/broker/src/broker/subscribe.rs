@@ -6,11 +6,16 @@ use bellwether_message::{Instance, Pattern, Source, SubscriptionScope};
 use tokio::sync::watch;
 
 use super::{Broker, Exchange, LastSeq};
+use crate::catch_up::Moment;
 use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::interest::Interest;
 use crate::pattern_group::PatternGroup;
+use crate::queue_group::QueueGroup;
 use crate::ring::CursorId;
-use crate::subscription::{Position, Subscription};
+use crate::subscription::{Position, Since, Subscription};
+
+/// Beginning of the topics on which nodes exchange messages among themselves.
+const RESERVED: &str = "$bw:";
 
 /// Why a subscription was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +56,13 @@ impl Broker {
             return Err(SubscribeError::NoPattern);
         }
         let exchange = self.exchange(instance).clone();
-        let (group, cursor, since) = exchange.subscribe(patterns.into(), self.scope)?;
+        // What nodes tell each other is of use only while it is new.
+        let is_of_programs = patterns.iter().any(|pattern| !pattern.as_str().starts_with(RESERVED));
+        let began = self.catches_up_since.filter(|_| is_of_programs).map(|uptime| Moment {
+            uptime,
+            time: self.timestamp(),
+        });
+        let (group, cursor, since) = exchange.subscribe(patterns.into(), self.scope, began)?;
         exchange.interest.announce();
         if self.is_nodes_own {
             group.lock().ring.mark_as_nodes_own(cursor);
@@ -83,23 +94,29 @@ impl Broker {
         self.inner.interest.watch()
     }
 
-    /// Whether the topic matches a subscription or tap of this node, or a queue group of any node.
+    /// Whether the topic matches a subscription or tap of this node, or a queue group with a member that is not away.
     pub fn is_wanted(&self, instance: Instance, topic: &str) -> bool {
-        let mut state = self.exchange(instance).lock();
+        let state = &mut *self.exchange(instance).lock();
         let route = state.routes.lookup(topic.as_bytes(), 0);
-        !route.is_empty()
+        let is_present = |pattern| {
+            state
+                .queue_groups
+                .get(pattern)
+                .is_some_and(QueueGroup::has_present_member)
+        };
+        !route.groups.is_empty() || !route.taps.is_empty() || route.queue_groups.iter().any(is_present)
     }
 }
 
 impl Exchange {
     /// Adds a cursor to the group with these patterns (sorted, without duplicates), which is created if necessary.
-    ///
-    /// Also returns the last seq of each feed at that moment. The cursor receives later messages.
+    /// `began` is the present moment, if the group is to catch up.
     fn subscribe(
         &self,
         patterns: Box<[Pattern]>,
         scope: SubscriptionScope,
-    ) -> Result<(Arc<PatternGroup>, CursorId, Vec<LastSeq>), SubscribeError> {
+        began: Option<Moment>,
+    ) -> Result<(Arc<PatternGroup>, CursorId, Since), SubscribeError> {
         let mut state = self.lock();
         if state.closed {
             return Err(SubscribeError::Closed);
@@ -114,19 +131,28 @@ impl Exchange {
             } else {
                 SubscriptionScope::Mesh
             },
+            began.is_some(),
         );
+        state.subscribed += 1;
         let known = state.groups.get(&key).cloned();
         let group = match known {
             Some(group) => group,
-            None => state.add_group(key)?,
+            None => state.add_group(key, began)?,
         };
-        let id = group.lock().ring.add_cursor();
+        let mut inner = group.lock();
+        let id = inner.ring.add_cursor();
+        let catching_up = inner.running().iter().map(|running| running.source.clone()).collect();
+        if let Some(catch_ups) = &mut inner.catch_ups {
+            catch_ups.latest = state.subscribed;
+        }
+        drop(inner);
         let own = LastSeq {
             source: self.source.clone(),
             seq: state.backlog.head(),
         };
         let last_seqs = std::iter::once(own).chain(state.last_seqs.iter().flatten().cloned());
-        Ok((group, id, last_seqs.collect()))
+        let last_seqs = last_seqs.collect();
+        Ok((group, id, Since { last_seqs, catching_up }))
     }
 
     /// Returns the seq from which a cursor receives each feed. `since` is the last seq of each when it was
@@ -146,13 +172,18 @@ impl Exchange {
             live_from: initial_seq(own).map(|seq| seq + 1),
         };
         let others = state.last_seqs.iter().enumerate().filter_map(|(slot, last)| {
-            let is_received = group.receives(state.scope_of(SourceSlot(slot)));
-            let last = last.as_ref().filter(|_| is_received)?;
-            let gate = inner.live_from(SourceSlot(slot));
+            let (known, slot) = (state.slots.get(slot)?, SourceSlot(slot));
+            // Resume tokens would otherwise name every node that has ever crashed.
+            let is_gone = group.catches_up && known.gone_after.is_some();
+            let last = last.as_ref().filter(|_| group.receives(known.scope) && !is_gone)?;
+            let mut live_from = Some(inner.live_from(slot)).filter(|gate| *gate != CLOSED);
+            if let Some(catch_ups) = &inner.catch_ups {
+                live_from = live_from.and_then(|gate| catch_ups.live_from(slot, gate));
+            }
             let first = initial_seq(&last.source).unwrap_or(0) + 1;
             Some(Position {
                 source: last.source.clone(),
-                live_from: (gate != CLOSED).then(|| gate.max(first)),
+                live_from: live_from.map(|from| from.max(first)),
             })
         });
         std::iter::once(own).chain(others).collect()
@@ -163,6 +194,9 @@ impl Exchange {
         {
             let mut state = self.lock();
             let last = group.lock().ring.remove_cursor(id);
+            if last {
+                state.catching_up.retain(|known| !Arc::ptr_eq(known, group));
+            }
             if last && !state.remove_leaving(group) {
                 state.remove_group(group);
             }

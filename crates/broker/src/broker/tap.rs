@@ -10,11 +10,14 @@ use std::task::{Context, Poll};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Source};
 
+use super::catch_up::Pushed;
 use super::state::State;
 use super::{Broker, Exchange, SubscribeError};
 use crate::delivery::Gap;
 use crate::gates::{CLOSED, Scope, SourceSlot};
 use crate::interest::MAX_PATTERNS;
+use crate::on_the_way::OnTheWay;
+use crate::queue_group::Dropped;
 use crate::settings::InstanceSettings;
 use crate::tap_buffer::{TapBuffer, Tapped};
 
@@ -33,6 +36,7 @@ const OWN_FEED: usize = 0;
 pub struct Tap {
     exchange: Arc<Exchange>,
     id: usize,
+    is_reader_lost: bool,
 }
 
 /// The reader of a tap was too slow. Nothing more follows.
@@ -52,7 +56,11 @@ impl Broker {
         };
         state.taps.insert(id, tap);
         drop(state);
-        Tap { exchange, id }
+        Tap {
+            exchange,
+            id,
+            is_reader_lost: false,
+        }
     }
 
     /// Records that nothing else of a source's feed was wanted here up to this seq.
@@ -106,6 +114,12 @@ impl Tap {
         (0..=state.last_seqs.len()).for_each(|feed| state.report_skips(self.id, feed, all));
     }
 
+    /// Says that the reader has not ended the tap by itself. When the tap is dropped, its queue groups are then told of the
+    /// messages that may not have arrived.
+    pub fn on_reader_lost(&mut self) {
+        self.is_reader_lost = true;
+    }
+
     /// Ends this node's own feed. The broker must refuse publishes before.
     pub fn end_own_feed(&self) {
         let mut state = self.exchange.lock();
@@ -137,8 +151,18 @@ impl Drop for Tap {
         for added in patterns.into_iter().flatten().collect::<Vec<_>>() {
             state.remove_from_tap(self.id, added);
         }
-        state.taps.remove(&self.id);
+        let lost = state
+            .taps
+            .remove(&self.id)
+            .filter(|tap| self.is_reader_lost || tap.buffer.has_overflowed);
+        let mut pushed = Pushed::default();
+        if let Some(tap) = lost.filter(|_| !is_planted(Planted::DeadRelayKeepsTurns)) {
+            for ((feed, group), messages) in tap.on_the_way.into_all() {
+                state.deliver_dropped(feed.checked_sub(1).map(SourceSlot), &group, messages, &mut pushed);
+            }
+        }
         drop(state);
+        self.exchange.finish(pushed);
         self.exchange.interest.announce();
     }
 }
@@ -157,6 +181,7 @@ pub(super) struct TapState {
     /// By the number of the feed; `None` until it is live.
     stated: Vec<Option<Stated>>,
     pub(super) buffer: TapBuffer,
+    pub(super) on_the_way: OnTheWay,
 }
 
 /// What the reader of a tap was told of one feed.
@@ -353,6 +378,9 @@ impl State {
     pub(super) fn forget_in_taps(&mut self, slot: SourceSlot) {
         let stated = self.taps.values_mut().filter_map(|tap| tap.stated.get_mut(slot.0 + 1));
         stated.for_each(|stated| *stated = None);
+        self.taps
+            .values_mut()
+            .for_each(|tap| tap.on_the_way.forget_feed(slot.0 + 1));
     }
 
     /// Records that a source's feed is accounted for up to this seq.
@@ -411,6 +439,17 @@ impl State {
         }
     }
 
+    /// Tells one tap in a queue group that messages may have reached no member. `None` stands for this node's own feed.
+    pub(super) fn tap_dropped(&mut self, slot: Option<SourceSlot>, group: &Pattern, dropped: Dropped) {
+        let tap = self.choose_tap(slot, group, dropped.last);
+        if let Some(tap) = tap.and_then(|id| self.taps.get_mut(&id)) {
+            let feed = slot.map_or(OWN_FEED, |slot| slot.0 + 1);
+            tap.on_the_way.add(feed, group, dropped);
+            tap.buffer
+                .push(Tapped::Dropped(feed, group.clone(), dropped), 0, &self.settings);
+        }
+    }
+
     pub(super) fn tap_gap(&mut self, slot: SourceSlot, gap: &Gap) {
         for tap in self.taps.values_mut().filter(|_| !is_planted(Planted::GapNotPassedOn)) {
             if let Some(stated) = tap.stated_mut(slot.0 + 1) {
@@ -432,6 +471,8 @@ fn push(
     let mut only_chosen = Vec::new();
     for (_, id, group) in chosen {
         if let Some(tap) = taps.get_mut(id) {
+            let (first, last, count) = (envelope.seq(), envelope.seq(), 1);
+            tap.on_the_way.add(feed, group, Dropped { first, last, count });
             tap.buffer.push(Tapped::Chosen(group.clone()), 0, settings);
         }
         if !matching.contains(id) && !only_chosen.contains(id) {

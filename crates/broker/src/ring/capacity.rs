@@ -39,6 +39,11 @@ impl Ring {
         Some(by_count.min(by_bytes))
     }
 
+    /// Whether this many items and bytes can be added without a loss for a cursor that reads.
+    pub(crate) fn has_room_for(&self, (items, bytes): (usize, usize)) -> bool {
+        self.unread() == 0 || (self.unread() + items <= self.max_messages && self.bytes + bytes <= self.max_bytes)
+    }
+
     /// Number of items that the rearmost cursor that reads has not read; 0 without such a cursor.
     fn unread(&self) -> usize {
         match self.rearmost.cursors {

@@ -97,11 +97,13 @@ impl Lag {
         let known = self.feeds.iter_mut().find(|missed| missed.gap.source == *source);
         match known {
             Some(missed) => {
-                if missed.gap.count == 0 {
+                // The gaps of a queue group may overlap, and may be about earlier messages.
+                if missed.gap.count == 0 || count > 0 && first < missed.gap.first {
                     missed.gap.first = first;
                 }
                 missed.gap.last = missed.gap.last.max(last);
-                missed.gap.count = missed.gap.count.saturating_add(count);
+                let seqs = missed.gap.last.saturating_sub(missed.gap.first).saturating_add(1);
+                missed.gap.count = missed.gap.count.saturating_add(count).min(seqs);
                 missed.gap.exact &= exact;
                 missed.ended = ended.cloned().or(missed.ended.take());
             }

@@ -79,7 +79,7 @@ impl Mesh {
         sessions.iter().any(|session| session.wants_topic(instance, topic))
     }
 
-    /// Whether a peer wants every message on a topic, or the interest of a live member is not known yet. Queue groups
+    /// Whether a peer that is not down wants every message on a topic, or the interest of a live member is not known yet. Queue groups
     /// do not count; ask the broker about them.
     pub fn may_want(&self, instance: Instance, topic: &str) -> bool {
         let sessions = self.shared.links.sessions();
@@ -89,7 +89,13 @@ impl Mesh {
             let mut theirs = sessions.iter().filter(|session| session.peer.node == *node);
             theirs.any(|session| session.is_interest_known())
         };
-        sessions.iter().any(|session| session.wants_topic(instance, topic))
+        // The link to a member that is down may last some seconds longer.
+        let is_down = |node: &NodeId| {
+            self.shared
+                .has_member(|member| member.node == *node && member.state == MemberState::Down)
+        };
+        let mut wanting = sessions.iter().filter(|session| session.wants_topic(instance, topic));
+        wanting.any(|session| !is_down(&session.peer.node))
             || !self.shared.members_where(is_living).iter().all(is_known)
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
-use bellwether_message::{KeyRing, Source, ZoneName};
+use bellwether_message::{Epoch, KeyRing, Source, ZoneName};
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::known_members::{KnownMember, KnownMembers};
 use bellwether_protocol::member::{Member, MemberState};
@@ -57,6 +57,8 @@ pub struct MeshSettings {
     pub seeds: Vec<String>,
     /// The members that the node has remembered at its last stop. Default: none.
     pub known_members: Vec<KnownMember>,
+    /// The earlier epochs of the node, the oldest first. Other nodes report those that they have missed. Default: none.
+    pub earlier_epochs: Vec<Epoch>,
     /// Interval at which the node gossips.
     pub gossip_interval: Duration,
     /// Version of this program, shown to other nodes.
@@ -85,6 +87,7 @@ impl MeshSettings {
             listen_also: None,
             seeds: Vec::new(),
             known_members: Vec::new(),
+            earlier_epochs: Vec::new(),
             gossip_interval: Duration::from_millis(200),
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             copies: None,
@@ -162,6 +165,7 @@ impl Mesh {
                 sources,
                 zones: settings.zone.map(|zone| Arc::new(Zones::new(zone, own_member.clone()))),
                 confirmations: watch::Sender::default(),
+                reach_changed: watch::Sender::default(),
                 broker,
                 links: Links::default(),
                 dial_limits: DialLimits::default(),
@@ -208,11 +212,17 @@ impl Mesh {
             };
             let gossip = Gossip::start(gossip, Arc::new(send), inbox);
             let gossip = gossip.await.map_err(MeshError::Gossip)?;
-            shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
-            Ok(Self {
+            let this = Self {
                 shared,
                 is_limited_to_zone: false,
-            })
+            };
+            // Before the first link: a node that refuses the question counts as one of an earlier release.
+            this.start_catch_ups(settings.earlier_epochs);
+            this.shared
+                .supervisor
+                .spawn_forever("reach", this.clone().announce_reach());
+            this.shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
+            Ok(this)
         })
     }
 }

@@ -132,6 +132,7 @@ impl<'a> ControlLoop<'a> {
         }
         if is_whole {
             self.session.interest_known.store(true, Ordering::Release);
+            self.shared.broker.remove_lost_seats(&self.session.peer);
         }
         Ok(())
     }
@@ -158,6 +159,9 @@ impl<'a> ControlLoop<'a> {
             // Every version with features knows the mark for it.
             if self.session.features.has(Feature::SkipsUnknown) {
                 feed.report_damage();
+            }
+            if self.session.features.has(Feature::QueueSeats) {
+                feed.report_dropped();
             }
             if self.session.leaving.load(Ordering::Acquire) {
                 feed.end();

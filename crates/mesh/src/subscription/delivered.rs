@@ -12,7 +12,7 @@ use super::replay::Handover;
 pub(super) struct Delivered {
     /// Feeds whose source could not be asked for a replay, or whose replay went further than the link.
     feeds: Vec<(Arc<Source>, u64)>,
-    /// Feeds that were read from copies, and whose end was reported. Their writers may come back and continue them.
+    /// Feeds whose end was reported as unknown, although more of them was replayed. Their writers may continue them.
     cut: Vec<(Arc<Source>, u64)>,
 }
 
@@ -91,6 +91,9 @@ impl Delivered {
                 Some(Delivery::Gap(gap))
             }
             Delivery::EpochEnded(ended) => {
+                // The stored rest of the feed may follow, from where the link was.
+                let delivered = last_seq(&self.feeds, &ended.source).filter(|last| *last > ended.last_seq);
+                self.cut.extend(delivered.map(|last| (ended.source.clone(), last)));
                 self.forget(&ended.source);
                 Some(Delivery::EpochEnded(ended))
             }

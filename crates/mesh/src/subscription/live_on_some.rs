@@ -94,7 +94,8 @@ impl LiveOnSome {
             let last = last_of(&delivery).map(|(source, seq)| (source.clone(), seq));
             let is_of = |left_out: &&mut LeftOut| last.as_ref().is_some_and(|(source, _)| source.node == left_out.node);
             match self.left_out.iter_mut().find(is_of) {
-                Some(left_out) => left_out.last = last,
+                // The end of an earlier epoch may be reported late.
+                Some(left_out) => left_out.last = left_out.last.take().max(last),
                 None => return Poll::Ready(Next::Live(delivery)),
             }
         }

@@ -3,12 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, GapCause, Position};
+use bellwether_broker::{Delivery, EpochEnded, GapCause, Position};
 use bellwether_message::{Epoch, Instance, Source};
 use bellwether_protocol::member::Member;
 
 use super::{FeedPosition, ReplayFrom, Subscription};
 use crate::resume_token::ResumeToken;
+
+/// Maximum number of nodes that a token names in an instance after their end was reported: nodes that have stopped cleanly,
+/// and nodes that were lost. When full, the node with the oldest epoch is left out. If a lost node was only cut off, a
+/// resume may then repeat its messages, so there is more space for those.
+const MAX_GONE: (usize, usize) = (8, 32);
 
 /// How far one stream has come in every feed it knows: the last message delivered, or reported as lost.
 #[derive(Debug, Default)]
@@ -19,6 +24,8 @@ pub struct StreamPosition {
     /// Instances that are kept on disk. A resume continues there with the feeds that a node wrote after the feed that
     /// the token names.
     on_disk: Vec<Instance>,
+    /// The ends that were reported of feeds that the token names. Their nodes may have come back since.
+    ends: Vec<EpochEnded>,
 }
 
 /// How the resume token names the feeds of one instance.
@@ -63,6 +70,15 @@ impl StreamPosition {
                 for position in positions {
                     self.token.set(instance, &position.source, position.seq);
                 }
+                for (source, last_seq) in from.clone().take_reported_ends(instance) {
+                    let tail_unknown = false;
+                    self.on_end(&EpochEnded {
+                        source,
+                        instance,
+                        last_seq,
+                        tail_unknown,
+                    });
+                }
                 let newest = positions.iter().map(|position| position.source.epoch).max();
                 self.name_others(subscription, members, newest.map_or(Epoch(u64::MAX), Epoch::next));
             }
@@ -78,7 +94,11 @@ impl StreamPosition {
         if !self.on_disk.contains(&instance) {
             return;
         }
-        let absent = subscription.absent_writers().iter();
+        // Copies of earlier epochs are not read anyway.
+        let absent = subscription
+            .absent_writers()
+            .iter()
+            .filter(|source| source.epoch >= from);
         let absent = absent.map(|source| (source.node.clone(), source.epoch.next()));
         let members = members().into_iter().map(|member| (member.node, member.epoch));
         for (node, epoch) in absent.chain(members) {
@@ -102,6 +122,21 @@ impl StreamPosition {
                     self.token.set(instance, source, FeedPosition::LIVE);
                 }
                 None => {}
+            }
+        }
+    }
+
+    /// Whether the token names a feed whose position is still unknown.
+    pub fn has_unplaced(&self) -> bool {
+        self.token.feeds().any(|feed| feed.seq == FeedPosition::LIVE)
+    }
+
+    /// Sets the positions that were unknown, as far as the subscription knows them now.
+    pub fn place(&mut self, subscription: &Subscription) {
+        let instance = subscription.instance();
+        for Position { source, live_from } in subscription.positions() {
+            if let Some(seq) = live_from.filter(|_| self.token.seq(instance, &source) == Some(FeedPosition::LIVE)) {
+                self.token.set(instance, &source, seq - 1);
             }
         }
     }
@@ -135,14 +170,44 @@ impl StreamPosition {
             Delivery::Gap(gap) => self.token.advance(gap.instance, &gap.source, gap.last),
             // The epoch may come back; the feed then continues after this seq.
             Delivery::EpochEnded(ended) if ended.tail_unknown => {
-                self.token.advance(ended.instance, &ended.source, ended.last_seq);
+                // A resume would otherwise read messages from before the subscription.
+                let seq = self.token.seq(ended.instance, &ended.source);
+                if seq.is_some_and(|seq| seq != FeedPosition::LIVE) {
+                    self.token.advance(ended.instance, &ended.source, ended.last_seq);
+                }
+                if seq.is_some() {
+                    self.on_end(ended);
+                }
             }
             // A resume reads the messages that the node has published since.
             Delivery::EpochEnded(ended) if self.on_disk.contains(&ended.instance) => {
                 self.token.complete(ended.instance, &ended.source, ended.last_seq);
+                self.on_end(ended);
             }
             Delivery::EpochEnded(ended) => self.token.remove(ended.instance, &ended.source),
             _ => {}
+        }
+    }
+
+    /// Notes the end of a feed that the token names, and leaves out the node that has been gone for longest if there are too
+    /// many.
+    fn on_end(&mut self, ended: &EpochEnded) {
+        let is_same_node =
+            |known: &EpochEnded| known.instance == ended.instance && known.source.node == ended.source.node;
+        let token = &self.token;
+        self.ends.retain(|known| !is_same_node(known) && token.ends_at(known));
+        self.ends.push(ended.clone());
+        let is_alike =
+            |known: &&EpochEnded| known.instance == ended.instance && known.tail_unknown == ended.tail_unknown;
+        let most = if ended.tail_unknown { MAX_GONE.1 } else { MAX_GONE.0 };
+        // Never the newest epoch: a resume reads the nodes that the token does not name from the epoch after it.
+        let oldest = self.ends.iter().filter(is_alike).min_by_key(|known| known.source.epoch);
+        if let Some(oldest) = oldest
+            .filter(|_| self.ends.iter().filter(is_alike).count() > most)
+            .cloned()
+        {
+            self.token.remove_node(oldest.instance, &oldest.source.node);
+            self.ends.retain(|known| *known != oldest);
         }
     }
 
@@ -298,6 +363,41 @@ mod tests {
         let (source, live_from) = (source("a", 2), Some(1));
         live.update(INSTANCE, &[Position { source, live_from }]);
         assert_eq!(feeds(&mut live), "a/1/7");
+    }
+
+    #[test]
+    fn the_token_does_not_grow_with_nodes_that_are_gone() {
+        for (tail_unknown, most) in [(false, MAX_GONE.0), (true, MAX_GONE.1)] {
+            let mut live = live_on_disk();
+            live.update(INSTANCE, &[position("stays", Some(8))]);
+            for number in 1..=200 {
+                let (source, instance) = (source(&format!("gone-{number}"), 10 * number), INSTANCE);
+                live.token.advance(instance, &source, 3);
+                live.record(&Delivery::EpochEnded(EpochEnded {
+                    source,
+                    instance,
+                    last_seq: 3,
+                    tail_unknown,
+                }));
+            }
+            let named = |node: String| live.token.names_node(INSTANCE, &node.parse().unwrap());
+            let gone: Vec<usize> = (1..=200).filter(|number| named(format!("gone-{number}"))).collect();
+            assert_eq!(gone, Vec::from_iter(201 - most..=200));
+            assert!(named("stays".to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_back_after_its_end_stays_in_the_token() {
+        let mut live = stream(InstanceState::Live);
+        live.update(INSTANCE, &[position("back", Some(8))]);
+        live.record(&ended("back", 12, true));
+        live.record(&gap("back", 13, GapCause::BacklogOverrun));
+        for number in 0..2 * MAX_GONE.1 {
+            live.record(&gap(&format!("gone-{number}"), 1, GapCause::BacklogOverrun));
+            live.record(&ended(&format!("gone-{number}"), 1, true));
+        }
+        assert_eq!(live.token.seq(INSTANCE, &source("back", 1)), Some(13));
     }
 
     #[test]

@@ -15,7 +15,7 @@ mod round;
 mod silent_nodes;
 mod sources;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bellwether_broker::{Broker, Delivery, GapCause, Live, Position, Subscription};
@@ -134,6 +134,9 @@ struct ReplayTask<'a> {
     cut: Vec<(Arc<Source>, u64)>,
     /// Feeds whose end an earlier subscription has reported, each with its last seq.
     reported_ends: Vec<(Arc<Source>, u64)>,
+    /// Nodes in whose feed of this epoch an earlier subscription had no position yet. The feed is read from the time of the
+    /// resume, and its messages before that become a gap.
+    unplaced: BTreeMap<NodeId, Epoch>,
     replayed: u64,
     /// Nodes that have not answered completely.
     incomplete: BTreeSet<NodeId>,
@@ -169,6 +172,7 @@ impl<'a> ReplayTask<'a> {
             begun: Vec::new(),
             cut: Vec::new(),
             reported_ends: Vec::new(),
+            unplaced: BTreeMap::new(),
             replayed: 0,
             incomplete: BTreeSet::new(),
             silent: BTreeSet::new(),
@@ -244,7 +248,11 @@ impl<'a> ReplayTask<'a> {
 
     /// Delivers the messages before the first live ones, and hands the live subscription over.
     async fn go_live(&mut self, paused: Paused) -> Result<(), Unsubscribed> {
-        let before_live = paused.before_live();
+        let mut before_live = paused.before_live();
+        if self.only.is_none() {
+            // Their live messages may begin in an earlier epoch, like those of a node that was silent.
+            before_live.retain(|(source, _)| !paused.live.joined_catch_ups().contains(source));
+        }
         let replay_to = |source: &Arc<Source>| {
             let known = before_live.iter().find(|(known, _)| known == source);
             known.map(|(_, last)| *last)

@@ -23,7 +23,7 @@ use super::relay::RelayState;
 use super::way::Way;
 use super::{Zones, next_result};
 use crate::control_stream;
-use crate::reader::{MAX_HOLD, read_preface, wait_for_capacity};
+use crate::reader::{MAX_HOLD, read_preface, wait_for_capacity, wait_for_catch_ups};
 use crate::shared::Shared;
 use crate::sources::SourceConnections;
 
@@ -218,11 +218,13 @@ impl Reading {
                 read = limited.read_buf(&mut chunk), if reader.has_room() => {
                     let Ok(bytes @ 1..) = read else { return Ok(()) };
                     received.iter().for_each(|received| received.add(instance, bytes));
+                    wait_for_catch_ups(broker, instance, None).await;
                     wait_for_capacity(broker, instance, Scope::Mesh, &mut hold_budget).await;
                     reader.take(chunk.split().freeze(), &self.context(&keyring))?;
                 }
                 Some((hole, part)) = parts.recv() => match part {
                     Some(part) => {
+                        wait_for_catch_ups(broker, instance, None).await;
                         wait_for_capacity(broker, instance, Scope::Mesh, &mut hold_budget).await;
                         reader.on_replayed(&hole, part, &self.context(&keyring))?;
                     }
@@ -246,6 +248,7 @@ impl Reading {
             if reader.take_confirmed() && matches!(self.inbox, Inbox::Node) {
                 shared.confirmations.send_replace(());
             }
+            reader.report_doubts(&self.context(&keyring), now);
             while requests.len() < MAX_REQUESTS
                 && let Some(hole) = reader.next_hole(&self.context(&keyring), now)
             {
@@ -258,7 +261,7 @@ impl Reading {
             };
             check_at = match reader.announce_credit(broker, shares, now, &mut out) {
                 true => Some(Instant::now() + CHECK_CAPACITY_EVERY),
-                false => reader.has_holes().then(|| Instant::now() + CHECK_HOLES_EVERY),
+                false => reader.needs_checks().then(|| Instant::now() + CHECK_HOLES_EVERY),
             };
             // After the credit, so that it has reached the origins when the patterns are live.
             out.unsplit(patterns.split());

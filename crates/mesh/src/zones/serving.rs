@@ -15,7 +15,7 @@ use bellwether_protocol::member::MemberState;
 use bellwether_protocol::zone_stream::{PatternReceiver, Positions, ZoneSender};
 use bellwether_protocol::zones::{LineState, Listed, ListedState, Listing, ZONE_REQUEST, ZoneRequest};
 use bytes::BytesMut;
-use quinn::{RecvStream, SendStream, VarInt};
+use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
@@ -102,9 +102,12 @@ pub(crate) async fn answer(
     }
     let pipe = Pipe::of_stream(send, recv, priority);
     match &asker.other_zone {
-        Some(reader) => serve_own(shared, zones, reader, &request, pipe).await,
+        Some(reader) => serve_own(shared, zones, (reader, &asker.connection), &request, pipe).await,
         None if zone == zones.own => {}
-        None => serve_relayed(shared.clone(), Relay::to(shared, zones, &zone), request, pipe).await,
+        None => {
+            let (relay, connection) = (Relay::to(shared, zones, &zone), asker.connection.clone());
+            serve_relayed(shared.clone(), relay, request, pipe, Some(connection)).await;
+        }
     }
     Ok(())
 }
@@ -117,10 +120,48 @@ impl Asker {
     }
 }
 
+/// The tap of a zone stream. When it is dropped, it finds out whether its reader was lost.
+struct ServedTap {
+    tap: Tap,
+    /// `None` if the reader is this node.
+    connection: Option<Connection>,
+    /// False if the task was cancelled, as when another lane of its link is lost.
+    has_ended: bool,
+}
+
+impl ServedTap {
+    fn new(tap: Tap, connection: Option<Connection>) -> Self {
+        Self {
+            tap,
+            connection,
+            has_ended: false,
+        }
+    }
+}
+
+impl Drop for ServedTap {
+    fn drop(&mut self) {
+        let is_lost = |connection: &Connection| match connection.close_reason() {
+            Some(reason) => !matches!(reason, quinn::ConnectionError::ApplicationClosed(_)),
+            None => !self.has_ended,
+        };
+        if self.connection.as_ref().is_some_and(is_lost) {
+            self.tap.on_reader_lost();
+        }
+    }
+}
+
 /// Sends the members or the feeds of this zone to a relay of the zone `reader`.
-async fn serve_own(shared: &Arc<Shared>, zones: &Zones, reader: &ZoneName, request: &ZoneRequest, mut pipe: Pipe) {
+async fn serve_own(
+    shared: &Arc<Shared>,
+    zones: &Zones,
+    (reader, connection): (&ZoneName, &Connection),
+    request: &ZoneRequest,
+    mut pipe: Pipe,
+) {
     if let Some(instance) = instance_of(request) {
-        let tap = shared.broker.tap(instance, Scope::Zone);
+        let mut served = ServedTap::new(shared.broker.tap(instance, Scope::Zone), Some(connection.clone()));
+        let tap = &served.tap;
         let on_slow = || {
             zones
                 .slow
@@ -132,10 +173,11 @@ async fn serve_own(shared: &Arc<Shared>, zones: &Zones, reader: &ZoneName, reque
             tap.end_own_feed();
             std::future::pending().await
         };
-        return tokio::select! {
-            () = send_feeds(shared, instance, &tap, pipe, on_slow, drop) => {}
+        tokio::select! {
+            () = send_feeds(shared, instance, tap, pipe, on_slow, drop) => {}
             () = ending => {}
-        };
+        }
+        return served.has_ended = true;
     }
     let sending = async {
         // Until then, members would be missing.
@@ -159,20 +201,20 @@ async fn serve_own(shared: &Arc<Shared>, zones: &Zones, reader: &ZoneName, reque
 }
 
 /// Sends the members or the feeds of a relay's zone to a member of this zone, or to this node itself.
-pub(super) async fn serve_relayed(shared: Arc<Shared>, relay: Arc<Relay>, request: ZoneRequest, mut pipe: Pipe) {
+pub(super) async fn serve_relayed(
+    shared: Arc<Shared>,
+    relay: Arc<Relay>,
+    request: ZoneRequest,
+    mut pipe: Pipe,
+    connection: Option<Connection>,
+) {
     if let Some(instance) = instance_of(&request) {
         // Dropped after the tap: a relay without readers has no patterns.
         let mut reader = relay.state.readers(instance).add();
-        let tap = relay.state.broker.tap(instance, Scope::Mesh);
-        return send_feeds(
-            &shared,
-            instance,
-            &tap,
-            pipe,
-            || {},
-            |positions| reader.on_read(positions),
-        )
-        .await;
+        let mut served = ServedTap::new(relay.state.broker.tap(instance, Scope::Mesh), connection);
+        let on_read = |positions| reader.on_read(positions);
+        send_feeds(&shared, instance, &served.tap, pipe, || {}, on_read).await;
+        return served.has_ended = true;
     }
     let sending = async {
         let (mut listings, mut sent) = (relay.state.listing.subscribe(), Listing::default());

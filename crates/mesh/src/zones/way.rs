@@ -94,7 +94,7 @@ impl Way {
             return Some(Pipe::of_stream(send, recv, serving::CONTROL_PRIORITY));
         };
         let [near, far] = Pipe::pair();
-        let serving = serving::serve_relayed(shared.clone(), relay.clone(), request, far);
+        let serving = serving::serve_relayed(shared.clone(), relay.clone(), request, far, None);
         shared.supervisor.spawn("relay for this node", serving);
         Some(near)
     }

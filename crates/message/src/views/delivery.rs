@@ -75,8 +75,8 @@ pub struct LiveReport {
     pub nodes: usize,
     /// Known nodes that have not confirmed the subscription yet.
     pub not_yet: Vec<NodeId>,
-    /// Whether the reporting node has joined its mesh. If not, there may be nodes that it does not know yet; messages
-    /// that they publish before a link is up are not delivered, and not reported as gaps.
+    /// Whether the reporting node has joined its mesh. If not, there may be nodes that it does not know yet. Their messages
+    /// follow once they are linked.
     pub joined: bool,
 }
 

@@ -94,6 +94,7 @@ impl Node {
                 ),
                 false => (None, Vec::new()),
             };
+            let earlier_epochs = epoch_file::earlier(&data_dir);
             let mut epoch = take_epoch(&data_dir, clock, above.map(|(newer, _)| newer));
             // The epoch file was lost or damaged, and the clock was set back.
             if let Some(newest) = Feeds::newest_epoch(&*disk, &data_dir, &config).filter(|newest| *newest >= epoch) {
@@ -120,6 +121,7 @@ impl Node {
                 Some(ring) => {
                     let mut settings = mesh_settings(&config, ring);
                     (settings.work_streams, settings.copies) = (Some(sender), copies);
+                    settings.earlier_epochs = epoch_file::remember(&data_dir, earlier_epochs, epoch);
                     settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
                     Some(Mesh::start(settings, broker.clone(), supervisor.clone(), host.sockets).await?)
                 }
@@ -223,13 +225,13 @@ impl Node {
 /// Gives the broker the current time, forever.
 async fn tick(broker: Broker, mesh: Option<Mesh>) {
     let started = Instant::now();
-    let mut interval = match mesh {
+    let mut interval = match &mesh {
         Some(mesh) => mesh.interval(TICK),
         None => tokio::time::interval(TICK),
     };
     loop {
         interval.tick().await;
-        broker.tick(started.elapsed());
+        broker.tick(mesh.as_ref().map_or_else(|| started.elapsed(), Mesh::uptime));
     }
 }
 

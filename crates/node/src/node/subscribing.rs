@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use bellwether_broker::SubscribeError;
+use bellwether_broker::{Broker, SubscribeError};
 use bellwether_catalogue::spelling::canonical_topic;
-use bellwether_mesh::{Mesh, ReplayFrom, Subscription, living};
+use bellwether_mesh::{ReplayFrom, Subscription};
 use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
 use super::Node;
+use crate::reach::Reach;
 use crate::selection::{SubscribeOptions, select};
 use crate::snapshot;
 
@@ -18,9 +19,10 @@ impl Node {
     /// several patterns is delivered once. Alternative [spellings](bellwether_catalogue::spelling) are resolved first,
     /// so [`Subscription::patterns`] returns the patterns of the canonical topics.
     ///
-    /// When it returns, the subscription is live: every later message of the nodes that the report counts as live is
-    /// either delivered or reported as a [gap](crate::Gap). It waits up to 2 s for the known nodes to confirm, after up
-    /// to 5 s for this node's first join (9 s with zones), and the report names the nodes that have not confirmed.
+    /// When it returns, the subscription is live: every later message is delivered, or in a [gap](crate::Gap), or in an
+    /// epoch whose end is reported as unknown. That includes the messages of nodes that are away now, once they are back. It
+    /// waits up to 2 s for the known nodes to confirm, after up to 5 s for this node's first join (9 s with zones), and the
+    /// report names the nodes that have not confirmed. [`reach`](Self::reach) also names the nodes that are away.
     ///
     /// Cancel safe: dropping the future unsubscribes.
     ///
@@ -59,7 +61,7 @@ impl Node {
         client: Option<Arc<ClientInfo>>,
     ) -> Result<Subscription, SubscribeError> {
         let (patterns, selection) = select(instance, patterns, None);
-        let subscription = Subscription::from(self.broker().for_client(client).subscribe(instance, patterns)?);
+        let subscription = Subscription::from(self.broker_for(client).subscribe(instance, patterns)?);
         Ok(subscription.selected_by(selection).observed_by(self.spans().observer()))
     }
 
@@ -101,13 +103,22 @@ impl Node {
         }: SubscribeOptions,
     ) -> Result<(Subscription, LiveReport), SubscribeError> {
         let (patterns, selection) = select(instance, patterns, severity);
-        let broker = self.broker().for_client(client).in_scope(scope);
+        let broker = self.broker_for(client).in_scope(scope);
         let (mesh, supervisor) = (self.mesh(), self.supervisor());
         let subscription =
             bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
         let mesh = mesh.map(|mesh| mesh.in_scope(scope));
-        let report = live_report(mesh.as_ref(), instance, subscription.patterns());
+        let report = Reach::of(mesh.as_ref(), instance, subscription.patterns()).report;
         Ok((subscription.observed_by(self.spans().observer()), report))
+    }
+
+    /// The broker for a subscription of a program that begins now.
+    fn broker_for(&self, client: Option<Arc<ClientInfo>>) -> Broker {
+        let broker = self.broker().for_client(client);
+        match self.mesh() {
+            Some(mesh) => broker.catching_up(mesh.uptime()),
+            None => broker,
+        }
     }
 
     /// Waits until this node has joined the mesh and every known node has confirmed the subscription. The future does
@@ -115,12 +126,14 @@ impl Node {
     pub fn became_live(&self, subscription: &Subscription) -> impl Future<Output = LiveReport> + Send + use<> {
         let (instance, patterns) = (subscription.instance(), subscription.patterns().to_vec());
         let mesh = self.mesh().map(|mesh| mesh.in_scope(subscription.scope()));
+        let answering = subscription.answering();
         async move {
             if let Some(mesh) = &mesh {
                 mesh.joined().await;
                 mesh.confirmed(instance, &patterns).await;
             }
-            live_report(mesh.as_ref(), instance, &patterns)
+            drop(answering);
+            Reach::of(mesh.as_ref(), instance, &patterns).report
         }
     }
 
@@ -210,24 +223,5 @@ impl Node {
         };
         self.broker().is_wanted(instance, topic.as_str())
             || self.mesh().is_some_and(|mesh| mesh.may_want(instance, topic.as_str()))
-    }
-}
-
-fn live_report(mesh: Option<&Mesh>, instance: Instance, patterns: &[Pattern]) -> LiveReport {
-    let Some(mesh) = mesh else {
-        return LiveReport {
-            live: 1,
-            nodes: 1,
-            not_yet: Vec::new(),
-            joined: true,
-        };
-    };
-    let not_yet = mesh.unconfirmed(instance, patterns);
-    let nodes = living(mesh.members()).len();
-    LiveReport {
-        live: nodes.saturating_sub(not_yet.len()),
-        nodes,
-        not_yet,
-        joined: mesh.has_joined(),
     }
 }

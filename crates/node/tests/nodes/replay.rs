@@ -106,7 +106,8 @@ async fn a_resume_continues_after_its_positions_and_replays_other_feeds_complete
     let position = |node: &Node, seq| position(node, INSTANCE, seq);
     let positions = vec![position(&a, 2), position(&b, 3), position(&c, FeedPosition::LIVE)];
     let deliveries = replayed(&b, "t:*", ReplayFrom::Resume(positions)).await;
-    assert_eq!(deliveries, ["a3", "live 1 []"]);
+    // Where c was when the first subscription began is not known.
+    assert_eq!(deliveries, ["gap c1-3 unreachable", "a3", "live 1 []"]);
     let positions = vec![position(&a, 3), position(&b, 3)];
     let deliveries = replayed(&b, "t:*", ReplayFrom::Resume(positions)).await;
     assert_eq!(deliveries, ["c1", "c2", "c3", "live 3 []"]);

@@ -159,13 +159,13 @@ fn messages_of_a_queue_group_arrive_once_even_if_the_link_is_cut() {
         reader.take([stream], &mut feed, &b).unwrap();
     };
     link(true, ["1", "2"], true);
-    // While there is no link, the group has no members.
+    // While there is no link, the only member keeps its seat.
     publish(&a, &["3"]);
     link(true, ["4", "5"], false);
     assert_eq!(texts(&mut all), ["0", "1", "2", "3", "4", "5"]);
     drop(all);
     link(false, ["6", "7"], false);
-    assert_eq!(texts(&mut worker), ["1", "2", "4", "5", "6", "7"]);
+    assert_eq!(texts(&mut worker), ["1", "2", "3", "4", "5", "6", "7"]);
 }
 
 /// The payloads of the messages that a subscription has received, and the gaps.

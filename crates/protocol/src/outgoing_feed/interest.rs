@@ -51,7 +51,12 @@ impl OutgoingFeed {
         self.forget(&pattern);
         let head = match (pattern.queue(), &self.seat) {
             // The peer can be chosen for messages published after it has joined.
-            (Some(_), Some(seat)) => seat.join(&pattern),
+            (Some(_), Some(seat)) => {
+                let wanted_from = if from == 0 { u64::MAX } else { from.max(self.next) };
+                let (head, dropped) = seat.join(&pattern, wanted_from);
+                self.dropped.extend(dropped.map(|dropped| (pattern.clone(), dropped)));
+                head
+            }
             _ => head,
         };
         let from = if from == 0 || is_planted(Planted::LiveFromIgnored) {

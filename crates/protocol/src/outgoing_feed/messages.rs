@@ -1,7 +1,7 @@
 //! The messages of a batch that the peer gets: messages on topics that it wants, and messages for which queue groups
 //! have chosen it.
 
-use bellwether_broker::BatchTail;
+use bellwether_broker::{BatchTail, Dropped};
 use bellwether_message::{Pattern, SealError, Sealer};
 
 use super::OutgoingFeed;
@@ -55,6 +55,31 @@ impl OutgoingFeed {
             seat.chosen(first.max(self.next)..=batch.last_seq(), &mut chosen);
         }
         chosen
+    }
+
+    /// Appends the reports of messages that may have reached no member of the peer's queue groups.
+    pub(super) fn put_dropped(&mut self, sealer: &Sealer, out: &mut FrameBuffer) -> Result<(), SealError> {
+        let seat = self.seat.as_ref().filter(|_| self.queue_groups > 0);
+        let forgotten_through = seat.map_or(0, |seat| seat.take_dropped(&mut self.dropped));
+        // From where the previous fill began: choices may have been forgotten while it ran.
+        if forgotten_through > self.choices_through {
+            let groups = self.wants.iter().filter(|(pattern, _)| pattern.queue().is_some());
+            self.dropped.extend(groups.filter_map(|(pattern, wanted)| {
+                let first = wanted.from.max(self.choices_through + 1);
+                Some((pattern.clone(), Dropped::up_to(first, forgotten_through)?))
+            }));
+        }
+        self.choices_through = self.choices_through.max(forgotten_through).max(self.next - 1);
+        for (group, Dropped { first, last, count }) in self.dropped.drain(..) {
+            let pattern = group.as_str();
+            out.put_mark(&sealer.seal_mark(&Mark::Dropped {
+                pattern,
+                first,
+                last,
+                count,
+            })?);
+        }
+        Ok(())
     }
 
     /// Appends the messages of a batch that are wanted or for which the peer was chosen, one by one. Returns their

@@ -90,7 +90,7 @@ impl ReplayReader {
                         self.feed.on_skipped(last)?;
                         (self.is_complete, self.has_ended) = (true, true);
                     }
-                    Some(Mark::Live { .. } | Mark::QueueGroup { .. } | Mark::Key { .. }) => {
+                    Some(Mark::Live { .. } | Mark::QueueGroup { .. } | Mark::Key { .. } | Mark::Dropped { .. }) => {
                         return Err(OrderError.into());
                     }
                 },

@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use super::relayed_feed::{Destination, Item, RelayedFeed};
 use super::{FromSender, ToSender, decode, put};
 use crate::control;
-use crate::feed_reader::{ReceiveError, opener};
+use crate::feed_reader::{ReceiveError, dropped, opener};
 use crate::frame::{Frame, FrameError, FrameParser};
 use crate::incoming_feed::OrderError;
 use crate::replay::{ReplayRequest, ReplayStart};
@@ -93,6 +93,8 @@ struct Frames<C> {
     feeds: BTreeMap<u32, Feed<C>>,
     /// The feeds with a hole.
     holes: BTreeMap<u32, Asking>,
+    /// The feeds whose queue groups may still choose the way of an earlier stream.
+    doubted: BTreeSet<u32>,
     /// The feed whose messages are in `bodies`, and their byte ranges in its batch. They are verified together.
     collecting: u32,
     bodies: Vec<Range<usize>>,
@@ -132,6 +134,7 @@ impl<C: Carrier> ZoneReader<C> {
                 announced: BTreeMap::new(),
                 feeds: BTreeMap::new(),
                 holes: BTreeMap::new(),
+                doubted: BTreeSet::new(),
                 collecting: 0,
                 bodies: Vec::new(),
                 chosen: Vec::new(),
@@ -258,9 +261,27 @@ impl<C: Carrier> ZoneReader<C> {
         std::mem::take(&mut self.frames.has_confirmed)
     }
 
-    /// Whether any feed has a hole. Then [`next_hole`](Self::next_hole) has to be called now and then.
-    pub fn has_holes(&self) -> bool {
-        !self.frames.holes.is_empty()
+    /// Whether [`next_hole`](Self::next_hole) and [`report_doubts`](Self::report_doubts) have to be called now and then, even
+    /// if nothing arrives.
+    pub fn needs_checks(&self) -> bool {
+        !self.frames.holes.is_empty() || !self.frames.doubted.is_empty()
+    }
+
+    /// Tells queue groups of the messages that origins may have sent the way of an earlier stream, if that is due.
+    pub fn report_doubts(&mut self, context: &ReadContext<'_, C>, now: Duration) {
+        let Frames {
+            instance,
+            announced,
+            feeds,
+            doubted,
+            ..
+        } = &mut self.frames;
+        let to = destination(context, *instance, announced);
+        doubted.retain(|number| {
+            feeds
+                .get_mut(number)
+                .is_some_and(|feed| feed.relayed.report_doubt(&to, now))
+        });
     }
 
     /// Returns a hole to request now. [`on_request_over`](Self::on_request_over) must follow.
@@ -398,6 +419,10 @@ impl<C: Carrier> Frames<C> {
                 (feed, Item::Gap(first, last, cause))
             }
             FromSender::LostChoices(feed, first, last) => (feed, Item::LostChoices(first, last)),
+            FromSender::Dropped(feed, group, first, last, count) => {
+                let group = Pattern::new(group).map_err(|_| FrameError::Malformed)?;
+                (feed, Item::Dropped(group, dropped(first, last, count)?))
+            }
             FromSender::Skipped(feed, through) => (feed, Item::Skipped(through)),
             FromSender::Ended(feed, last) => (feed, Item::Ended(last)),
         };
@@ -439,6 +464,9 @@ impl<C: Carrier> Frames<C> {
         let mut to = destination(context, self.instance, &self.announced);
         let changed = change(feed, &mut to);
         self.has_confirmed |= to.has_confirmed;
+        if feed.has_doubt() {
+            self.doubted.insert(number);
+        }
         if feed.has_hole() {
             self.holes.entry(number).or_default();
         } else {

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
-use bellwether_broker::{Broker, Delivery, EpochEnded, Gap, GapCause};
+use bellwether_broker::{Broker, Delivery, Dropped, EpochEnded, Gap, GapCause};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Source};
 
+use super::doubt::Doubt;
 use crate::incoming_feed::{IncomingFeed, OrderError};
 use crate::upstream::{Carrier, Upstream, Upstreams};
 use crate::zones::crosses_zones;
@@ -23,6 +25,7 @@ pub(super) enum Item {
     Messages(Batch, Vec<(usize, Pattern)>),
     Gap(u64, u64, GapCause),
     LostChoices(u64, u64),
+    Dropped(Pattern, Dropped),
     Skipped(u64),
     Ended(u64),
 }
@@ -65,6 +68,8 @@ pub(super) struct RelayedFeed<C> {
     /// The items that have arrived meanwhile.
     held: VecDeque<Item>,
     pub(super) held_bytes: usize,
+    /// Set while queue groups may still choose the way of the stream that this one has replaced.
+    doubt: Option<Doubt>,
 }
 
 impl<C: Carrier> RelayedFeed<C> {
@@ -79,6 +84,7 @@ impl<C: Carrier> RelayedFeed<C> {
             hole: None,
             held: VecDeque::new(),
             held_bytes: 0,
+            doubt: None,
         }
     }
 
@@ -90,7 +96,7 @@ impl<C: Carrier> RelayedFeed<C> {
                 Item::Live(version, later) => (version, from.max(later)),
                 Item::Messages(batch, _) => after(batch.last_seq()),
                 Item::Gap(_, last, _) | Item::Skipped(last) => after(last),
-                Item::LostChoices(..) => (version, from),
+                Item::LostChoices(..) | Item::Dropped(..) => (version, from),
                 Item::Ended(last) => after(*self.end.insert(last)),
             });
             return self.try_to_continue(to);
@@ -125,6 +131,12 @@ impl<C: Carrier> RelayedFeed<C> {
             }
             if feed.has_ended() { u64::MAX } else { feed.seen() }
         };
+        let groups = live
+            .iter()
+            .map(|(pattern, ..)| pattern)
+            .filter(|pattern| pattern.queue().is_some());
+        let mut groups = groups.map(std::slice::from_ref);
+        let had_other_way = groups.any(|group| to.broker.is_confirmed(upstream.slot, to.instance, group));
         self.upstream = Some(upstream);
         // The first seq that patterns with or without a queue group may have missed.
         let first_missed = |in_group: bool| {
@@ -142,6 +154,7 @@ impl<C: Carrier> RelayedFeed<C> {
         let first = first_missed(false).filter(|_| !is_planted(Planted::HoleForgotten));
         self.deliver(Item::Skipped(first.map_or(before, |first| first - 1)), to)?;
         self.hole = first.map(|_| before);
+        self.doubt = (had_other_way && !is_planted(Planted::DeadRelayKeepsTurns)).then(Doubt::default);
         self.on_item(Item::Live(version, from), to)?;
         self.end.map_or(Ok(()), |last| self.on_item(Item::Ended(last), to))
     }
@@ -157,6 +170,25 @@ impl<C: Carrier> RelayedFeed<C> {
 
     pub(super) fn has_hole(&self) -> bool {
         self.hole.is_some()
+    }
+
+    pub(super) fn has_doubt(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    /// Reports the doubtful messages to each queue group if that is due. Returns whether the doubt goes on.
+    pub(super) fn report_doubt(&mut self, to: &Destination<'_, C>, now: Duration) -> bool {
+        let upstream = self.upstream.as_ref().filter(|upstream| upstream.takes_relayed());
+        let Some((doubt, upstream)) = self.doubt.as_mut().zip(upstream) else {
+            self.doubt = None;
+            return false;
+        };
+        if let Some(dropped) = doubt.take_due(now) {
+            for group in to.announced.values().filter(|pattern| pattern.queue().is_some()) {
+                to.broker.deliver_dropped(upstream.slot, to.instance, group, dropped);
+            }
+        }
+        self.doubt.take_if(|doubt| doubt.is_over).is_none()
     }
 
     /// Whether the epoch is over, so that nothing more is delivered.
@@ -223,6 +255,8 @@ impl<C: Carrier> RelayedFeed<C> {
         }
         let next = feed.seen() + 1;
         let gap = |first: u64, last, cause| Gap::up_to(upstream.source.clone(), instance, first.max(next), last, cause);
+        let mut doubt = self.doubt.as_mut().filter(|_| self.hole.is_none());
+        let mut pass = |last: u64, chosen: u64| doubt.iter_mut().for_each(|doubt| doubt.on_passed(next, last, chosen));
         match item {
             Item::Live(version, from) if version > self.confirmed => {
                 for (added, pattern) in to.announced.range(self.confirmed + 1..=version) {
@@ -231,9 +265,18 @@ impl<C: Carrier> RelayedFeed<C> {
                 }
                 self.confirmed = version;
             }
+            Item::Dropped(group, dropped) => broker.deliver_dropped(slot, instance, &group, dropped),
             _ if feed.has_ended() => {}
             Item::Messages(batch, chosen) => {
                 if let Some((batch, chosen)) = take_new(&mut feed, batch, chosen)? {
+                    // With several queue groups, each may have missed a message for which another has chosen this node.
+                    let is_one = to
+                        .announced
+                        .values()
+                        .filter(|pattern| pattern.queue().is_some())
+                        .nth(1)
+                        .is_none();
+                    pass(batch.last_seq(), if is_one { chosen.len() as u64 } else { 0 });
                     broker.deliver_chosen(slot, instance, &batch, &chosen);
                 }
             }
@@ -246,10 +289,12 @@ impl<C: Carrier> RelayedFeed<C> {
             }
             Item::Skipped(through) if through >= next => {
                 feed.on_skipped(through)?;
+                pass(through, 0);
                 broker.skip(slot, instance, through);
             }
             Item::Ended(last_seq) => {
                 feed.on_ended(last_seq)?;
+                pass(last_seq, 0);
                 let ended = EpochEnded {
                     source: upstream.source.clone(),
                     instance,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether_broker::{SubscribeError, Tap, Tapped};
+use bellwether_broker::{Dropped, SubscribeError, Tap, Tapped};
 use bellwether_message::{Pattern, Sealer, Source};
 use bytes::{Bytes, BytesMut};
 
@@ -51,6 +51,12 @@ impl ZoneSender {
                     out,
                 ),
                 Tapped::LostChoices(feed, first, last) => put(&FromSender::LostChoices(feed as u32, first, last), out),
+                Tapped::Dropped(feed, group, Dropped { first, last, count }) => {
+                    put(
+                        &FromSender::Dropped(feed as u32, group.as_str(), first, last, count),
+                        out,
+                    );
+                }
                 Tapped::Skipped(feed, through) => put(&FromSender::Skipped(feed as u32, through), out),
                 Tapped::Ended(feed, last) => put(&FromSender::Ended(feed as u32, last), out),
             }

@@ -155,7 +155,7 @@ fn later_messages_wait_for_the_replay_of_a_hole() {
         .on_replayed(&hole, (replayed, 2), &ends.context())
         .unwrap();
     assert_eq!(ends.delivered(), ["2", "3"]);
-    assert!(!stream.reader.has_holes());
+    assert!(!stream.reader.needs_checks());
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_new_relay_begins_where_its_member_is_so_that_the_member_has_no_hole() {
     let replayed = kept.into_iter().map(Delivery::Message).collect();
     line.reader.on_replayed(&hole, (replayed, 3), &at_relay).unwrap();
     stream.carry(&relay, &ends.context());
-    assert!(!stream.reader.has_holes());
+    assert!(!stream.reader.needs_checks());
     assert_eq!(ends.delivered(), ["2", "3"]);
 }
 

@@ -88,7 +88,7 @@ fn peers_are_chosen_only_without_local_members() {
         found.into_iter().map(|(seq, _)| seq).collect::<Vec<_>>()
     };
     publish(&broker, "a");
-    assert_eq!(seat.join(&pattern("$queue:w:a")), 1);
+    assert_eq!(seat.join(&pattern("$queue:w:a"), 2), (1, None));
     assert!(broker.is_wanted(Alerts, "a") && !broker.is_wanted(Alerts, "b"));
     publish(&broker, "a");
     let mut here = subscribe(&broker, "$queue:w:a");
@@ -101,7 +101,7 @@ fn peers_are_chosen_only_without_local_members() {
     let next = broker.queue_seat(Alerts, peer);
     drop(seat);
     publish(&broker, "a");
-    assert_eq!(chosen(&next), [2, 4]);
+    assert_eq!(chosen(&next), [2, 4, 5], "an absent member keeps its seat");
     assert!(!broker.is_wanted(Alerts, "a"), "the new seat has not joined");
 }
 

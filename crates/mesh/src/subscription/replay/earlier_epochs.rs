@@ -1,6 +1,7 @@
 //! Earlier epochs: which of their feeds are read, and which messages and ends are reported instead.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bellwether_broker::{Delivery, EpochEnded, Gap, GapCause};
@@ -39,10 +40,9 @@ impl ReplayTask<'_> {
                     self.positions.set(current, Start::of_epoch(source.epoch));
                 }
                 Some(current) if **current == *source => {
-                    let is_kept = seq != FeedPosition::LIVE;
-                    let start = is_kept.then(|| Start::after(&source, seq));
                     // Of two epochs of a node on disk the older one counts: the other follows it.
                     if !self.is_on_disk() || !self.positions.contains(current) {
+                        let start = self.start_after(&source, seq);
                         self.positions.set(current, start);
                     }
                 }
@@ -57,10 +57,13 @@ impl ReplayTask<'_> {
                     restarted.push((current.clone(), source, seq));
                 }
                 // Not linked yet, or no longer.
-                _ if seq == FeedPosition::LIVE => drop(self.incomplete.insert(source.node.clone())),
+                _ if seq == FeedPosition::LIVE && !self.broker.catches_up() => {
+                    self.incomplete.insert(source.node.clone());
+                }
                 _ => {
                     if !self.is_on_disk() || self.positions.of_node(&source.node).is_none() {
-                        self.positions.set(&source, Start::after(&source, seq));
+                        let start = self.start_after(&source, seq);
+                        self.positions.set(&source, start);
                     }
                     self.on_silent(&source.node);
                 }
@@ -68,6 +71,13 @@ impl ReplayTask<'_> {
         }
         self.open_earlier_epochs().await;
         self.report_past_epochs(GapCause::Restarted, None, seen).await?;
+        let mut unlinked = match self.mesh.filter(|_| self.broker.catches_up() && !self.is_on_disk()) {
+            Some(mesh) if !restarted.is_empty() => {
+                let nodes = restarted.iter().map(|(current, ..)| current.node.clone());
+                mesh.earlier_epochs(self.instance, nodes.collect()).await
+            }
+            _ => BTreeMap::new(),
+        };
         for (current, source, seq) in restarted {
             let begin = self.positions.of(&current).map_or(current.epoch, |start| start.epoch);
             let is_read = begin <= source.epoch;
@@ -76,10 +86,34 @@ impl ReplayTask<'_> {
                 |past: &PastEpoch| *past.source == *source && past.last.get(index).is_some_and(|last| *last > 0);
             let is_reported = begin == current.epoch && past.iter().any(is_known);
             if !is_read && !is_reported && seq != FeedPosition::LIVE && seq > 0 {
-                self.deliver(self.ended(source, seq, true)).await?;
+                self.deliver(self.ended(source.clone(), seq, true)).await?;
+            }
+            self.unplaced.remove(&source.node);
+            if seq == FeedPosition::LIVE && self.broker.catches_up() {
+                self.deliver(self.ended(source.clone(), 0, true)).await?;
+            }
+            // Of epochs in between that were never linked with this node, only their node knows.
+            for epoch in unlinked.remove(&source.node).unwrap_or_default() {
+                let node = source.node.clone();
+                let between = Arc::new(Source { node, epoch });
+                if source.epoch < epoch && epoch < begin && !past.iter().any(|past| past.source == between) {
+                    self.deliver(self.ended(between, 0, true)).await?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// Where a feed continues after the position of an earlier subscription. `None`: with its live messages.
+    fn start_after(&mut self, source: &Source, seq: u64) -> Option<Start> {
+        if seq != FeedPosition::LIVE {
+            return Some(Start::after(source, seq));
+        }
+        self.broker.catches_up().then(|| {
+            self.unplaced.insert(source.node.clone(), source.epoch);
+            let (epoch, at) = (source.epoch, ReplayStart::Time(self.broker.timestamp().as_millis()));
+            Start { epoch, at }
+        })
     }
 
     /// Opens the feeds of all sources that may begin in an earlier epoch, to find out in which one they do. Afterwards
@@ -187,6 +221,9 @@ impl ReplayTask<'_> {
     pub(super) async fn on_failed_source(&mut self, source: &Arc<Source>, through: u64) -> Result<(), Unsubscribed> {
         self.incomplete.insert(source.node.clone());
         self.silent.remove(&source.node);
+        if through != u64::MAX && self.unplaced.remove(&source.node).is_some() {
+            self.positions.set(source, Start::of_epoch(source.epoch));
+        }
         let Some(Start {
             epoch,
             at: ReplayStart::Seq(mut first),

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bellwether_broker::Delivery;
+use bellwether_broker::{Delivery, Gap, GapCause};
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::replay::ReplayCursor;
 
@@ -13,6 +13,7 @@ use super::positions::Start;
 use super::{ReplayTask, Unsubscribed};
 use crate::mesh::Mesh;
 use crate::replay::{LocalFeed, ReplayError};
+use crate::subscription::FeedPosition;
 
 /// The destination of the messages of a round.
 pub(super) enum Sink {
@@ -96,7 +97,13 @@ impl ReplayTask<'_> {
         sources.retain(|source| self.newest_copied(source).is_none());
         let restarted = sources
             .iter()
-            .filter_map(|source| self.positions.before_restart(source));
+            .filter_map(|source| match self.unplaced.get(&source.node) {
+                Some(&epoch) if epoch < source.epoch => {
+                    let node = source.node.clone();
+                    Some((Arc::new(Source { node, epoch }), FeedPosition::LIVE))
+                }
+                _ => self.positions.before_restart(source),
+            });
         match restarted.collect::<Vec<_>>() {
             restarted if restarted.is_empty() => Ok(()),
             restarted => self.resume(restarted).await,
@@ -150,6 +157,16 @@ impl ReplayTask<'_> {
                 match self.gives_up || !err.may_pass() {
                     true => self.on_failed_source(&feed.source, through).await?,
                     false => self.on_unanswered(&feed.source.node, &err),
+                }
+            } else if self.unplaced.remove(&feed.source.node).is_some() {
+                let first = feed
+                    .ready
+                    .front()
+                    .and_then(Delivery::extent)
+                    .map(|(_, first, _)| first - 1);
+                if let Some(last @ 1..) = first.or(feed.seen) {
+                    let gap = Gap::up_to(feed.source.clone(), self.instance, 1, last, GapCause::Unreachable);
+                    feed.ready.push_front(Delivery::Gap(gap));
                 }
             } else if feed.is_complete
                 && let Some(past) = feed.past()

@@ -135,6 +135,11 @@ impl ReplayTask<'_> {
 
     /// Reports what is known to be missing of a node that has not come back.
     pub(super) async fn report_lost(&mut self, node: &NodeId) -> Result<(), Unsubscribed> {
+        if let Some((node, epoch)) = self.unplaced.remove_entry(node) {
+            return self
+                .deliver(self.ended(Arc::new(Source { node, epoch }), 0, true))
+                .await;
+        }
         let Some(Start {
             epoch,
             at: ReplayStart::Seq(next),

@@ -1,0 +1,74 @@
+//! The nodes whose messages do not arrive here at present, and whether that is all of them.
+
+use std::collections::BTreeSet;
+
+use bellwether_message::NodeId;
+use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::roster::Unlinked;
+use tokio::sync::watch;
+
+use super::Mesh;
+
+impl Mesh {
+    /// The known nodes from which nothing arrives: members that are down or have no link to this node, nodes that only
+    /// gossip names, and remembered members that are missing.
+    pub fn unreached(&self) -> BTreeSet<NodeId> {
+        let members = self.members();
+        let unlinked = self.unlinked().into_iter().filter(|other| !other.inbound);
+        let missing = self.missing_members().into_iter().map(|(member, _)| member);
+        let missing = missing.filter(|member| member.zone.is_none() || !self.is_limited_to_zone);
+        let mut nodes: BTreeSet<NodeId> = unlinked
+            .map(|other| other.node)
+            .chain(missing.map(|member| member.node))
+            .collect();
+        for member in members {
+            match member.inbound {
+                true => nodes.remove(&member.node),
+                false => nodes.insert(member.node),
+            };
+        }
+        nodes
+    }
+
+    /// The nodes of this zone that run, as their gossip shows, and with which a link is missing in either direction.
+    pub fn unlinked(&self) -> Vec<Unlinked> {
+        let mut unlinked = self.shared.roster.lock().unlinked();
+        unlinked.retain(|other| self.shared.in_other_zone(&other.node).is_none());
+        unlinked
+    }
+
+    /// Whether this node knows other nodes, and all of them are down or missing.
+    pub fn is_cut_off(&self) -> bool {
+        let is_missing_any = self.shared.known_members.lock().missing().next().is_some();
+        let members = self.shared.all_members().borrow();
+        let is_away = |member: &Member| matches!(member.state, MemberState::Own | MemberState::Down);
+        members.iter().all(is_away) && (members.len() > 1 || is_missing_any)
+    }
+
+    /// Notified when a member goes down or comes back, when [`is_cut_off`](Self::is_cut_off) changes, and when subscriptions
+    /// have caught up with a node.
+    pub fn watch_reach(&self) -> watch::Receiver<()> {
+        self.shared.reach_changed.subscribe()
+    }
+
+    /// Notifies the [watchers](Self::watch_reach) of changes. Never returns.
+    pub(super) async fn announce_reach(self) {
+        let (mut members, mut remembered) = (self.watch_members(), self.shared.known_changed.subscribe());
+        let mut before = None;
+        loop {
+            let down: Vec<NodeId> = {
+                let members = members.borrow_and_update();
+                let down = members.iter().filter(|member| member.state == MemberState::Down);
+                down.map(|member| member.node.clone()).collect()
+            };
+            let now = Some((self.is_cut_off(), down));
+            if std::mem::replace(&mut before, now) != before {
+                self.shared.reach_changed.send_replace(());
+            }
+            tokio::select! {
+                _ = members.changed() => {}
+                _ = remembered.changed() => {}
+            }
+        }
+    }
+}
