@@ -193,6 +193,7 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
         }),
         // Otherwise the feeds would show it.
         Planted::StoredBeforeSync => plan.stream.is_some() && plan.on_disk.is_none() && !plan.faults.is_empty(),
+        _ if bug == Planted::DeadRelayKeepsTurns || Planted::CUTS.contains(&bug) => plan.has_busy_cut(),
         _ if Planted::STREAMS.contains(&bug) => has_fault(|fault| matches!(fault, Fault::LostHome { .. })),
         _ if Planted::ZONES.contains(&bug) => !plan.faults.is_empty(),
         _ => plan.outage.is_some(),
@@ -204,7 +205,13 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
 fn find_planted(from: u64) -> Result<ExitCode> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let mut is_good = true;
-    let of_one_mesh = [&Planted::COPIES[..], &Planted::OUTAGES, &Planted::STREAMS].concat();
+    let of_one_mesh = [
+        &Planted::COPIES[..],
+        &Planted::OUTAGES,
+        &Planted::STREAMS,
+        &Planted::CUTS,
+    ]
+    .concat();
     let ranges = [
         (&of_one_mesh[..], from..FIRST_WITH_ZONES),
         (&Planted::ZONES, from.max(FIRST_WITH_ZONES)..FIRST_WITH_WORKLOADS),

@@ -1,5 +1,6 @@
 //! Plans: everything that a seed determines before its run begins.
 
+mod cuts;
 mod elections;
 mod workloads;
 
@@ -180,8 +181,8 @@ impl Plan {
     /// Creates the plan of a seed.
     pub fn of(seed: u64) -> Self {
         match seed {
-            ..FIRST_WITH_ZONES => Self::of_one_mesh(seed),
-            FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => Self::with_zones(seed),
+            ..FIRST_WITH_ZONES => Self::of_one_mesh(seed).with_busy_cut(),
+            FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => Self::with_zones(seed).with_busy_cut(),
             FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => Self::with_workloads(seed),
             FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES => Self::with_elections(seed),
             FIRST_WITH_SCENES.. => Self::with_scene(seed),

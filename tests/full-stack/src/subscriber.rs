@@ -15,9 +15,6 @@ use crate::record::Record;
 use crate::rng::Fingerprint;
 use crate::watcher::Watcher;
 
-/// How often a node is polled for whether it has joined.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// Time limit for a replay of everything.
 const READ_ALL_WITHIN: Duration = Duration::from_secs(60);
 
@@ -88,17 +85,15 @@ impl Subscriber {
         let mut confirming = JoinSet::new();
         if !self.node.readiness().ready {
             self.record.reached("subscribed before the first join");
-            confirming.spawn(self.clone().accept_late(sub, &subscription));
-        } else {
-            // The guarantees of a subscription hold for the members known at this moment: record them first.
-            self.watcher.record_changes();
-            let unconfirmed = report.not_yet.iter().map(|node| node.as_str().into()).collect();
-            self.record
-                .node_event(&self.node_epoch, Kind::SubscribeOk { sub, unconfirmed });
-            if !report.is_complete() {
-                self.record.reached("subscribed with some not confirmed");
-                confirming.spawn(self.clone().confirm(sub, &subscription, report.not_yet));
-            }
+        }
+        // So the checker knows which members the answer has counted as live.
+        self.watcher.record_changes();
+        let unconfirmed = report.not_yet.iter().map(|node| node.as_str().into()).collect();
+        self.record
+            .node_event(&self.node_epoch, Kind::SubscribeOk { sub, unconfirmed });
+        if !report.is_complete() {
+            self.record.reached("subscribed with some not confirmed");
+            confirming.spawn(self.clone().confirm(sub, &subscription, report.not_yet));
         }
         let ended = self.read(sub, subscription, plan.per_message, until).await;
         drop(confirming);
@@ -107,22 +102,6 @@ impl Subscriber {
             self.record.node_event(&self.node_epoch, Kind::Unsubscribe { sub });
         }
         ended
-    }
-
-    /// Records the return of the subscribe call for a node that has not joined yet. Such a node knows no others, and
-    /// guarantees nothing about them until it has joined and all members have confirmed.
-    fn accept_late(self, sub: u64, subscription: &Subscription) -> impl Future<Output = ()> + Send + use<> {
-        let live = self.node.became_live(subscription);
-        async move {
-            while !self.node.readiness().ready {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            let report = live.await;
-            self.watcher.record_changes();
-            let unconfirmed = report.not_yet.iter().map(|node| node.as_str().into()).collect();
-            self.record
-                .node_event(&self.node_epoch, Kind::SubscribeOk { sub, unconfirmed });
-        }
     }
 
     /// Records which of the `not_yet` nodes have confirmed, once the subscription is live on every node.

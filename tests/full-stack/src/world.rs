@@ -68,6 +68,7 @@ impl World {
                 process: None,
                 highest_epoch: 0,
                 has_stale_epoch: false,
+                has_other_data: false,
                 disk: RecordedDisk::default(),
                 crashes: Rng::of(plan.seed, &format!("crashes of {}", node.number)),
                 backup: None,
@@ -140,6 +141,9 @@ impl World {
                 self.record.reached("epoch above the clock");
             }
             process.start_clients(&slot.plan, &self.plan, &self.load.subscribe());
+            if std::mem::take(&mut slot.has_other_data) {
+                self.record.node_event(&process.node_epoch, Kind::OtherData {});
+            }
             if let Some(plan) = self.plan.stream {
                 let client = Client {
                     node: process.node.clone(),
@@ -279,6 +283,7 @@ impl World {
     pub fn move_to_other_host(&self, slot: &mut NodeSlot) {
         if slot.host == slot.plan.number {
             slot.host += REPLACEMENT;
+            slot.has_other_data = true;
             slot.disk = RecordedDisk::default();
             self.record.reached("node replaced on another host");
         }
@@ -301,6 +306,7 @@ impl World {
         let Some(instance) = self.plan.on_disk else { return };
         let folder = self.data_dir(slot.host);
         let feeds = layout::folder(&folder, instance, &slot.plan.id());
+        slot.has_other_data |= damage == Damage::OldBackup;
         match slot.damage(&folder, &feeds, damage) {
             Ok(true) => self.record.reached(match damage {
                 Damage::OldBackup => "started with an older backup",

@@ -590,3 +590,33 @@ async fn ten_subscribers_on_another_host_have_a_message_within_half_a_second() {
     }
     assert!(began.elapsed() < Duration::from_millis(500), "{:?}", began.elapsed());
 }
+
+/// A firewall between two hosts was never opened. Gossip reaches them by way of the seed.
+#[tokio::test(start_paused = true)]
+async fn two_members_without_a_link_have_one_alert_that_names_them() {
+    let mut fleet = Fleet::plan(&[""; 4]);
+    let firewall = fleet.cut(&[2], &[3]);
+    fleet.start_all().await;
+    for waited in [Duration::from_secs(30), SIX_MINUTES] {
+        sleep(waited).await;
+        for host in fleet.numbers() {
+            assert_eq!(
+                fleet.open_alerts(host),
+                ["link_missing:n2:n3"],
+                "at n{host} after {waited:?}"
+            );
+        }
+    }
+    let subscribing = fleet.node(2).subscribe(Instance::Events, [Pattern::new("t").unwrap()]);
+    let (mut subscription, _) = subscribing.await.unwrap();
+    let reach = fleet.node(2).reach(&subscription);
+    assert_eq!(
+        (reach.report.live, reach.known, reach.unreached),
+        (3, 4, vec![fleet.node(3).id().clone()])
+    );
+    fleet.publish(3, "behind the firewall");
+    fleet.net.lift(firewall);
+    sleep(Duration::from_secs(15)).await;
+    fleet.is_one_mesh_after("the firewall was opened").await;
+    assert_eq!(next_text(&mut subscription, fleet.node(2)).await, "behind the firewall");
+}

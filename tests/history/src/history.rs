@@ -18,7 +18,7 @@ pub(crate) use self::ledger::{Ledger, Message};
 pub(crate) use self::moment::{Clock, Moment};
 pub(crate) use self::names::{FastMap, Names};
 pub(crate) use self::patterns::Patterns;
-pub(crate) use self::processes::{EndKind, Processes};
+pub(crate) use self::processes::{EndKind, Process, Processes};
 pub(crate) use self::reader::read;
 pub(crate) use self::subscription::{Item, Subscription};
 

@@ -13,8 +13,8 @@ named! {
         I1 = "I1",
         /// The seqs delivered to a subscription rise strictly within each feed.
         I2 = "I2",
-        /// Each message that matches a live subscription is delivered, reported in a gap, or lost beyond an end with an
-        /// unknown tail; ends of feeds are reported.
+        /// Each matching message that any node publishes after the answer to a subscribe is delivered, in a gap, or in an
+        /// epoch whose unknown end was reported; ends of feeds are reported.
         I3 = "I3",
         /// Gaps are accurate: they cover no delivered message, do not overlap, and their counts are right.
         I4 = "I4",
@@ -23,7 +23,7 @@ named! {
         /// Messages that counted as stored are in every complete replay from the earliest message on, whatever has
         /// crashed since.
         I6 = "I6",
-        /// After a subscribe call returned with every node confirmed, no later message is missing.
+        /// No message is missing at the beginning of a subscription, of a node that the subscribe call reported as live.
         I7 = "I7",
         /// Epochs of a node rise, and a feed that has ended stays ended.
         I8 = "I8",

@@ -19,6 +19,8 @@ use crate::feed::Feed;
 pub enum Kind {
     /// The node started, in a new epoch.
     Start {},
+    /// The node has started without the data directory that its previous epoch left: with an empty one, or with a backup.
+    OtherData {},
     /// The node stopped cleanly: every peer but the `unconfirmed` ones has confirmed all it published.
     Stop { unconfirmed: Vec<Arc<str>> },
     /// The node is about to be killed. Written by the driver just before it kills the process.
@@ -52,10 +54,10 @@ pub enum Kind {
         patterns: Vec<Arc<str>>,
         from: Arc<str>,
     },
-    /// The subscribe call returned: the subscription is live on every node connected at that time, except the
-    /// `unconfirmed`.
+    /// The subscribe call returned: every later message is due. The subscription is live on every node connected at
+    /// that time, except the `unconfirmed`.
     SubscribeOk { sub: u64, unconfirmed: Vec<Arc<str>> },
-    /// The subscription has become live on one more source.
+    /// The subscription has become live on one more source. This changes nothing about what is due.
     Confirmed { sub: u64, source: Arc<str> },
     /// The subscription continues where the earlier subscription `of` stopped, by its resume token.
     Resumed { sub: u64, of: u64 },

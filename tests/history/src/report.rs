@@ -81,6 +81,8 @@ report! {
     /// Messages of dead nodes after the last that was delivered. They are not expected, since no other node can know of
     /// them.
     beyond_tail,
+    /// Messages that had to reach a member of a queue group, or be counted in a gap.
+    queue_due,
     /// Stored messages that a replay from the earliest message on had to bring.
     stored_due,
     /// Times a node considered a member down.

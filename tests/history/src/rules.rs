@@ -8,8 +8,6 @@ pub struct Rules {
     /// Largest difference between the clocks of two nodes. With zero, events are taken to have happened in the order of
     /// the history. Events of one node always are. Default: zero.
     pub clock_tolerance: Duration,
-    /// Whether subscriptions get the feed of a node that starts later from its first message. Default: yes.
-    pub new_sources_from_start: bool,
     /// Whether the history has a `publish_call` for every message of every feed, so that a gap or end may not count
     /// others. Default: yes. Must be off where nodes publish messages of their own.
     pub complete_feeds: bool,
@@ -35,7 +33,6 @@ impl Default for Rules {
     fn default() -> Self {
         Self {
             clock_tolerance: Duration::ZERO,
-            new_sources_from_start: true,
             complete_feeds: true,
             liveness: true,
             view_within: Duration::from_secs(10),

@@ -10,7 +10,7 @@ use bellwether_store::recorded_disk::RecordedDisk;
 use crate::fault::{FLAP_EVERY, Fault};
 use crate::network::{ConnId, Lost, Side};
 use crate::process::{ProcessId, node_id};
-use crate::time::{MS, SECOND, WALL_START, set_wall_clock};
+use crate::time::{MS, SECOND};
 use crate::world::{Step, World};
 
 /// Time between two probes: long enough for the smallest buffer to take each.
@@ -66,19 +66,18 @@ impl World {
                 running.into_iter().for_each(|process| self.kill(process));
                 self.disks[host] = RecordedDisk::default();
                 self.copies_on[host].clear();
+                self.listed[host].clear();
             }
             Fault::Pause { host } => {
                 if let Some(process) = self.hosts[host] {
                     self.processes[process].paused_until = planned.begins_at + planned.lasts;
                 }
             }
-            Fault::ClockJump { ms } => {
-                self.wall_offset += ms;
-                set_wall_clock(WALL_START + self.wall_offset);
-            }
+            Fault::ClockJump { ms } => self.wall_offset += ms,
             Fault::Duplicate { of } => {
                 let spare = self.plan.nodes;
                 if self.hosts[spare].is_none() {
+                    self.listed[spare].clear();
                     self.start(of, spare);
                 }
             }

@@ -138,6 +138,31 @@ impl Planned {
         }
     }
 
+    /// Draws a cut of one node, which ends twice in that time.
+    pub(crate) fn draw_restarts_in_cut(random: &mut Random, nodes: usize, busy_for: u64) -> [Self; 3] {
+        let (host, cut_at) = (random.index(nodes), random.between(SECOND, busy_for / 2));
+        let lasts = random.between(3 * SECOND, 9 * SECOND);
+        let [first, second] = [1, 2].map(|thirds| Self {
+            begins_at: cut_at + lasts * thirds / 3,
+            lasts: 100 * MS,
+            fault: if random.percent(75) {
+                Fault::Crash { host }
+            } else {
+                Fault::Stop { host }
+            },
+        });
+        let fault = Fault::Split { mask: 1 << host };
+        [
+            Self {
+                begins_at: cut_at,
+                lasts,
+                fault,
+            },
+            first,
+            second,
+        ]
+    }
+
     fn draw(random: &mut Random, nodes: usize, busy_for: u64) -> Self {
         let begins_at = random.between(SECOND, busy_for);
         let host = random.index(nodes);

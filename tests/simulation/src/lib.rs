@@ -17,6 +17,7 @@ mod fault;
 mod time;
 mod world;
 
+mod catch_up;
 mod close;
 mod network;
 mod transport;

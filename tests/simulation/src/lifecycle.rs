@@ -1,7 +1,7 @@
 //! Start and end of processes: a process is started, and later killed, or stopped cleanly after it has drained.
 
 use bellwether_history::Kind;
-use bellwether_message::NodeId;
+use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::control::FromDialer;
 
 use crate::close::Close;
@@ -29,7 +29,7 @@ impl World {
 
     /// Starts a node on a host. `name` is the number of its id.
     pub(crate) fn start(&mut self, name: usize, host: usize) {
-        let wall = u64::try_from(crate::time::wall_clock().as_millis()).unwrap_or(0) + self.now / 1000;
+        let wall = u64::try_from(crate::time::wall_clock().as_millis()).unwrap_or(0);
         let epoch = wall.max(self.epochs[name] + 1);
         self.epochs[name] = epoch;
         let process = self.processes.len();
@@ -38,6 +38,13 @@ impl World {
         self.hosts[host] = Some(process);
         self.tally.starts += 1;
         self.record(process, Kind::Start {});
+        let earlier = self.listed[host].clone();
+        let previous = self.processes[..process].iter().rfind(|other| other.name == name);
+        if previous.map(|previous| &previous.source.epoch) != earlier.last() {
+            self.record(process, Kind::OtherData {});
+        }
+        self.processes[process].earlier = earlier;
+        self.listed[host].push(Epoch(epoch));
         self.after(0, Step::Tick(process));
         let wait = self.random.below(self.plan.gossip_every);
         self.after(wait, Step::Gossip(process));
@@ -79,6 +86,7 @@ impl World {
         self.crash_store(process);
         let own = &mut self.processes[process];
         own.copies = None;
+        own.catch_ups.clear();
         own.phase = Phase::Dead;
         own.sessions.clear();
         let links = std::mem::take(&mut own.links);

@@ -69,6 +69,12 @@ markers! {
     Skipped => "skip mark",
     /// A node confirmed a subscription after the subscribe call had returned.
     LateConfirmation => "late confirmation",
+    /// A subscription got messages from before a late confirmation.
+    MissedFetched => "missed messages fetched",
+    /// A subscription got messages of an earlier epoch of a node that was away.
+    MissedEpochFetched => "missed epoch fetched from disk",
+    /// Messages of a node that was away were reported, not delivered.
+    Unreachable => "gap of a node that was away",
     /// A clean end of a feed was reported.
     CleanEnd => "clean end",
     /// An end with an unknown tail was reported.

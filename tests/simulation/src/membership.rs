@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether_history::Kind;
 use bellwether_message::{NodeId, Source};
-use bellwether_protocol::member::{Member, MemberState};
+use bellwether_protocol::member::{Member, MemberState, presence};
 use bellwether_protocol::roster::Roster;
 
 use crate::marker::Marker;
@@ -18,6 +18,8 @@ use crate::world::{Step, World};
 
 /// Interval of roster ticks. The real node's is 100 ms; it only affects the precision of time-outs.
 const TICK: u64 = 250 * MS;
+/// Writers look for reports of queue groups at one tick in this many. More often, their feeds would never count as idle.
+const WRITE_EVERY_TICKS: u64 = 8;
 
 /// One gossip message in this many is followed by a pause long enough to make the node suspect, although its links
 /// answer.
@@ -37,6 +39,7 @@ impl World {
         if members != own.members {
             let before = std::mem::replace(&mut own.members, members.clone());
             self.record_member_changes(process, &before, &members);
+            self.update_seats(process);
             self.check_confirmations(process);
         }
         // A draining node continues to dial: a peer whose link is lost does not have everything yet.
@@ -49,6 +52,11 @@ impl World {
         for node in asks {
             self.ping_suspect(process, node);
         }
+    }
+
+    fn update_seats(&self, process: ProcessId) {
+        let own = &self.processes[process];
+        own.broker.update_seats(|peer| presence(&own.members, peer));
     }
 
     fn record_member_changes(&mut self, process: ProcessId, before: &[Member], after: &[Member]) {
@@ -95,7 +103,17 @@ impl World {
                 self.processes[process].expired.push(source.clone());
             }
             self.processes[process].upstreams.expire(source);
-            self.wake_all_readers(process);
+        }
+        // A tick can end catch-ups, and report what queue groups have dropped.
+        self.update_seats(process);
+        self.begin_catch_ups(process);
+        self.wake_all_readers(process);
+        if (self.now / TICK).is_multiple_of(WRITE_EVERY_TICKS) {
+            self.plan
+                .instances
+                .clone()
+                .into_iter()
+                .for_each(|instance| self.wake_writers(process, instance));
         }
         self.dial_seeds(process);
         self.prune_links(process);

@@ -13,6 +13,8 @@ use crate::time::{MS, SECOND};
 const MAX_NODES: u64 = 7;
 /// Percentage of the runs with faults in which one more ends near a time limit.
 const OUTAGE_PERCENT: u64 = 25;
+/// Percentage of them in which a node restarts twice while it is cut off.
+const RESTARTS_PERCENT: u64 = 20;
 /// Instances that cover all three lanes.
 const INSTANCES: [Instance; 6] = [
     Instance::Events,
@@ -96,6 +98,9 @@ impl Plan {
         let mut outages = Random::new(!random.clone().next());
         if !is_calm && outages.percent(OUTAGE_PERCENT) {
             faults.push(Planned::draw_near_limit(&mut outages, nodes, busy_for));
+        }
+        if !is_calm && outages.percent(RESTARTS_PERCENT) {
+            faults.extend(Planned::draw_restarts_in_cut(&mut outages, nodes, busy_for));
         }
         faults.sort_by_key(|planned| planned.begins_at);
         let publishes = random.between(300, 800);

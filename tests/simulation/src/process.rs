@@ -12,6 +12,7 @@ use bellwether_protocol::roster::Roster;
 use bellwether_protocol::upstream::{Carrier, Upstream, Upstreams};
 
 use crate::admission::Admission;
+use crate::catch_up::CatchingUp;
 use crate::copies::Copies;
 use crate::gossip::Gossip;
 use crate::network::ConnId;
@@ -67,6 +68,9 @@ pub(crate) struct Process {
     pub(crate) name: usize,
     pub(crate) source: Source,
     pub(crate) node_epoch: NodeEpoch,
+    /// The epochs that its disk had listed at its start.
+    pub(crate) earlier: Vec<Epoch>,
+    pub(crate) catch_ups: Vec<CatchingUp>,
     pub(crate) phase: Phase,
     pub(crate) started: u64,
     pub(crate) paused_until: u64,
@@ -121,6 +125,8 @@ impl Process {
             name,
             node_epoch: NodeEpoch::new(source.node.as_str(), epoch),
             source,
+            earlier: Vec::new(),
+            catch_ups: Vec::new(),
             phase: Phase::Running,
             started: now,
             paused_until: 0,

@@ -107,6 +107,7 @@ impl World {
             GapCause::SlowSubscriber => (&mut self.tally.slow_subscriber_gaps, Marker::SlowSubscriber),
             GapCause::LinkOverrun => (&mut self.tally.link_overrun_gaps, Marker::LinkOverrun),
             GapCause::BacklogOverrun => (&mut self.tally.backlog_overrun_gaps, Marker::BacklogOverrun),
+            GapCause::Unreachable => (&mut self.tally.other_gaps, Marker::Unreachable),
             GapCause::Unverified => {
                 self.errors
                     .push("a message of an honest node failed verification".to_owned());

@@ -135,6 +135,7 @@ impl World {
                 for ack in acks {
                     if let Some(feed) = Instance::from_index(ack.instance).and_then(|instance| session.feed(instance)) {
                         feed.acked = feed.acked.max(ack.seq);
+                        feed.feed.on_ack(ack.seq);
                     }
                 }
             }
@@ -160,8 +161,10 @@ impl World {
                 self.change(process, index, instance, |feed, head| feed.change_interest(delta, head));
             }
         }
-        if let Some(session) = self.processes[process].links[index].session() {
-            session.has_interest |= is_whole;
+        let own = &mut self.processes[process];
+        if let Some(session) = own.links[index].session().filter(|_| is_whole) {
+            session.has_interest = true;
+            own.broker.remove_lost_seats(&session.peer);
         }
     }
 
@@ -187,6 +190,7 @@ impl World {
         let out = session.feeds[instance.index()].get_or_insert_with(|| {
             let mut feed = OutgoingFeed::new(instance, next, head);
             feed.set_queue_membership(broker.queue_seat(instance, peer));
+            feed.report_dropped();
             feed.replace_patterns(Vec::new(), head);
             if is_leaving {
                 feed.end();

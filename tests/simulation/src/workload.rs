@@ -1,13 +1,13 @@
 //! The load: publishers, and subscribers that come and go, some of them slow.
 
-use bellwether_broker::Subscription;
+use bellwether_broker::{Answering, Subscription};
 use bellwether_history::Kind;
 use bellwether_message::{ContentType, Draft, Instance, NodeId, Pattern};
 
 use crate::marker::Marker;
 use crate::names::{PATTERNS, TOPICS, hash};
 use crate::process::{Phase, ProcessId};
-use crate::time::{MS, SECOND};
+use crate::time::{MS, SECOND, duration};
 use crate::world::{Step, World};
 
 /// Maximum number of subscriptions that a node makes at random.
@@ -15,6 +15,10 @@ const SUBSCRIPTIONS: usize = 6;
 /// Longest wait of a subscribe call for the known nodes to confirm, after up to [`JOIN_WITHIN`] for the node to join.
 const LIVE_WITHIN: u64 = 2 * SECOND;
 const JOIN_WITHIN: u64 = 5 * SECOND;
+/// A queue group whose members never unsubscribe, so that few of its losses have an excuse, and the percentage of processes
+/// that have a member.
+const STEADY_QUEUE: &str = "$queue:steady:a:*";
+const STEADY_PERCENT: u64 = 30;
 /// Number of patterns in a storm: more changes than the interest log holds.
 const STORM: usize = 600;
 
@@ -27,6 +31,8 @@ pub(crate) struct Sub {
     pub(crate) sleeps_until: u64,
     pub(crate) is_reading: bool,
     wait: Wait,
+    /// Until the call has returned.
+    answering: Option<Answering>,
 }
 
 /// State of a subscribe call.
@@ -43,6 +49,10 @@ impl World {
     pub(crate) fn begin_load(&mut self, process: ProcessId) {
         let subscriptions = self.random.between(1, 4);
         (0..subscriptions).for_each(|_| self.subscribe(process));
+        if self.random.percent(STEADY_PERCENT) {
+            let pattern = Pattern::new(STEADY_QUEUE).expect("a pattern");
+            self.subscribe_to(process, self.plan.instances[0], vec![pattern]);
+        }
         let first = self.random.below(2 * self.plan.publish_every);
         self.after(first, Step::Publish(process));
         let first = self.random.below(2 * self.plan.churn_every);
@@ -105,7 +115,9 @@ impl World {
         }
         let next = 1 + self.random.below(2 * self.plan.churn_every);
         self.after(next, Step::Churn(process));
-        let subs = self.processes[process].subs.clone();
+        let mut subs = self.processes[process].subs.clone();
+        let is_steady = |of: &Subscription| of.patterns().iter().any(|pattern| pattern.as_str() == STEADY_QUEUE);
+        subs.retain(|sub| !self.subs[*sub].subscription.as_ref().is_some_and(is_steady));
         match self.random.below(10) {
             0..=3 if subs.len() < SUBSCRIPTIONS => self.subscribe(process),
             4 | 5 if !subs.is_empty() => {
@@ -159,12 +171,14 @@ impl World {
         let call = Kind::subscribe_call(sub as u64, instance, names, self.names.live.clone());
         self.record(process, call);
         let own = &mut self.processes[process];
-        let subscription = own.broker.subscribe(instance, patterns).ok();
+        let broker = own.broker.clone().catching_up(duration(self.now - own.started));
+        let subscription = broker.subscribe(instance, patterns).ok();
         own.subs.push(sub);
         let joined = own.has_joined;
         let within = if joined { LIVE_WITHIN } else { JOIN_WITHIN };
         self.subs.push(Sub {
             process,
+            answering: subscription.as_ref().map(Subscription::answering),
             subscription,
             instance,
             is_slow: self.random.percent(self.plan.slow_percent),
@@ -188,6 +202,7 @@ impl World {
         self.subs.push(Sub {
             process,
             subscription: None,
+            answering: None,
             instance,
             is_slow: false,
             sleeps_until: 0,
@@ -255,14 +270,7 @@ impl World {
         if self.subs[sub].subscription.is_none() || !self.processes[process].is_alive() {
             return;
         }
-        if !self.processes[process].has_joined {
-            // The real call returns here. But until the first join, sources are read from their newest message on,
-            // including those that start later, while the checker would take the return as a guarantee for everything
-            // they publish.
-            let until = self.now + SECOND;
-            self.subs[sub].wait = Wait::Called { until, joined: true };
-            return self.after(SECOND, Step::SubscribeTimeout(sub));
-        }
+        self.subs[sub].answering = None;
         let live = Kind::SubscribeOk {
             sub: sub as u64,
             unconfirmed: unconfirmed.iter().map(|node| self.names.node(node)).collect(),

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use bellwether_history::{Event, Kind};
-use bellwether_message::{Instance, NodeId, Place};
+use bellwether_message::{Epoch, Instance, NodeId, Place};
 use bellwether_protocol::lane::Lane;
 use bellwether_store::recorded_disk::RecordedDisk;
 
@@ -17,7 +17,7 @@ use crate::process::{Process, ProcessId};
 use crate::random::Random;
 use crate::run::ClusterKeys;
 use crate::tally::Tally;
-use crate::time::{WALL_START, set_wall_clock};
+use crate::time::{MS, WALL_START, set_wall_clock};
 use crate::workload::Sub;
 
 /// The state of one run.
@@ -37,6 +37,8 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Option<ProcessId>>,
     /// The content of each node's epoch file: the last epoch.
     pub(crate) epochs: Vec<u64>,
+    /// The list of epochs on each host's disk.
+    pub(crate) listed: Vec<Vec<Epoch>>,
     /// The disk of each host.
     pub(crate) disks: Vec<RecordedDisk>,
     /// The folders with copies on each host's disk, by the writers of the feeds.
@@ -124,6 +126,8 @@ pub(crate) enum Step {
     Copy(ProcessId),
     /// The second process reports up to where it has a copy of the first one's feeds on disk.
     Copied(ProcessId, ProcessId, Place),
+    /// The catch-ups of a process go on.
+    CatchUp(ProcessId),
     Churn(ProcessId),
     /// A subscriber reads.
     Read(usize),
@@ -164,6 +168,7 @@ impl World {
             processes: Vec::new(),
             hosts: vec![None; hosts],
             epochs: vec![0; plan.nodes],
+            listed: vec![Vec::new(); hosts],
             disks: (0..hosts).map(|_| RecordedDisk::default()).collect(),
             copies_on: vec![BTreeMap::new(); hosts],
             wall_offset: 0,
@@ -214,6 +219,7 @@ impl World {
             return true;
         }
         self.now = time;
+        set_wall_clock(WALL_START + self.wall_offset + (time / MS) as i64);
         self.tally.steps += 1;
         self.take(step);
         true
@@ -242,6 +248,7 @@ impl World {
             Step::Store(process) => self.on_store(process),
             Step::Copy(process) => self.on_copy(process),
             Step::Copied(process, holder, place) => self.on_copied(process, holder, place),
+            Step::CatchUp(process) => self.on_catch_up(process),
             Step::Churn(process) => self.on_churn(process),
             Step::Read(sub) => self.on_read(sub),
             Step::SubscribeTimeout(sub) => self.on_subscribe_timeout(sub),
@@ -274,6 +281,7 @@ impl World {
             | Step::Store(process)
             | Step::Copy(process)
             | Step::Copied(process, ..)
+            | Step::CatchUp(process)
             | Step::Churn(process)
             | Step::Drain(process)
             | Step::Probe(process, _) => Some(process),

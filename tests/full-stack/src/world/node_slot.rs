@@ -24,6 +24,8 @@ pub struct NodeSlot {
     pub(super) highest_epoch: u64,
     /// Whether the epoch of its last start was not above all earlier ones, which other nodes may know.
     pub(super) has_stale_epoch: bool,
+    /// Whether its data directory was replaced since its last start.
+    pub(super) has_other_data: bool,
     /// The disk of its host, which survives its processes.
     pub(super) disk: RecordedDisk,
     /// Decides about the state of the disk after a crash.

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use super::ends::is_end_due;
 use super::guarantee::Guarantee;
 use super::tail::Tail;
 use super::track::Track;
@@ -72,7 +73,7 @@ impl Coverage {
         report: &mut Report,
     ) -> Vec<Missing> {
         let ledger = &history.ledgers[index];
-        let guarantee = Guarantee::of(history, &self.rules, subscription, ledger);
+        let guarantee = Guarantee::of(history, subscription, ledger);
         let tail = Tail::of(history, subscription, ledger);
         if track.is_none()
             && (tail == Tail::Open || matches!(guarantee, Guarantee::None))
@@ -149,6 +150,10 @@ impl Feed<'_, '_> {
             if message.seq > last {
                 match self.tail {
                     Tail::Open => break,
+                    Tail::Dead if self.is_loss_unreported(&coverage.rules) => {
+                        self.add(Invariant::I3, message, &mut missing);
+                        continue;
+                    }
                     Tail::Dead => {
                         report.beyond_tail += 1;
                         continue;
@@ -211,6 +216,18 @@ impl Feed<'_, '_> {
         first.is_some_and(|first| first < message.seq)
     }
 
+    /// Whether the subscription has heard nothing of a feed that is over, although its node could know of it: it was linked
+    /// with that epoch, or is with a later one that remembers it. Ends of feeds that it knows are checked separately.
+    fn is_loss_unreported(&self, rules: &Rules) -> bool {
+        let (history, process) = (self.history, self.ledger.process);
+        let Some((process, quiet)) = process.map(|process| history.processes.get(process)).zip(history.quiet) else {
+            return false;
+        };
+        self.track.is_none()
+            && (history.processes.is_remembered(process, quiet)
+                || self.guarantee.was_live() && is_end_due(history, rules, self.subscription, process))
+    }
+
     /// Returns the invariant that a missing message violates; `None` if it was lost with a source that died.
     fn violated_invariant(&self, message: &Message, last: u64, position: &ScanPosition) -> Option<Invariant> {
         let track = self.track;
@@ -231,7 +248,7 @@ impl Feed<'_, '_> {
             return (!is_lost_with_it).then_some(Invariant::I5);
         }
         if first.is_none_or(|first| message.seq < first) {
-            return Some(if self.guarantee.is_by_subscribe() {
+            return Some(if self.guarantee.was_live() {
                 Invariant::I7
             } else {
                 Invariant::I3

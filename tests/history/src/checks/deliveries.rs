@@ -46,6 +46,10 @@ pub(crate) fn check_deliveries(history: &mut History<'_>, rules: &Rules, report:
     checker
         .queues
         .check_probes(checker.history, rules, matching, checker.findings);
+    let matching = (&mut checker.coverage, &mut checker.patterns);
+    checker
+        .queues
+        .check_losses(checker.history, matching, checker.report, checker.findings);
 }
 
 fn feeds_by_instance(history: &History<'_>) -> FastMap<u8, Vec<usize>> {
@@ -143,7 +147,8 @@ impl<'e> DeliveryChecker<'_, 'e> {
                     exact: *exact,
                     at: item.at,
                 };
-                if self.no_gaps {
+                // What a node publishes before it knows of any member is lost to a queue group, also without a fault.
+                if self.no_gaps && !(subscription.is_in_queue && &**cause == "unreachable") {
                     let description = format!("seqs {first} to {last} are in a gap ({cause}) in a run without faults");
                     self.add(Invariant::I3, item.at, subscription, ledger, &description);
                 }
@@ -254,7 +259,10 @@ impl<'e> DeliveryChecker<'_, 'e> {
                 .coverage
                 .matching(history, track.ledger, subscription.patterns, &mut self.patterns);
             let gaps = match subscription.is_in_queue {
-                true => Vec::new(),
+                true => {
+                    self.queues.record_track(subscription, track);
+                    Vec::new()
+                }
                 false => check_gaps(self.rules, &history.ledgers[track.ledger], &matching, track),
             };
             for (at, description) in gaps {

@@ -1,7 +1,7 @@
 //! Ends of feeds: each is reported, and at the right seq.
 
 use super::track::{ReportedEnd, Track};
-use crate::history::{EndKind, History, Ledger, Subscription};
+use crate::history::{EndKind, History, Ledger, Process, Subscription};
 use crate::rules::{Rules, micros};
 
 /// I8: checks the last seq that an end reports against the published messages and the last seq `delivered`.
@@ -56,13 +56,7 @@ pub(super) fn check_end_is_reported(
     if !subscription.is_open_at(quiet) || track.ended.is_some() || !track.is_known() {
         return Ok(());
     }
-    let is_gone = rules
-        .gone_after
-        .is_some_and(|gone| quiet.t.saturating_sub(end.moment.t) >= micros(gone));
-    let is_due = process.handed_over_to(history.node_epoch_of(subscription), history.has_views)
-        || history.processes.has_successor(process, quiet)
-        || is_gone;
-    if !is_due {
+    if !is_end_due(history, rules, subscription, process) {
         return Ok(());
     }
     let how = match end.kind {
@@ -71,4 +65,15 @@ pub(super) fn check_end_is_reported(
     };
     let description = format!("the node {how} here, but the feed's end was not reported to the subscription");
     Err((end.moment.at, description))
+}
+
+/// Whether the node of a subscription must know at `quiet` that a process has ended.
+pub(super) fn is_end_due(history: &History<'_>, rules: &Rules, subscription: &Subscription, process: &Process) -> bool {
+    let Some((quiet, end)) = history.quiet.zip(process.end.as_ref()) else {
+        return false;
+    };
+    let ended_for = quiet.t.saturating_sub(end.moment.t);
+    process.handed_over_to(history.node_epoch_of(subscription), history.has_views)
+        || history.processes.has_successor(process, quiet)
+        || rules.gone_after.is_some_and(|gone| ended_for >= micros(gone))
 }

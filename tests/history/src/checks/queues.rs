@@ -1,16 +1,106 @@
-//! Queue groups: each message reaches at most one member, and exactly one when the mesh is at rest.
+//! Queue groups: each message reaches one member or is counted in a gap, and reaches exactly one when the mesh is at rest.
+
+use std::time::Duration;
 
 use super::coverage::{Coverage, is_accepted_before};
-use crate::history::{FastMap, History, Patterns, Subscription};
+use super::track::{ReportedGap, Track};
+use crate::history::{FastMap, History, Message, Patterns, Subscription};
 use crate::invariant::Invariant;
-use crate::rules::Rules;
+use crate::report::Report;
+use crate::rules::{Rules, micros};
 use crate::violation::Findings;
 
-/// Deliveries to the members of each queue group. By set of patterns, feed and seq: the index of the delivery's event.
+/// Time after an unsubscribe for which other nodes may still choose the member. A link outlasts a cut of several seconds.
+const CHOSEN_AFTER_LEAVING: Duration = Duration::from_secs(20);
+
+/// What the members of each queue group have got.
 #[derive(Debug, Default)]
-pub(super) struct QueueGroups(FastMap<(usize, usize, u64), usize>);
+pub(super) struct QueueGroups {
+    /// By set of patterns, feed and seq: the index of the delivery's event.
+    delivered: FastMap<(usize, usize, u64), usize>,
+    /// By set of patterns and feed.
+    gaps: FastMap<(usize, usize), Vec<ReportedGap>>,
+    /// By the number of a member and feed: the last seq that was delivered to it.
+    last: FastMap<(u64, usize), u64>,
+}
 
 impl QueueGroups {
+    /// Records the gaps of a member.
+    pub(super) fn record_track(&mut self, member: &Subscription, track: &Track) {
+        self.gaps
+            .entry((member.patterns, track.ledger))
+            .or_default()
+            .extend(&track.gaps);
+        self.last
+            .insert((member.id, track.ledger), track.delivered.last().copied().unwrap_or(0));
+    }
+
+    /// I3: each message of a running source reached a member or is counted in a gap, if the group had a member from then on.
+    /// A member that leaves may take with it what it had not read.
+    pub(super) fn check_losses(
+        &self,
+        history: &History<'_>,
+        (coverage, patterns): (&mut Coverage, &mut Patterns<'_>),
+        report: &mut Report,
+        findings: &mut Findings,
+    ) {
+        let Some(quiet) = history.quiet else { return };
+        let mut groups: FastMap<(usize, u8), Vec<&Subscription>> = FastMap::default();
+        for member in history.subscriptions.iter().filter(|one| one.is_in_queue) {
+            groups
+                .entry((member.patterns, member.instance as u8))
+                .or_default()
+                .push(member);
+        }
+        for ((set, instance), members) in groups {
+            let (stay, left): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_open_at(quiet));
+            for (index, ledger) in history.ledgers.iter().enumerate() {
+                let process = ledger.process.map(|process| history.processes.get(process));
+                if ledger.instance as u8 != instance || process.is_none_or(|process| process.ended_before(Some(quiet)))
+                {
+                    continue;
+                }
+                let matching = coverage.matching(history, index, set, patterns);
+                let messages = matching.iter().map(|position| &ledger.messages[*position as usize]);
+                let due = messages.filter(|message| {
+                    message.call.at < quiet.at
+                        && stay.iter().any(|member| is_accepted_before(history, member, message))
+                        && !left
+                            .iter()
+                            .any(|member| self.may_have_taken(history, member, index, message))
+                });
+                let due = due.inspect(|_| report.queue_due += 1);
+                let lost: Vec<&Message> = due
+                    .filter(|message| !self.delivered.contains_key(&(set, index, message.seq)))
+                    .collect();
+                let gaps = self.gaps.get(&(set, index)).map_or(&[][..], Vec::as_slice);
+                if let Some((message, how)) = find_unreported(&lost, gaps) {
+                    let (feed, seq, member) = (
+                        history.feed_name(index),
+                        message.seq,
+                        history.subscription_name(stay[0]),
+                    );
+                    let description =
+                        format!("feed {feed}: seq {seq} reached no member of the queue group of {member}, {how}");
+                    findings.add(Invariant::I3, message.call.at, message.call.t, description);
+                }
+            }
+        }
+    }
+
+    /// Whether a message may have been chosen for a member that has left.
+    fn may_have_taken(&self, history: &History<'_>, member: &Subscription, ledger: usize, message: &Message) -> bool {
+        let Some(closed) = member.closed else { return false };
+        let end = member
+            .process
+            .and_then(|process| history.processes.get(process).end.as_ref());
+        // What is sent to a node that has ended is not acknowledged, so its origin reports it.
+        let is_with_node = end.is_some_and(|end| end.moment.at == closed.at);
+        let later = if is_with_node { 0 } else { micros(CHOSEN_AFTER_LEAVING) };
+        let last = self.last.get(&(member.id, ledger)).copied().unwrap_or(0);
+        last < message.seq && message.call.t <= closed.t + later + history.clock.tolerance
+    }
+
     /// Records a delivery to a member. Returns a description of the violation if another delivery was recorded before.
     pub(super) fn record_delivery(
         &mut self,
@@ -19,7 +109,7 @@ impl QueueGroups {
         seq: u64,
         at: usize,
     ) -> Option<String> {
-        let earlier = self.0.insert((subscription.patterns, ledger, seq), at)?;
+        let earlier = self.delivered.insert((subscription.patterns, ledger, seq), at)?;
         Some(format!(
             "seq {seq} was delivered twice in a queue group, first at event {earlier}"
         ))
@@ -58,7 +148,7 @@ impl QueueGroups {
                     let message = &ledger.messages[*position as usize];
                     let had_time = message.call.t.saturating_add(coverage.probe_limit()) <= history.end;
                     let is_due = message.call.at > quiet.at && had_time && is_accepted_before(history, member, message);
-                    if is_due && !self.0.contains_key(&(member.patterns, index, message.seq)) {
+                    if is_due && !self.delivered.contains_key(&(member.patterns, index, message.seq)) {
                         let description = format!(
                             "feed {}: seq {} is a probe after quiet, but reached no member of a queue group",
                             history.feed_name(index),
@@ -70,4 +160,18 @@ impl QueueGroups {
             }
         }
     }
+}
+
+/// The first of the `lost` messages that the gaps do not account for, and how.
+fn find_unreported<'m>(lost: &[&'m Message], gaps: &[ReportedGap]) -> Option<(&'m Message, String)> {
+    let is_in_gap = |message: &Message| gaps.iter().any(|gap| (gap.first..=gap.last).contains(&message.seq));
+    if let Some(message) = lost.iter().find(|message| !is_in_gap(message)) {
+        return Some((message, "and is in no gap".to_owned()));
+    }
+    let counted = gaps.iter().map(|gap| gap.count).fold(0, u64::saturating_add);
+    let uncounted = lost.get(usize::try_from(counted).ok()?)?;
+    Some((
+        uncounted,
+        format!("whose gaps count {counted} of {} lost messages", lost.len()),
+    ))
 }

@@ -21,6 +21,8 @@ pub(crate) struct Process {
     pub(crate) start: Moment,
     pub(crate) end: Option<Ending>,
     pub(crate) killed: bool,
+    /// Whether it started without the data directory of the epoch before it.
+    pub(crate) has_forgotten: bool,
     /// Index of the `exit` event, and the exit code.
     pub(crate) exit: Option<(usize, Option<i32>)>,
     pub(crate) view: View,
@@ -91,6 +93,7 @@ impl Processes {
             start,
             end: None,
             killed: false,
+            has_forgotten: false,
             exit: None,
             view: View::default(),
         });
@@ -135,6 +138,15 @@ impl Processes {
     /// The nodes that have not ended.
     pub(crate) fn running(&self) -> impl Iterator<Item = &Process> {
         self.list.iter().filter(|process| process.end.is_none())
+    }
+
+    /// Whether a newer epoch of the same node was running at `quiet`, with the data directory of this one.
+    pub(crate) fn is_remembered(&self, process: &Process, quiet: Moment) -> bool {
+        let all = self.by_node.get(&process.node).into_iter().flatten();
+        let mut later = all
+            .map(|other| &self.list[*other])
+            .filter(|other| other.start.at > process.start.at);
+        self.has_successor(process, quiet) && !later.any(|other| other.has_forgotten)
     }
 
     /// Whether a newer epoch of the same node was running at `quiet`.

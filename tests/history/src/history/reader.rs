@@ -113,9 +113,12 @@ impl<'e> Reader<'e, '_> {
             | Kind::Resumed { .. }
             | Kind::Unsubscribe { .. }
             | Kind::StreamEnded { .. } => self.on_subscription(now, &event.kind),
-            Kind::Start {} | Kind::Stop { .. } | Kind::Kill {} | Kind::Exit { .. } | Kind::Panicked { .. } => {
-                self.on_process(now, event.epoch, &event.kind)
-            }
+            Kind::Start {}
+            | Kind::OtherData {}
+            | Kind::Stop { .. }
+            | Kind::Kill {}
+            | Kind::Exit { .. }
+            | Kind::Panicked { .. } => self.on_process(now, event.epoch, &event.kind),
             Kind::MemberUp { .. } | Kind::MemberDown { .. } | Kind::MemberLeft { .. } | Kind::View { .. } => {
                 self.on_view(now, event.epoch, &event.kind);
             }

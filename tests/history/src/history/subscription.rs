@@ -19,8 +19,6 @@ pub(crate) struct Subscription {
     /// When it asked for a replay from the earliest message on.
     pub(crate) asked_for_all: Option<Moment>,
     pub(crate) accepted: Option<Accepted>,
-    /// Sources that confirmed after the subscribe call returned.
-    pub(crate) confirmed: Vec<(usize, Moment)>,
     /// The earlier subscription that this one resumed.
     pub(crate) of: Option<usize>,
     /// When it was closed. Nothing is guaranteed after that.

@@ -72,6 +72,20 @@ I3 PLAIN: the last one missing
     b/1 got 1 a/1 4 x =>
 I3 GAPS: a gap not reported
     b/1 gap 1 a/1 2-4 2 exact slow_subscriber =>
+I3 CUT: of a node that was away at the subscribe
+    b/1 got 1 a/3 1 x =>
+I3 CUT: an epoch that was cut off at the subscribe, not reported
+    b/1 end 1 a/1 1 unknown =>
+I3 CUT: an epoch without any link, not reported
+    b/1 end 1 a/2 0 unknown =>
+I3 CUT: dropped by a queue group, not reported
+    b/1 gap 2 a/3 2-3 2 bound unreachable =>
+I3 CUT: dropped by a queue group, not counted
+    2-3 2 bound => 2-3 1 bound
+I3 QUEUE: to no member, although all stay
+    c/1 got 2 a/1 2 x =>
+I3 RESUME: missing before a late confirmation
+    b/1 got 1 a/1 1 x =>
 I3 RESUME: missing after a confirmation
     b/1 got 1 a/1 2 x =>
 I3 RESUME: a hole over a resume

@@ -62,7 +62,7 @@ fn a_partition_that_ends_is_accepted() {
 fn a_resumed_subscription_is_accepted() {
     let report = report(samples::RESUME);
     assert_eq!((report.subscriptions, report.resumed, report.replayed), (2, 1, 1));
-    assert_eq!((report.due, report.due_delivered), (5, 5));
+    assert_eq!((report.due, report.due_delivered), (6, 6));
 }
 
 #[test]
@@ -156,13 +156,6 @@ fn each_rule_disables_its_check() {
         },
     );
     excused(
-        &samples::RESUME.replace("b/1 got 2 c/1 1 x", ""),
-        Rules {
-            new_sources_from_start: false,
-            ..Rules::default()
-        },
-    );
-    excused(
         &samples::CRASH.replace("b/1 got 1 a/2 2 x", ""),
         Rules {
             liveness: false,
@@ -178,15 +171,26 @@ fn each_rule_disables_its_check() {
     );
 }
 
-/// Nodes that the subscriber's node did not see when it subscribed, and nodes that did not confirm, guarantee nothing.
 #[test]
-fn the_first_message_is_only_due_from_connected_and_confirmed_sources() {
-    let unseen = samples::STOP.replace("b/1 up a/1\n", "");
-    let unseen = unseen.replace("b/1 got 1 a/1 1 x\n", "b/1 up a/1\n");
-    assert_eq!(report(&unseen).due, 1);
-    let unconfirmed = samples::STOP.replace("subscribed 1 x", "subscribed 1 x a");
-    let unconfirmed = unconfirmed.replace("b/1 got 1 a/1 1 x\n", "");
-    assert_eq!(report(&unconfirmed).due, 1);
+fn a_subscription_and_restarts_during_a_cut_are_accepted() {
+    let report = report(samples::CUT);
+    assert_eq!((report.due, report.beyond_tail, report.queue_due), (1, 2, 2));
+}
+
+/// Nobody knows of an epoch that had no link, once its data directory is lost or its node never comes back.
+#[test]
+fn an_epoch_that_nobody_remembers_is_not_expected_to_be_reported() {
+    let unreported = samples::CUT.replace("b/1 end 1 a/2 0 unknown", "");
+    assert_eq!(
+        report(&unreported.replace(
+            "a/3 start",
+            "a/3 start
+a/3 other_data"
+        ))
+        .unknown_ends,
+        1
+    );
+    assert_eq!(report(&unreported.replace("wait 1000", "a/3 kill")).unknown_ends, 1);
 }
 
 /// A node that stops lists b as unconfirmed, and b gets an end with an unknown tail.

@@ -52,6 +52,7 @@ fn kinds(words: &[&str]) -> Option<Vec<Kind>> {
         ["stop", ref unconfirmed @ ..] => one(Kind::Stop {
             unconfirmed: names(unconfirmed),
         }),
+        ["other_data"] => one(Kind::OtherData {}),
         ["kill"] => one(Kind::Kill {}),
         ["exit", code] => one(Kind::Exit {
             code: code.parse().ok(),

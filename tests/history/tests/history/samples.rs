@@ -1,12 +1,13 @@
 //! Good histories. The bad ones are made from them by one change each.
 
 /// All of them, by name.
-pub(crate) const ALL: [(&str, &str); 10] = [
+pub(crate) const ALL: [(&str, &str); 11] = [
     ("PLAIN", PLAIN),
     ("GAPS", GAPS),
     ("CRASH", CRASH),
     ("STOP", STOP),
     ("SPLIT", SPLIT),
+    ("CUT", CUT),
     ("RESUME", RESUME),
     ("REPLAY", REPLAY),
     ("DISK", DISK),
@@ -147,6 +148,32 @@ pub(crate) const SPLIT: &str = "
     driver quiet
 ";
 
+/// While a is cut off, b gets a subscription and the only member of a queue group, and a restarts twice.
+pub(crate) const CUT: &str = "
+    a/1 start
+    b/1 start
+    driver fault cut a b
+    a/1 publish 1 x
+    b/1 subscribed 1 x a
+    b/1 subscribed 2 $queue:w:y a
+    a/1 publish 2 x
+    a/1 kill
+    a/2 start
+    a/2 publish 1 x
+    a/2 kill
+    a/3 start
+    a/3 publish 1 x
+    a/3 publish 2 y
+    a/3 publish 3 y
+    driver heal cut a b
+    b/1 end 1 a/1 1 unknown
+    b/1 end 1 a/2 0 unknown
+    b/1 got 1 a/3 1 x
+    b/1 gap 2 a/3 2-3 2 bound unreachable
+    wait 1000
+    driver quiet
+";
+
 /// A client of b is cut off and resumes; a confirms the subscription later; c starts later.
 pub(crate) const RESUME: &str = "
     a/1 start
@@ -156,6 +183,7 @@ pub(crate) const RESUME: &str = "
     b/1 confirmed 1 a
     a/1 publish 2 x
     a/1 publish 3 x
+    b/1 got 1 a/1 1 x
     b/1 got 1 a/1 2 x
     b/1 got 1 a/1 3 x
     a/1 publish 4 x

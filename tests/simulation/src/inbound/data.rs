@@ -67,7 +67,10 @@ impl World {
         self.ack_soon(process, &upstream.source);
         self.wake_readers(process, instance);
         match taken {
-            Ok(true) => self.check_confirmations(process),
+            Ok(true) => {
+                self.begin_catch_ups(process);
+                self.check_confirmations(process);
+            }
             Ok(false) => {}
             Err(err) => self.on_protocol_error(id, Side::Acceptor, &err.to_string()),
         }

@@ -38,6 +38,7 @@ impl<'e> Reader<'e, '_> {
                 self.history.processes.get_mut(process).killed = true;
                 self.history.processes.end(process, now, EndKind::Dead);
             }
+            Kind::OtherData {} => self.history.processes.get_mut(process).has_forgotten = true,
             Kind::Exit { code } => {
                 self.history.processes.get_mut(process).exit = Some((now.at, *code));
                 self.history.processes.end(process, now, EndKind::Dead);

@@ -31,7 +31,6 @@ impl<'e> Reader<'e, '_> {
             is_in_queue: self.history.patterns.is_queue(patterns),
             asked_for_all: (from == "earliest").then_some(now),
             accepted: None,
-            confirmed: Vec::new(),
             of: None,
             closed: None,
             items: Vec::new(),
@@ -67,10 +66,7 @@ impl<'e> Reader<'e, '_> {
                 };
                 self.history.subscriptions[index].accepted = Some(accepted);
             }
-            Kind::Confirmed { source, .. } => {
-                let source = self.history.nodes.number(source);
-                self.history.subscriptions[index].confirmed.push((source, now));
-            }
+            Kind::Confirmed { .. } => {}
             Kind::Resumed { of, .. } => {
                 self.report.resumed += 1;
                 if let Some(earlier) = self.subscription(now, *of) {

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
 
+mod subscribers;
+
 use std::sync::Arc;
 use std::time::Duration;
 
