@@ -91,6 +91,11 @@ pub enum BucketChange {
         /// No change after this revision is meant.
         last: u64,
     },
+    /// The node reaches no other node, or too few voters of the bucket: the values may be outdated until it is back.
+    CutOff {
+        /// True when it is back.
+        is_over: bool,
+    },
 }
 
 #[derive(Deserialize)]
@@ -329,6 +334,7 @@ impl BucketWatch {
                     let (first, last) = (removed.first, removed.last);
                     return Poll::Ready(Some(Ok(BucketChange::Missed { first, last })));
                 }
+                Ok(StreamItem::CutOff { is_over }) => return Poll::Ready(Some(Ok(BucketChange::CutOff { is_over }))),
                 Ok(_) => continue,
                 Err(err) => return Poll::Ready(Some(Err(err))),
             };

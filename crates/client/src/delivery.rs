@@ -13,10 +13,6 @@ use crate::message::Message;
 /// One item of a subscription, in order with the others.
 #[derive(Debug)]
 #[non_exhaustive]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "most deliveries are messages, and none is kept in a queue here"
-)]
 pub enum Delivery {
     /// A message.
     Message(Message),
@@ -26,8 +22,8 @@ pub enum Delivery {
     EpochEnded(EpochEnded),
     /// All retained messages of an instance have been returned; new messages follow.
     Live(Live),
-    /// The number of nodes on which the subscription is live. The first item; again when there are more, and after each
-    /// [`Reconnected`](Self::Reconnected).
+    /// The number of nodes on which the subscription is live. The first item; again when there are more, when the node is
+    /// [cut off](Subscribed::is_cut_off) or no longer is, and after each [`Reconnected`](Self::Reconnected).
     Subscribed(Subscribed),
     /// The connection to the node is lost, and is tried again until the node is back. This alone loses no messages.
     Lost(Loss),
@@ -43,7 +39,7 @@ pub enum Delivery {
 pub struct Subscribed {
     /// Number of nodes on which it is live.
     pub live: usize,
-    /// Number of nodes in the mesh.
+    /// Number of nodes in the mesh that are not down.
     pub nodes: usize,
     /// Nodes that have not confirmed the subscription yet.
     pub not_yet: Vec<NodeId>,
@@ -52,13 +48,23 @@ pub struct Subscribed {
     /// For people: patterns that are certainly mistakes, such as `orders.*`, with corrections.
     #[serde(default)]
     pub warning: Option<String>,
-    /// Zones of the mesh from which no messages arrive at present. Their nodes are not counted.
+    /// Number of all known nodes, if some of them are unreached.
+    #[serde(default)]
+    pub known: Option<usize>,
+    /// The first 64 of the known nodes from which nothing arrives at present: they are down, missing, or have no link. What
+    /// they publish meanwhile follows when they are back, or is reported.
+    #[serde(default)]
+    pub unreached: Vec<NodeId>,
+    /// Whether the node that the client uses reaches no other. Silence then does not mean that nothing happens.
+    #[serde(default, rename = "cut_off")]
+    pub is_cut_off: bool,
+    /// Zones of the mesh from which no messages arrive at present.
     #[serde(default)]
     pub unreached_zones: Vec<String>,
 }
 
 impl Subscribed {
-    /// Whether every matching message of the whole mesh is received from now on.
+    /// Whether the node has joined its mesh, and every node that is not down has confirmed the subscription.
     pub fn is_complete(&self) -> bool {
         self.joined && self.not_yet.is_empty()
     }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use bellwether::catalogue::severity::Severity;
 use bellwether::status::ZoneName;
 use bellwether::subscriptions::{ResumeToken, SubscriptionScope};
-use bellwether::{Delivery, Instance, LiveReport, Node, Pattern};
+use bellwether::{Delivery, Instance, LiveReport, Node, NodeId, Pattern};
 use bellwether_access::{Caller, Denied, Session};
 use serde::Serialize;
 
@@ -28,7 +28,7 @@ type Opened = Result<(ClientSubscription, Subscribed), Refusal>;
 
 enum State {
     Opening(Pin<Box<dyn Future<Output = Opened> + Send>>),
-    Open(OpenSubscription),
+    Open(Box<OpenSubscription>),
 }
 
 /// The nodes on which a subscription is live. Its JSON has the fields of the [`LiveReport`], and the others if they say
@@ -42,25 +42,25 @@ pub struct Subscribed {
     /// first report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// Zones of the mesh from which no messages arrive at present. Their nodes are not counted. Only in the first report.
+    /// Number of all known nodes, if some of them are unreached. The report leaves out those that are down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known: Option<usize>,
+    /// The first 64 of the known nodes from which nothing arrives at present.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<NodeId>,
+    /// Whether the node reaches no other.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cut_off: bool,
+    /// Zones of the mesh from which no messages arrive at present.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreached_zones: Vec<ZoneName>,
-}
-
-impl From<LiveReport> for Subscribed {
-    fn from(report: LiveReport) -> Self {
-        Self {
-            report,
-            warning: None,
-            unreached_zones: Vec::new(),
-        }
-    }
 }
 
 /// An item of a [`ClientSubscription`].
 #[derive(Debug)]
 pub enum SubscriptionEvent {
-    /// The nodes on which it is live. Comes when it has begun, and again once it is live on all of them.
+    /// The nodes on which it is live. Comes when it has begun, again once it is live on all that are not down, and when
+    /// this node is cut off or no longer is.
     Live(Subscribed),
     /// A message, a gap, or another delivery.
     Delivery(Delivery),
@@ -99,20 +99,7 @@ impl ClientSubscription {
         if has_tokens {
             open.track_position(&node, &from);
         }
-        let mut zones = match filter.scope {
-            SubscriptionScope::Zone => Vec::new(),
-            _ => node.other_zones(),
-        };
-        zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
-        let unreached_zones = zones.into_iter().map(|zone| zone.zone).collect();
-        Ok((
-            Self(State::Open(open)),
-            Subscribed {
-                report,
-                warning,
-                unreached_zones,
-            },
-        ))
+        Ok((Self(State::Open(Box::new(open))), Subscribed { warning, ..report }))
     }
 
     /// Subscribes while it is polled. Its first event is the outcome.
@@ -139,6 +126,14 @@ impl ClientSubscription {
                 }
                 Err(refusal) => SubscriptionEvent::Refused(refusal),
             }),
+        }
+    }
+
+    /// The nodes on which it is live now; `None` before its first event.
+    pub fn report(&mut self) -> Option<Subscribed> {
+        match &mut self.0 {
+            State::Opening(_) => None,
+            State::Open(open) => Some(open.report()),
         }
     }
 

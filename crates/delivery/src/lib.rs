@@ -29,6 +29,7 @@ mod pending_publishes;
 mod publication;
 mod publish_options;
 mod publish_receipt;
+mod reach_watch;
 
 mod beginning;
 mod client_subscription;
@@ -67,6 +68,7 @@ pub use self::publication::{
 };
 pub use self::publish_options::{OptionText, PublishOptions};
 pub use self::publish_receipt::PublishReceipt;
+pub use self::reach_watch::ReachWatch;
 pub use self::ready_set::ReadySet;
 pub use self::refusal::{Reason, Refusal};
 pub use self::session_watch::SessionWatch;

@@ -19,8 +19,8 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// The deliveries to one client, until its subscription ends. Dropping them unsubscribes.
 pub(crate) struct Deliveries {
     subscription: ClientSubscription,
-    /// The nodes on which the subscription is live.
-    report: Subscribed,
+    /// The answer to the subscribe, until it is sent.
+    answer: Option<Subscribed>,
     /// The health of a named session, which decides when deliveries may be sent.
     session: Option<NamedSession>,
     chunk_bytes: usize,
@@ -36,7 +36,7 @@ impl Deliveries {
         let queued_bytes = client.session().limits().queued_bytes;
         Self {
             subscription,
-            report,
+            answer: Some(report),
             session,
             chunk_bytes: CHUNK_BYTES.min(queued_bytes),
         }
@@ -47,9 +47,10 @@ impl Items for Deliveries {
     const TURN_ITEMS: usize = 256;
 
     fn begin(&mut self, out: &mut Output) {
-        let token = self.subscription.token();
-        out.format.notice("subscribed", &self.report, token, &mut out.chunk);
-        self.report.warning = None;
+        if let Some(report) = self.answer.take().or_else(|| self.subscription.report()) {
+            out.format
+                .notice("subscribed", &report, self.subscription.token(), &mut out.chunk);
+        }
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
@@ -65,10 +66,7 @@ impl Items for Deliveries {
             });
             let token = self.subscription.token();
             match event {
-                SubscriptionEvent::Live(report) => {
-                    out.format.notice("subscribed", &report, token, &mut out.chunk);
-                    self.report = report;
-                }
+                SubscriptionEvent::Live(report) => out.format.notice("subscribed", &report, token, &mut out.chunk),
                 SubscriptionEvent::Delivery(delivery) if out.watch.may_receive(&delivery) => {
                     if let Some(session) = &mut self.session {
                         session.on_delivery(&delivery);

@@ -72,7 +72,10 @@ async fn a_zone_that_is_away_raises_one_alert_and_catches_up() {
     assert_eq!(other_zone(here).await["state"], "unreachable");
     here.client().await.publish("health", "t", "own").await;
     let subscribed = here.run("sub health t --count 1 --from last:1").await;
-    subscribed.expect(0, &["live on 1 of 1 nodes, without the unreached zones b"]);
+    subscribed.expect(
+        0,
+        &["live on 1 of 3 nodes, without the unreached zones b; this node is cut off"],
+    );
     let metrics = here.client().await.get("/metrics").await.body;
     assert!(
         metrics.contains("bellwether_zone_unreachable{zone=\"b\"} 1"),

@@ -99,6 +99,12 @@ pub enum StreamItem {
         /// Number of the last message.
         last: u64,
     },
+    /// The node reaches no other node, or too few voters of the stream: messages appended elsewhere follow only when it is
+    /// back.
+    CutOff {
+        /// True when it is back.
+        is_over: bool,
+    },
 }
 
 impl ReadStream {
@@ -210,6 +216,7 @@ impl ReadStream {
         Ok(StreamReader {
             read: self,
             stream: LastingStream::new(stream),
+            is_cut_off: false,
         })
     }
 
@@ -257,6 +264,8 @@ pub struct StreamReader {
     /// Selects the messages after the last one that was returned.
     read: ReadStream,
     stream: LastingStream,
+    /// Whether the node has last said that it is cut off.
+    is_cut_off: bool,
 }
 
 impl StreamReader {
@@ -330,6 +339,12 @@ impl StreamReader {
             Error { error: String, reason: String },
             Removed { removed: Removal },
             BeyondEnd { beyond_end: End },
+            Following { following: Following },
+        }
+        #[derive(Deserialize)]
+        struct Following {
+            #[serde(default)]
+            cut_off: bool,
         }
 
         let err = match json.starts_with(MESSAGE) {
@@ -348,6 +363,12 @@ impl StreamReader {
                 Notice::Error { error, reason } => CallError::refused_line(&reason, &error),
                 Notice::Removed { removed } => return Some(Ok(StreamItem::Removed(removed))),
                 Notice::BeyondEnd { beyond_end } => return Some(Ok(StreamItem::BeyondEnd { last: beyond_end.last })),
+                Notice::Following {
+                    following: Following { cut_off },
+                } => {
+                    let has_changed = std::mem::replace(&mut self.is_cut_off, cut_off) != cut_off;
+                    return has_changed.then_some(Ok(StreamItem::CutOff { is_over: !cut_off }));
+                }
             },
         };
         // A node that is stopping ends the stream, too.

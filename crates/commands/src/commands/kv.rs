@@ -13,6 +13,7 @@ use super::request::write_payload;
 use super::streams::{
     age, copies, failure, is_outdated, limit, outdated, print_settings, print_with_problems, with_home,
 };
+use super::subscribe::notice::print_cut;
 use crate::ask::{Answer, Fields, Method, NodeOptions, given};
 use crate::duration;
 use crate::failure::{Failure, print_warnings};
@@ -270,6 +271,10 @@ impl Kv {
             while count != Some(printed) {
                 let Some(change) = changes.next().await else { break };
                 let change = change?;
+                if let BucketChange::CutOff { is_over } = change {
+                    print_cut(is_over);
+                    continue;
+                }
                 if let BucketChange::Missed { first, last } = change {
                     print_warnings([format!(
                         "changes between revision {first} and {last} were removed before they were read"

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::moving::Move;
+use super::subscribe::notice::print_cut;
 use crate::arguments::error;
 use crate::arguments::publishing::DraftOptions;
 use crate::arguments::values::id;
@@ -379,6 +380,7 @@ impl Streams {
                         StreamItem::Message(event) => printer.print(&event, reader.lineage())?,
                         StreamItem::Removed(removed) => warn_of_removal(removed),
                         StreamItem::BeyondEnd { last } => read.warn_of_end(last),
+                        StreamItem::CutOff { is_over } => print_cut(is_over),
                         _ => {}
                     }
                 }

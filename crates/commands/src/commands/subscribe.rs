@@ -13,7 +13,7 @@ use bellwether_message::{Instance, Pattern, Severity, SubscriptionScope};
 use bytes::Bytes;
 
 use self::filter::Filter;
-use self::notice::{notice_of, notice_text, subscribed_text};
+use self::notice::{REACHES_AGAIN, notice_of, notice_text, subscribed_text};
 use crate::connect::ConnectOptions;
 use crate::failure::{Failure, print_stderr, print_warnings};
 use crate::output::{Colour, Format, Output, Paint, printable};
@@ -83,6 +83,7 @@ impl Subscribe {
             terse: self.terse || self.until.is_some(),
             remaining: self.count,
             continuation: None,
+            is_cut_off: false,
         }
     }
 
@@ -124,6 +125,8 @@ struct Printer {
     remaining: Option<u64>,
     /// How the subscription continued after a reconnect, until that has been printed.
     continuation: Option<Continuation>,
+    /// Whether the node has last said that it reaches no other.
+    is_cut_off: bool,
 }
 
 impl Printer {
@@ -172,7 +175,13 @@ impl Printer {
         match (&notice, self.format) {
             (Some(Delivery::Subscribed(report)), _) => {
                 self.output.flush()?;
-                print_stderr(live_text(self.continuation.take(), report));
+                let is_back = std::mem::replace(&mut self.is_cut_off, report.is_cut_off) && !report.is_cut_off;
+                let text = live_text(self.continuation.take(), report);
+                print_stderr(if is_back {
+                    format!("{text}; {REACHES_AGAIN}")
+                } else {
+                    text
+                });
                 print_warnings(report.warning.clone());
                 return std::mem::take(&mut self.greeting)
                     .iter()

@@ -2,30 +2,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-use bellwether::subscriptions::{ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
+use bellwether::subscriptions::{Reach, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
 use bellwether::{Delivery, GapCause, Instance, LiveReport, Node, Pattern, ReplayFrom, Subscription};
 use bellwether_access::{Caller, Denied, Permit, Session};
 use futures_core::Stream;
 use tokio::task::JoinSet;
 
-use super::{SubscriptionEvent, SubscriptionFilter};
+use super::{Subscribed, SubscriptionEvent, SubscriptionFilter};
 use crate::beginning::Beginning;
+use crate::reach_watch::ReachWatch;
 use crate::refusal::{Reason, Refusal};
 
 /// Deliveries taken from one instance before the next one gets its turn.
 const TURN_DELIVERIES: usize = 64;
+/// Maximum number of unreached nodes that a report names. All are counted.
+const MAX_NAMED: usize = 64;
 
 /// The subscriptions of one client subscription, one per instance.
 pub(super) struct OpenSubscription {
+    node: Node,
+    scope: SubscriptionScope,
     subscriptions: Vec<Subscription>,
     /// Index of the subscription whose turn it is. A turn continues across calls: otherwise a reader whose chunks
     /// always fill up at the same subscription would give that subscription less than its share.
     turn: usize,
     taken_in_turn: usize,
     /// Resolves when the subscriptions are live on every node. `None` once that has been reported.
-    live: Option<Pin<Box<dyn Future<Output = LiveReport> + Send>>>,
+    live: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    reach: ReachWatch,
+    /// Whether a busy subscription is to look at its reach before the next delivery.
+    is_reach_due: bool,
+    /// Whether the last report has said that this node is cut off.
+    is_cut_off: bool,
     /// `None` if no resume tokens are needed.
     position: Option<StreamPosition>,
     /// A subscription was disconnected for reading too slowly. To continue without it would hide a loss.
@@ -41,7 +51,7 @@ impl OpenSubscription {
         patterns: BTreeMap<Instance, Vec<Pattern>>,
         from: &Beginning,
         filter: SubscriptionFilter,
-    ) -> Result<(Self, LiveReport), Refusal> {
+    ) -> Result<(Self, Subscribed), Refusal> {
         let mut permits = Vec::new();
         for (instance, patterns) in &patterns {
             for pattern in patterns {
@@ -66,16 +76,18 @@ impl OpenSubscription {
             let node = node.clone();
             waiting.spawn(async move { node.subscribe_with(instance, patterns, options).await });
         }
-        let (mut subscriptions, mut reports) = (Vec::new(), Vec::new());
+        let mut subscriptions = Vec::new();
         while let Some(subscribed) = waiting.join_next().await {
-            let (subscription, report) =
-                subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
+            let (subscription, _) = subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
             subscriptions.push(subscription);
-            reports.push(report);
         }
-        let report = merge_reports(reports);
-        let this = Self {
-            live: (!report.is_complete()).then(|| live_on_all(node, &subscriptions)),
+        let mut this = Self {
+            node: node.clone(),
+            scope: filter.scope,
+            live: None,
+            reach: ReachWatch::new(node),
+            is_reach_due: false,
+            is_cut_off: false,
             subscriptions,
             turn: 0,
             taken_in_turn: 0,
@@ -83,7 +95,34 @@ impl OpenSubscription {
             is_disconnected: false,
             _permits: permits,
         };
-        Ok((this, report))
+        let subscribed = this.report();
+        this.live = (!subscribed.report.is_complete()).then(|| live_on_all(node, &this.subscriptions));
+        Ok((this, subscribed))
+    }
+
+    /// The nodes on which it is live now.
+    pub(super) fn report(&mut self) -> Subscribed {
+        let reaches: Vec<Reach> = self.subscriptions.iter().map(|each| self.node.reach(each)).collect();
+        // The same for all instances.
+        let (known, mut unreached) = reaches
+            .first()
+            .map(|reach| (reach.known, reach.unreached.clone()))
+            .unwrap_or_default();
+        unreached.truncate(MAX_NAMED);
+        self.is_cut_off = self.node.is_cut_off();
+        let mut zones = match self.scope {
+            SubscriptionScope::Zone => Vec::new(),
+            _ => self.node.other_zones(),
+        };
+        zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
+        Subscribed {
+            report: merge_reports(reaches.into_iter().map(|reach| reach.report).collect()),
+            warning: None,
+            known: (!unreached.is_empty()).then_some(known),
+            unreached,
+            cut_off: self.is_cut_off,
+            unreached_zones: zones.into_iter().map(|zone| zone.zone).collect(),
+        }
     }
 
     /// Tracks the position of the stream from now on, for [resume tokens](Self::token).
@@ -115,7 +154,7 @@ impl OpenSubscription {
     /// The next event. Deliveries are only taken if `may_deliver`.
     pub(super) fn poll_event(&mut self, context: &mut Context<'_>, may_deliver: bool) -> Poll<SubscriptionEvent> {
         if let Some(live) = &mut self.live
-            && let Poll::Ready(report) = live.as_mut().poll(context)
+            && live.as_mut().poll(context).is_ready()
         {
             self.live = None;
             if let Some(position) = &mut self.position {
@@ -123,12 +162,23 @@ impl OpenSubscription {
                     position.update(subscription.instance(), &subscription.positions());
                 }
             }
-            return Poll::Ready(SubscriptionEvent::Live(report.into()));
+            return Poll::Ready(SubscriptionEvent::Live(self.report()));
         }
-        if !may_deliver {
-            return Poll::Pending;
+        // Not for each delivery: it takes a lock.
+        if std::mem::take(&mut self.is_reach_due) && self.has_new_reach(context) {
+            return Poll::Ready(SubscriptionEvent::Live(self.report()));
         }
-        Poll::Ready(match ready!(self.poll_delivery(context)) {
+        let polled = match may_deliver {
+            true => self.poll_delivery(context),
+            false => Poll::Pending,
+        };
+        let Poll::Ready(delivery) = polled else {
+            return match self.has_new_reach(context) {
+                true => Poll::Ready(SubscriptionEvent::Live(self.report())),
+                false => Poll::Pending,
+            };
+        };
+        Poll::Ready(match delivery {
             Some(delivery) => SubscriptionEvent::Delivery(delivery),
             None if self.is_disconnected => {
                 let words = "the subscription was read too slowly and has ended; resume from its last cursor";
@@ -136,6 +186,20 @@ impl OpenSubscription {
             }
             None => SubscriptionEvent::Ended(Refusal::new(Reason::Stopping, "the node is shutting down")),
         })
+    }
+
+    /// Whether this node was cut off since the last report, or no longer is. Also gives the resume token the positions in
+    /// the feeds of nodes that are back.
+    fn has_new_reach(&mut self, context: &mut Context<'_>) -> bool {
+        if !self.reach.has_changed(context) {
+            return false;
+        }
+        if let Some(position) = self.position.as_mut().filter(|position| position.has_unplaced()) {
+            self.subscriptions
+                .iter()
+                .for_each(|subscription| position.place(subscription));
+        }
+        self.node.is_cut_off() != self.is_cut_off
     }
 
     /// The next delivery of any instance. `None` once the node has stopped and everything is delivered, or one
@@ -159,6 +223,7 @@ impl OpenSubscription {
                         matches!(&delivery, Delivery::Gap(gap) if gap.cause == GapCause::Disconnected);
                     self.taken_in_turn += 1;
                     if self.taken_in_turn == TURN_DELIVERIES {
+                        self.is_reach_due = true;
                         self.next_turn();
                     }
                     return Poll::Ready(Some(delivery));
@@ -191,9 +256,10 @@ impl OpenSubscription {
 fn merge_reports(reports: Vec<LiveReport>) -> LiveReport {
     let nodes = reports.iter().map(|report| report.nodes).max().unwrap_or_default();
     let joined = reports.iter().all(|report| report.joined);
+    let least_live = reports.iter().map(|report| report.live).min().unwrap_or_default();
     let not_yet: BTreeSet<_> = reports.into_iter().flat_map(|report| report.not_yet).collect();
     LiveReport {
-        live: nodes.saturating_sub(not_yet.len()),
+        live: nodes.saturating_sub(not_yet.len()).min(least_live),
         nodes,
         not_yet: not_yet.into_iter().collect(),
         joined,
@@ -201,17 +267,15 @@ fn merge_reports(reports: Vec<LiveReport>) -> LiveReport {
 }
 
 /// Returns a future that does not borrow the subscriptions, since they are read while it is pending.
-fn live_on_all(node: &Node, subscriptions: &[Subscription]) -> Pin<Box<dyn Future<Output = LiveReport> + Send>> {
+fn live_on_all(node: &Node, subscriptions: &[Subscription]) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     let each: Vec<_> = subscriptions
         .iter()
         .map(|subscription| node.became_live(subscription))
         .collect();
     Box::pin(async move {
-        let mut reports = Vec::new();
         for live in each {
-            reports.push(live.await);
+            live.await;
         }
-        merge_reports(reports)
     })
 }
 

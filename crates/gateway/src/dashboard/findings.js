@@ -71,7 +71,7 @@ const ALERT_CAUSES = {
 export function findings(mesh, { alerts, unhealthy, breakers, endpoints, deadLetters, processes, streams }) {
   // Of several findings with the same cause the first one is listed.
   const rules = [
-    members(mesh), zones(mesh), links(mesh), versions(mesh), storage(mesh), drops(mesh), buffers(mesh), subscriptions(unhealthy),
+    cutOff(mesh), members(mesh), zones(mesh), links(mesh), versions(mesh), storage(mesh), drops(mesh), buffers(mesh), subscriptions(unhealthy),
     openBreakers(breakers, mesh.viewer), held(endpoints), groups(mesh), unfinished(deadLetters), stuck(processes), ofStreams(streams),
   ];
   const causes = new Causes();
@@ -107,6 +107,14 @@ function ofAlert({ key, severity, raised_at: raisedAt }) {
   if (type === 'bus_instance_unavailable') cause = 'unreached';
   else if (Object.hasOwn(ALERT_CAUSES, type)) cause = `${ALERT_CAUSES[type]}${key.slice(type.length)}`;
   return { level: SEVERITIES[severity] ?? 'bad', since: Date.parse(raisedAt), causes: [cause] };
+}
+
+/** With a single other member, the finding that it is down says as much. */
+function* cutOff(mesh) {
+  const others = mesh.list().filter((node) => node.name !== mesh.viewer);
+  if (others.length < 2 || others.some((node) => node.state !== 'down') || otherZones(mesh).some(({ state }) => state === 'up')) return;
+  const words = `${mesh.viewer}, which serves this page, is cut off: it reaches no other node, and what they publish is not shown.`;
+  yield { id: 'cut off', level: 'bad', words, since: null, section: 'members', nodes: [mesh.viewer], explains: ['unreached'] };
 }
 
 function* members(mesh) {

@@ -301,7 +301,8 @@ export class Tail {
     const pause = byId('tail-pause');
     setAttribute(pause, 'aria-pressed', this.#frozen ? 'true' : 'false');
     setText(pause, this.#frozen ? 'Resume' : 'Pause');
-    const where = this.#live ? `listening on ${count(this.#live.live)} of ${count(this.#live.nodes)} nodes` : 'subscribing';
+    const cut = this.#live?.cut_off ? ' (this node is cut off from all others)' : '';
+    const where = this.#live ? `listening on ${count(this.#live.live)} of ${count(this.#live.known ?? this.#live.nodes)} nodes${cut}` : 'subscribing';
     const state = { open: where, lost: 'not connected, retrying', refused: 'refused by the node' }[this.#state];
     const without = this.#isWithoutPrivate ? ` Without ${PRIVATE.join(' and ')}, which you have no permission to receive.` : '';
     const newer = this.#frozen ? `Paused; ${count(this.#kept.filter((message) => message.number > (this.#frozen.at(-1)?.number ?? 0)).length)} newer. ` : '';

@@ -259,7 +259,7 @@ impl<C: Carrier> SocketTask<C> {
                         self.socket.push(frame);
                         self.watch.force_recheck();
                     }
-                    // The channel has been joined before; now it is live on all nodes.
+                    // The channel has been joined before, and now reaches other nodes.
                     None => {
                         let event = notice("subscribed", &report, cursor.as_deref());
                         self.socket.push(self.channels.push(channel, &event));

@@ -6,14 +6,15 @@ use std::task::{Context, Poll};
 
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use bellwether::Pattern;
 use bellwether::messages::MessageJson;
+use bellwether::status::MemberState;
 use bellwether::streams::{
     Lineage, MAX_STREAM_PATTERNS, Page, ReadStream, StreamError, StreamInfo, StreamItem, StreamMessage, StreamReader,
     Streams,
 };
+use bellwether::{Node, NodeId, Pattern};
 use bellwether_access::{Caller, Permit};
-use bellwether_delivery::{Reason, Refusal, may_receive_all, may_receive_stored};
+use bellwether_delivery::{ReachWatch, Reason, Refusal, may_receive_all, may_receive_stored};
 use bellwether_message::json::JsonWriter;
 use serde::Serialize;
 use serde_json::json;
@@ -37,7 +38,8 @@ const LAST_EVENT_ID: &str = "last-event-id";
 list_routes! {
     /// Read a stream
     /// As JSON: one page of messages, and whether the stream has more. As JSON lines or server-sent events: an endless
-    /// stream, each item a StreamMessage; `{"following"}` comes first, and again while there is nothing else. It ends
+    /// stream, each item a StreamMessage; `{"following"}` comes first, again while there is nothing else, and when
+    /// its field `cut_off` changes: whether this node reaches no other, or too few voters of the stream. It ends
     /// with `{"error","reason"}` if the stream is deleted or set back, or the client loses its access.
     /// `removed` names messages that were removed before they were read, and `beyond_end` a position that the stream has
     /// not reached: fields of a page, items of an endless stream.
@@ -86,6 +88,9 @@ pub(crate) async fn read(
         next: ReusableBoxFuture::new(next(reader)),
         after,
         lineage: None,
+        reach: ReachWatch::new(&api.node),
+        is_cut_off: false,
+        node: api.node.clone(),
         streams,
         info,
         patterns,
@@ -227,6 +232,10 @@ struct Following {
     after: u64,
     /// The lineage of that message, also as text.
     lineage: Option<(Lineage, String)>,
+    reach: ReachWatch,
+    /// Whether the client was last told that new messages may not arrive.
+    is_cut_off: bool,
+    node: Node,
     streams: Streams,
     info: StreamInfo,
     /// Patterns of everything that may be sent.
@@ -235,6 +244,22 @@ struct Following {
 }
 
 impl Following {
+    /// Whether this node reaches no other, or no majority of the stream's voters. Another home may have later messages then.
+    fn finds_cut(&self) -> bool {
+        let voters = self
+            .streams
+            .get(&self.info.name)
+            .map(|present| present.voters)
+            .unwrap_or_default();
+        let members = self.node.members();
+        let is_up = |voter: &&NodeId| {
+            members
+                .iter()
+                .any(|member| member.node == **voter && member.state != MemberState::Down)
+        };
+        self.node.is_cut_off() || (!voters.is_empty() && 2 * voters.iter().filter(is_up).count() <= voters.len())
+    }
+
     /// Why there are no more messages.
     fn ended(&self) -> Refusal {
         let present = self.streams.get(&self.info.name);
@@ -256,14 +281,20 @@ impl Items for Following {
         struct Place<'a> {
             stream: &'a str,
             after: u64,
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            cut_off: bool,
         }
 
-        let (stream, after) = (self.info.name.as_str(), self.after);
+        self.is_cut_off = self.finds_cut();
+        let (stream, after, cut_off) = (self.info.name.as_str(), self.after, self.is_cut_off);
         out.format
-            .notice("following", Place { stream, after }, None, &mut out.chunk);
+            .notice("following", Place { stream, after, cut_off }, None, &mut out.chunk);
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
+        if self.reach.has_changed(context) && self.finds_cut() != self.is_cut_off {
+            self.begin(out);
+        }
         while out.chunk.len() < CHUNK_BYTES && !out.turn.is_over() {
             let Poll::Ready((reader, read)) = self.next.poll(context) else {
                 return;

@@ -46,6 +46,7 @@ defmodule Bellwether.Receiver do
       heard_at: 0,
       pause_ms: @pause_ms.first,
       problem: nil,
+      is_cut_off: false,
       is_review_due: false
     }
 
@@ -218,11 +219,18 @@ defmodule Bellwether.Receiver do
 
   defp on_item(state, %{"subscribed" => report}) do
     if report["warning"], do: Logger.warning("#{inspect(state.settings.pubsub)}: #{report["warning"]}")
-    advance(%{state | pause_ms: @pause_ms.first}, report)
+    is_cut_off = report["cut_off"] == true
+    if is_cut_off != state.is_cut_off, do: log_reach(state.settings.pubsub, is_cut_off)
+    advance(%{state | pause_ms: @pause_ms.first, is_cut_off: is_cut_off}, report)
   end
 
   # An error, whose reason the next attempt to subscribe logs, or an item of a later release.
   defp on_item(state, %{}), do: state
+
+  defp log_reach(pubsub, true),
+    do: Logger.warning("#{inspect(pubsub)}: the node is cut off: broadcasts of other hosts follow when it is back")
+
+  defp log_reach(pubsub, false), do: Logger.info("#{inspect(pubsub)}: the node reaches other nodes again")
 
   defp advance(state, %{"cursor" => cursor}) when is_binary(cursor), do: %{state | from: "id:" <> cursor}
   defp advance(state, _item), do: state

@@ -4,7 +4,23 @@ use bellwether_client::{Delivery, EpochEnded, Gap, Live, Subscribed};
 use bellwether_message::NodeId;
 use bytes::Bytes;
 
+use crate::failure::{print_stderr, print_warnings};
 use crate::output::printable;
+
+/// Maximum number of unreached nodes that a line names.
+const MAX_NAMED: usize = 8;
+/// Said when a node is no longer cut off.
+pub(in crate::commands) const REACHES_AGAIN: &str = "this node reaches the others again";
+
+/// Says that the node of a reader of a stream is cut off, or that this is over.
+pub(in crate::commands) fn print_cut(is_over: bool) {
+    match is_over {
+        true => print_stderr(REACHES_AGAIN),
+        false => print_warnings([
+            "this node is cut off from the others: changes made there follow when it is back".to_owned(),
+        ]),
+    }
+}
 
 /// Parses an item of the stream; none if it is a message, which is printed from its JSON.
 pub(in crate::commands) fn notice_of(json: &Bytes) -> Option<Delivery> {
@@ -26,12 +42,29 @@ pub(in crate::commands) fn notice_text(notice: &Delivery) -> Option<String> {
 }
 
 pub(in crate::commands) fn subscribed_text(report: &Subscribed) -> String {
-    let mut text = format!("live on {} of {} nodes", report.live, report.nodes);
+    let mut text = format!(
+        "live on {} of {} nodes",
+        report.live,
+        report.known.unwrap_or(report.nodes)
+    );
+    let away: Vec<NodeId> = report
+        .unreached
+        .iter()
+        .filter(|node| !report.not_yet.contains(node))
+        .cloned()
+        .collect();
+    if !report.is_cut_off && !away.is_empty() {
+        let more = if away.len() > MAX_NAMED { ", …" } else { "" };
+        text += &format!(", not reached: {}{more}", names(&away[..away.len().min(MAX_NAMED)]));
+    }
     if !report.unreached_zones.is_empty() {
         text += &format!(
             ", without the unreached zones {}",
             printable(&report.unreached_zones.join(", "))
         );
+    }
+    if report.is_cut_off {
+        text += "; this node is cut off, and messages of other nodes follow when it is back";
     }
     match report.not_yet[..] {
         [] if report.joined => text,
@@ -57,7 +90,7 @@ pub(in crate::commands) fn gap_text(gap: &Gap) -> String {
         "backlog_overrun" => "the node no longer keeps them",
         "restarted" => "the node has restarted and forgotten them",
         "unverified" => "they arrived with a wrong signature",
-        "unreachable" => "the node could not be asked for them, or the time of the message in `--from id:` is unknown",
+        "unreachable" => "their node was out of reach, or the time of the message in `--from id:` is unknown",
         "storage" => "the files of that node are damaged",
         other => &printable(other),
     };
@@ -71,7 +104,11 @@ fn ended_text(ended: &EpochEnded) -> String {
         last_seq,
         ..
     } = ended;
-    if ended.tail_unknown {
+    if ended.tail_unknown && *last_seq == 0 {
+        format!(
+            "-- a run of node {node} is over: none of its messages of {instance} was seen here, some may be lost with it"
+        )
+    } else if ended.tail_unknown {
         format!(
             "-- node {node} is gone: its last message of {instance} seen here has seq {last_seq}, later ones may be \
              lost with it"
