@@ -87,6 +87,15 @@ impl AlertsState {
         self.book.lock().is_raised(key)
     }
 
+    /// The keys of the alerts of a type that are not over.
+    pub(crate) fn keys_of_type(&self, alert_type: &str) -> Vec<String> {
+        let book = self.book.lock();
+        let keys = book.ongoing().map(|alert| alert.key);
+        keys.filter(|key| key.split(':').next() == Some(alert_type))
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// Whether this node may end the alert with this key: it has raised the alert, or the node that did is gone.
     fn may_end(&self, key: &str, node: &ReportingNode) -> bool {
         let members = LivingMembers::of(node);

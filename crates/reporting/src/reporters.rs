@@ -6,6 +6,7 @@
 mod bus;
 mod clock;
 mod health;
+mod links;
 mod members;
 mod meshes;
 mod metrics;
@@ -31,6 +32,9 @@ pub(crate) fn spawn(node: &ReportingNode) {
     }
     supervisor.spawn_forever("compare clocks", clock::run(node.clone()));
     supervisor.spawn_forever("compare meshes", meshes::run(node.clone()));
+    if let Some(mesh) = node.mesh() {
+        supervisor.spawn_forever("watch links", links::run(node.clone(), mesh.clone()));
+    }
     if let Some(mesh) = node.mesh()
         && let Some(zone) = mesh.zone()
     {

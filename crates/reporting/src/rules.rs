@@ -28,6 +28,7 @@
 
 pub mod cluster_watch;
 pub mod mesh_identity;
+pub mod missing_links;
 
 pub mod bus_rules;
 pub mod resources;

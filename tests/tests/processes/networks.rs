@@ -1,6 +1,8 @@
 //! Goal: nodes need no address of their own, get through firewalls and NAT, and `doctor` says why if they do not. Method:
 //! processes on hosts with networks of their own, asked by commands on these hosts.
 
+mod cuts;
+
 use bellwether_tests::deadline::eventually;
 use bellwether_tests::program::{Finished, bellwether_at};
 use bellwether_tests::{Lab, Member, Net, NodeCommand, Process};

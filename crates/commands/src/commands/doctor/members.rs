@@ -91,7 +91,7 @@ pub(super) fn names(duplicates: &[String], snapshots: &BTreeMap<NodeId, Snapshot
     }
 }
 
-/// Checks that every node with a snapshot has a link to and from each other one.
+/// Checks that every node with a snapshot has a link to and from each other one, and with the nodes that only these reach.
 pub(super) fn links(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
     let mut unknown = BTreeSet::new();
     // Missing links, by the nodes where they should begin and end, with the address to dial if it is known.
@@ -121,7 +121,7 @@ pub(super) fn links(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
             }
         }
     }
-    let mut broken: Vec<String> = unknown.into_iter().collect();
+    let mut broken: Vec<String> = unknown.into_iter().chain(unlinked_pairs(snapshots)).collect();
     broken.extend(missing.into_iter().map(|((from, to), address)| match address {
         Some(address) => format!("no link from {from} to {to} at {address}"),
         None => format!("no link from {from} to {to}"),
@@ -140,6 +140,33 @@ pub(super) fn links(snapshots: &BTreeMap<NodeId, Snapshot>) -> Finding {
                  `advertise`, and is the secret the same on both?",
             ),
     }
+}
+
+/// Describes the nodes without a snapshot that one node with a snapshot is linked with, and another one of its zone is not.
+fn unlinked_pairs(snapshots: &BTreeMap<NodeId, Snapshot>) -> BTreeSet<String> {
+    let is_linked = |member: &&Member| member.state == "alive" && member.inbound && member.outbound;
+    let mut unheard = BTreeMap::new();
+    for snapshot in snapshots.values() {
+        let members = snapshot.members.iter().filter(is_linked);
+        let members = members.filter(|member| !snapshots.contains_key(&member.node));
+        unheard.extend(members.map(|member| ((&snapshot.zone, &member.node), &member.address)));
+    }
+    let mut pairs = BTreeSet::new();
+    for (node, snapshot) in snapshots {
+        for ((_, other), address) in unheard.iter().filter(|((zone, _), _)| **zone == snapshot.zone) {
+            if !snapshot
+                .members
+                .iter()
+                .filter(is_linked)
+                .any(|member| member.node == **other)
+            {
+                pairs.insert(format!(
+                    "no link between {node} and {other} at {address}, which other nodes reach"
+                ));
+            }
+        }
+    }
+    pairs
 }
 
 /// Checks that the paths between the nodes carry more than the smallest packets.
