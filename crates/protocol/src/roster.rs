@@ -305,7 +305,9 @@ impl Roster {
         if self.row(source).is_some() {
             self.rows.remove(&source.node);
         }
-        self.gossip.remove(&source.node);
+        // The news may come after the node has started again.
+        self.gossip
+            .retain(|node, known| *node != source.node || known.source.epoch > source.epoch);
         let oldest = self.left.iter().min_by_key(|(_, (_, at))| *at);
         if self.left.len() >= MAX_MEMBERS
             && let Some(oldest) = oldest.map(|(node, _)| node.clone())

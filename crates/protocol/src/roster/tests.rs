@@ -343,3 +343,13 @@ fn a_member_that_moves_is_dialed_where_its_link_or_newer_gossip_says() {
     roster.on_gossip(vec![gossiped("b", 1, 4)], ms(300));
     assert_eq!(target(&roster), 4);
 }
+
+#[test]
+fn late_news_that_an_earlier_epoch_has_left_keeps_the_gossip_of_the_present_one() {
+    let mut roster = roster();
+    roster.on_linked(Direction::In, &source("b", 2), address(2), "1", ms(0));
+    roster.on_gossip(vec![gossiped("b", 2, 2)], ms(0));
+    roster.on_left(&source("b", 1));
+    run_ticks(&mut roster, 0, 3_000);
+    assert_eq!(state(&roster, "b"), Some(MemberState::Alive));
+}
