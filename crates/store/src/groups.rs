@@ -93,6 +93,11 @@ impl Groups {
         &self.frames
     }
 
+    /// Whether messages of their feed are missing between a place in it and these groups.
+    pub fn begins_beyond(&self, place: Place) -> bool {
+        self.stream.source.epoch == place.epoch && self.heads.first().is_some_and(|head| head.first > place.seq)
+    }
+
     /// The place after the last message.
     pub fn end(&self) -> Place {
         let last = self.heads.last().map_or(0, |head| head.last);

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::Copies;
 use super::find::{Found, find_copies, request};
-use super::follow::{FollowError, next_epoch, read_groups, receive};
+use super::follow::{FollowError, next_epoch, read_groups, receive_from_all};
 use super::kept::{KeepError, Kept};
 use crate::blocking::blocking;
 use crate::control_stream::{self, ControlError};
@@ -217,12 +217,8 @@ async fn fill(shared: &Shared, instance: Instance, holder: &NodeId, mending: &mu
 }
 
 impl Part {
-    /// Each node may have messages that the others lack.
     async fn receive(&self, shared: &Shared) -> Result<(), FollowError> {
-        for holder in &self.holders {
-            receive(shared, holder, &self.kept).await?;
-        }
-        Ok(())
+        receive_from_all(shared, &self.holders, &self.kept).await
     }
 
     /// Marks the end of the last feed, unless the node has done so when it stopped.

@@ -116,7 +116,27 @@ async fn linked(shared: &Shared, node: &NodeId) {
 
 /// Continues a copy from the node `from`. If that is the writer itself, and all epochs are wanted, this ends with the
 /// link only.
-pub(super) async fn receive(shared: &Shared, from: &NodeId, kept: &Kept) -> Result<(), FollowError> {
+async fn receive(shared: &Shared, from: &NodeId, kept: &Kept) -> Result<(), FollowError> {
+    receive_until(shared, from, kept, false).await.map(drop)
+}
+
+/// Continues a copy from several others, each of which may have messages that the rest lack. What is damaged in one is
+/// left out only if none of the others has it.
+pub(super) async fn receive_from_all(shared: &Shared, holders: &[NodeId], kept: &Kept) -> Result<(), FollowError> {
+    let mut damaged = Vec::new();
+    for holder in holders {
+        if !receive_until(shared, holder, kept, true).await? {
+            damaged.push(holder);
+        }
+    }
+    for holder in damaged {
+        receive(shared, holder, kept).await?;
+    }
+    Ok(())
+}
+
+/// Returns false if it has stopped at a hole.
+async fn receive_until(shared: &Shared, from: &NodeId, kept: &Kept, stops_at_hole: bool) -> Result<bool, FollowError> {
     let (instance, writer, before) = (kept.instance, kept.origin(), kept.log.source().epoch.0);
     let wanted = CopyRequest::Feeds {
         instance: instance.index() as u8,
@@ -140,12 +160,15 @@ pub(super) async fn receive(shared: &Shared, from: &NodeId, kept: &Kept) -> Resu
                 });
                 let stream = stream.ok_or(ControlError::Malformed)?;
                 let groups = read_groups(&mut recv, stream, hash_before, groups).await?;
+                if stops_at_hole && groups.begins_beyond(kept.place().await?) {
+                    return Ok(false);
+                }
                 history = if is_history { groups.frames().len() } else { 0 };
                 let retention = shared.broker.settings(instance).into();
                 kept.append(groups, retention, shared.broker.timestamp()).await?
             }
             CopyFrame::Ended { epoch, last } => kept.end_epoch(Epoch(epoch), last).await?,
-            CopyFrame::Complete => return Ok(()),
+            CopyFrame::Complete => return Ok(true),
         };
         if is_followed {
             control_stream::write(&mut send, &place).await?;

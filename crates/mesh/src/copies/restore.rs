@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::Copies;
 use super::compare::compare;
 use super::find::{Answers, Found, Questions, ask_all};
-use super::follow::{FollowError, receive};
+use super::follow::{FollowError, receive_from_all};
 use super::kept::{KeepError, Kept};
 use crate::blocking::blocking;
 use crate::shared::Shared;
@@ -152,10 +152,8 @@ async fn restore(
     let own = log.clone();
     let lost = blocking(log.disk(), move || own.open_lost(before)).await;
     let lost = Kept::new(instance, lost.map_err(KeepError::from)?);
-    // Each may have messages that the others lack.
-    for found in found {
-        receive(shared, &found.holder, &lost).await?;
-    }
+    let holders: Vec<NodeId> = found.into_iter().map(|found| found.holder).collect();
+    receive_from_all(shared, &holders, &lost).await?;
     // A node that is away may have more.
     if are_all {
         let (own, restored) = (log.clone(), lost.log.clone());

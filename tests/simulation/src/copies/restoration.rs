@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::copies::Holding;
-use bellwether_store::{FeedCopy, FeedLog, GroupReader, Retention};
+use bellwether_store::{FeedCopy, FeedLog, FeedPart, GroupReader, Retention};
 
 use super::{append, epoch_of};
 use crate::marker::Marker;
@@ -59,11 +59,18 @@ impl World {
     ) -> Option<FeedLog> {
         let lost = log.open_lost(before).ok()?;
         let mut copy = FeedCopy::new(lost.clone(), salt).ok()?;
-        for (holder, _) in found {
+        // What is damaged in one copy is left out only if no other has it.
+        let passes = [true, false]
+            .into_iter()
+            .flat_map(|stops| found.iter().map(move |(holder, _)| (holder, stops)));
+        for (holder, stops_at_hole) in passes {
             let copies = self.processes[*holder].copies.as_ref();
             let kept = copies.and_then(|copies| copies.kept.get(node))?;
             let mut parts = GroupReader::new(kept.copy.log().clone(), copy.place());
             while let Some(part) = parts.read().ok()?.filter(|part| epoch_of(part) < before) {
+                if stops_at_hole && matches!(&part, FeedPart::Groups(groups) if groups.begins_beyond(copy.place())) {
+                    break;
+                }
                 if self.random.percent(INTERRUPTED) || append(&mut copy, &part, retention).is_err() {
                     return None;
                 }
