@@ -1,6 +1,6 @@
 //! The state of an instance that its lock protects: the backlog, and the subscriptions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +15,14 @@ use crate::catch_up::{CatchUps, Moment};
 use crate::gates::{CLOSED, Gate, Gates, Scope, SourceSlot};
 use crate::interest::{Interest, SharedInterest};
 use crate::pattern_group::{self, GroupKey, PatternGroup};
-use crate::queue_group::{Choices, QueueGroup, marker_of};
+use crate::queue_group::{Choices, Dropped, QueueGroup, marker_of};
 use crate::routes::Routes;
 use crate::settings::InstanceSettings;
 use crate::signal::Signal;
 use crate::timeline::Timeline;
+
+/// Maximum number of queue groups without members whose dropped messages are remembered. When full, the oldest is forgotten.
+const MAX_UNTOLD: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -50,6 +53,8 @@ pub(super) struct State {
     pub(super) choices: Choices,
     /// Whether a queue group had a report for a link to send at the last tick.
     pub(super) has_dropped: bool,
+    /// What queue groups without members have dropped. Their next member is told.
+    untold: VecDeque<(Pattern, Dropped)>,
     /// Which groups get the messages of a topic.
     pub(super) routes: Routes,
     /// From which seq on each source sends the messages of a pattern, for each scope.
@@ -114,6 +119,7 @@ impl State {
             leaving: Vec::new(),
             choices: Choices::default(),
             has_dropped: false,
+            untold: VecDeque::new(),
             routes: Routes::default(),
             gates: Default::default(),
             scopes: &[Scope::Mesh],
@@ -332,7 +338,12 @@ impl State {
     pub(super) fn change_queue_group(&mut self, pattern: &Pattern, change: impl FnOnce(&mut QueueGroup)) {
         let group = self.queue_groups.entry(pattern.clone()).or_insert_with(|| {
             self.routes.add_queue_group(pattern);
-            QueueGroup::new(self.backlog.head())
+            let mut group = QueueGroup::new(self.backlog.head());
+            let untold = self.untold.iter().position(|(known, _)| known == pattern);
+            group.dropped = untold
+                .and_then(|index| self.untold.remove(index))
+                .map(|(_, dropped)| dropped);
+            group
         });
         change(group);
         if group.marker.is_none() && self.scopes.contains(&Scope::Zone) {
@@ -350,6 +361,10 @@ impl State {
             }
         }
         if group.is_empty() {
+            if let Some(dropped) = group.dropped {
+                self.untold.truncate(MAX_UNTOLD - 1);
+                self.untold.push_front((pattern.clone(), dropped));
+            }
             self.queue_groups.remove(pattern);
             self.routes.remove_queue_group(pattern);
         }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::ends::is_end_due;
-use super::guarantee::Guarantee;
+use super::guarantee::{AtAnswer, Guarantee};
 use super::tail::Tail;
 use super::track::Track;
 use crate::history::{FastMap, History, Ledger, Message, Patterns, Subscription};
@@ -74,7 +74,12 @@ impl Coverage {
     ) -> Vec<Missing> {
         let ledger = &history.ledgers[index];
         let guarantee = Guarantee::of(history, subscription, ledger);
-        let tail = Tail::of(history, subscription, ledger);
+        // A node that stops hands over only the messages of subscriptions that it knows.
+        let may_be_unknown = guarantee.was(AtAnswer::Away) && !track.is_some_and(Track::is_known);
+        let tail = match Tail::of(history, subscription, ledger) {
+            Tail::HandedOver if may_be_unknown => Tail::Dead,
+            tail => tail,
+        };
         if track.is_none()
             && (tail == Tail::Open || matches!(guarantee, Guarantee::None))
             && !has_probes(history, ledger)
@@ -225,7 +230,7 @@ impl Feed<'_, '_> {
         };
         self.track.is_none()
             && (history.processes.is_remembered(process, quiet)
-                || self.guarantee.was_live() && is_end_due(history, rules, self.subscription, process))
+                || self.guarantee.was(AtAnswer::Live) && is_end_due(history, rules, self.subscription, process))
     }
 
     /// Returns the invariant that a missing message violates; `None` if it was lost with a source that died.
@@ -248,7 +253,7 @@ impl Feed<'_, '_> {
             return (!is_lost_with_it).then_some(Invariant::I5);
         }
         if first.is_none_or(|first| message.seq < first) {
-            return Some(if self.guarantee.was_live() {
+            return Some(if self.guarantee.was(AtAnswer::Live) {
                 Invariant::I7
             } else {
                 Invariant::I3

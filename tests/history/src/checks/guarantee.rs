@@ -9,11 +9,18 @@ pub(super) enum Guarantee {
     /// No messages, until something of the feed has arrived: the subscribe call has not returned.
     None,
     /// All messages whose publish began after `moment`.
-    Since {
-        moment: Moment,
-        /// Whether the source was running and had confirmed the subscription at that moment.
-        was_live: bool,
-    },
+    Since { moment: Moment, source: AtAnswer },
+}
+
+/// The state of a source at the answer to a subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AtAnswer {
+    /// It had confirmed the subscription.
+    Live,
+    /// It was running, and had not confirmed.
+    Away,
+    /// It started later.
+    NotStarted,
 }
 
 impl Guarantee {
@@ -32,11 +39,16 @@ impl Guarantee {
                 Some(seen) => seen.contains(&(process.node, process.epoch)),
                 None => !history.has_views,
             };
+        let source = if !history.clock.surely_before(process.start, accepted.moment) {
+            AtAnswer::NotStarted
+        } else if was_connected && !accepted.unconfirmed.contains(&process.node) {
+            AtAnswer::Live
+        } else {
+            AtAnswer::Away
+        };
         Self::Since {
             moment: accepted.moment,
-            was_live: was_connected
-                && !accepted.unconfirmed.contains(&process.node)
-                && history.clock.surely_before(process.start, accepted.moment),
+            source,
         }
     }
 
@@ -53,8 +65,8 @@ impl Guarantee {
         matches!(self, Self::Since { moment, .. } if clock.surely_before(moment, message.call))
     }
 
-    /// Whether the subscribe call had reported the source as live.
-    pub(super) fn was_live(self) -> bool {
-        matches!(self, Self::Since { was_live: true, .. })
+    /// Whether the source was in this state at the answer.
+    pub(super) fn was(self, state: AtAnswer) -> bool {
+        matches!(self, Self::Since { source, .. } if source == state)
     }
 }

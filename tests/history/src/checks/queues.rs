@@ -20,8 +20,6 @@ pub(super) struct QueueGroups {
     delivered: FastMap<(usize, usize, u64), usize>,
     /// By set of patterns and feed.
     gaps: FastMap<(usize, usize), Vec<ReportedGap>>,
-    /// By the number of a member and feed: the last seq that was delivered to it.
-    last: FastMap<(u64, usize), u64>,
 }
 
 impl QueueGroups {
@@ -31,8 +29,6 @@ impl QueueGroups {
             .entry((member.patterns, track.ledger))
             .or_default()
             .extend(&track.gaps);
-        self.last
-            .insert((member.id, track.ledger), track.delivered.last().copied().unwrap_or(0));
     }
 
     /// I3: each message of a running source reached a member or is counted in a gap, if the group had a member from then on.
@@ -65,9 +61,7 @@ impl QueueGroups {
                 let due = messages.filter(|message| {
                     message.call.at < quiet.at
                         && stay.iter().any(|member| is_accepted_before(history, member, message))
-                        && !left
-                            .iter()
-                            .any(|member| self.may_have_taken(history, member, index, message))
+                        && !left.iter().any(|member| may_have_taken(history, member, message))
                 });
                 let due = due.inspect(|_| report.queue_due += 1);
                 let lost: Vec<&Message> = due
@@ -86,19 +80,6 @@ impl QueueGroups {
                 }
             }
         }
-    }
-
-    /// Whether a message may have been chosen for a member that has left.
-    fn may_have_taken(&self, history: &History<'_>, member: &Subscription, ledger: usize, message: &Message) -> bool {
-        let Some(closed) = member.closed else { return false };
-        let end = member
-            .process
-            .and_then(|process| history.processes.get(process).end.as_ref());
-        // What is sent to a node that has ended is not acknowledged, so its origin reports it.
-        let is_with_node = end.is_some_and(|end| end.moment.at == closed.at);
-        let later = if is_with_node { 0 } else { micros(CHOSEN_AFTER_LEAVING) };
-        let last = self.last.get(&(member.id, ledger)).copied().unwrap_or(0);
-        last < message.seq && message.call.t <= closed.t + later + history.clock.tolerance
     }
 
     /// Records a delivery to a member. Returns a description of the violation if another delivery was recorded before.
@@ -174,4 +155,16 @@ fn find_unreported<'m>(lost: &[&'m Message], gaps: &[ReportedGap]) -> Option<(&'
         uncounted,
         format!("whose gaps count {counted} of {} lost messages", lost.len()),
     ))
+}
+
+/// Whether a member that has left may have been chosen for a message, or for the report of its loss.
+fn may_have_taken(history: &History<'_>, member: &Subscription, message: &Message) -> bool {
+    let Some(closed) = member.closed else { return false };
+    let end = member
+        .process
+        .and_then(|process| history.processes.get(process).end.as_ref());
+    // What is sent to a node that has ended is not acknowledged, so its origin reports it.
+    let is_with_node = end.is_some_and(|end| end.moment.at == closed.at);
+    let later = if is_with_node { 0 } else { micros(CHOSEN_AFTER_LEAVING) };
+    message.call.t <= closed.t + later + history.clock.tolerance
 }
