@@ -59,8 +59,8 @@ pub struct Subscribed {
 /// An item of a [`ClientSubscription`].
 #[derive(Debug)]
 pub enum SubscriptionEvent {
-    /// The nodes on which it is live. Comes when it has begun, again once it is live on all that are not down, and when
-    /// this node is cut off or no longer is.
+    /// The nodes on which it is live. Comes when it has begun, again when nodes are back or have confirmed it, and
+    /// when this node is cut off.
     Live(Subscribed),
     /// A message, a gap, or another delivery.
     Delivery(Delivery),

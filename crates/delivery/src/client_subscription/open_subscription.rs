@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bellwether::subscriptions::{Reach, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
-use bellwether::{Delivery, GapCause, Instance, LiveReport, Node, Pattern, ReplayFrom, Subscription};
+use bellwether::{Delivery, GapCause, Instance, LiveReport, Node, NodeId, Pattern, ReplayFrom, Subscription};
 use bellwether_access::{Caller, Denied, Permit, Session};
 use futures_core::Stream;
 use tokio::task::JoinSet;
@@ -36,6 +36,8 @@ pub(super) struct OpenSubscription {
     is_reach_due: bool,
     /// Whether the last report has said that this node is cut off.
     is_cut_off: bool,
+    /// The nodes that the last report has named as unreached.
+    unreached: Vec<NodeId>,
     /// `None` if no resume tokens are needed.
     position: Option<StreamPosition>,
     /// A subscription was disconnected for reading too slowly. To continue without it would hide a loss.
@@ -88,6 +90,7 @@ impl OpenSubscription {
             reach: ReachWatch::new(node),
             is_reach_due: false,
             is_cut_off: false,
+            unreached: Vec::new(),
             subscriptions,
             turn: 0,
             taken_in_turn: 0,
@@ -108,8 +111,9 @@ impl OpenSubscription {
             .first()
             .map(|reach| (reach.known, reach.unreached.clone()))
             .unwrap_or_default();
+        self.is_cut_off = self.finds_cut(known, unreached.len());
         unreached.truncate(MAX_NAMED);
-        self.is_cut_off = self.node.is_cut_off();
+        self.unreached.clone_from(&unreached);
         let mut zones = match self.scope {
             SubscriptionScope::Zone => Vec::new(),
             _ => self.node.other_zones(),
@@ -123,6 +127,12 @@ impl OpenSubscription {
             cut_off: self.is_cut_off,
             unreached_zones: zones.into_iter().map(|zone| zone.zone).collect(),
         }
+    }
+
+    /// Whether this node is cut off. That ends only when messages of another node arrive again, not with its first link.
+    fn finds_cut(&self, known: usize, unreached: usize) -> bool {
+        let reached = known.saturating_sub(unreached);
+        self.node.is_cut_off() || self.is_cut_off && reached <= 1 && unreached > 0
     }
 
     /// Tracks the position of the stream from now on, for [resume tokens](Self::token).
@@ -188,8 +198,8 @@ impl OpenSubscription {
         })
     }
 
-    /// Whether this node was cut off since the last report, or no longer is. Also gives the resume token the positions in
-    /// the feeds of nodes that are back.
+    /// Whether a report is due: this node was cut off, or a node is back. Also gives the resume token the positions in the
+    /// feeds of nodes that are back.
     fn has_new_reach(&mut self, context: &mut Context<'_>) -> bool {
         if !self.reach.has_changed(context) {
             return false;
@@ -199,7 +209,21 @@ impl OpenSubscription {
                 .iter()
                 .for_each(|subscription| position.place(subscription));
         }
-        self.node.is_cut_off() != self.is_cut_off
+        let Some(first) = self.subscriptions.first().filter(|_| !self.unreached.is_empty()) else {
+            return self.node.is_cut_off() != self.is_cut_off;
+        };
+        let Reach {
+            known,
+            unreached,
+            report,
+            ..
+        } = self.node.reach(first);
+        let is_any_back = self.unreached.iter().any(|node| unreached.binary_search(node).is_err());
+        let is_due = is_any_back || self.finds_cut(known, unreached.len()) != self.is_cut_off;
+        if is_due && !report.is_complete() && self.live.is_none() {
+            self.live = Some(live_on_all(&self.node, &self.subscriptions));
+        }
+        is_due
     }
 
     /// The next delivery of any instance. `None` once the node has stopped and everything is delivered, or one

@@ -304,7 +304,7 @@ impl SocketTask {
 /// A subscription, or a worker of a work group. They share the ids that the client has given them.
 pub(super) enum Source {
     Subscription(ClientSubscription),
-    Worker(ClientWorker),
+    Worker(Box<ClientWorker>),
 }
 
 /// An event of a [`Source`] for the client.

@@ -1,6 +1,7 @@
 //! The nodes whose messages do not arrive here at present, and whether that is all of them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bellwether_message::NodeId;
 use bellwether_protocol::member::{Member, MemberState};
@@ -8,6 +9,9 @@ use bellwether_protocol::roster::Unlinked;
 use tokio::sync::watch;
 
 use super::Mesh;
+
+/// When a cut begins or ends, many links change within this time. Clients are told once.
+const SETTLE_FOR: Duration = Duration::from_millis(300);
 
 impl Mesh {
     /// The known nodes from which nothing arrives: members that are down or have no link to this node, nodes that only
@@ -45,7 +49,7 @@ impl Mesh {
         members.iter().all(is_away) && (members.len() > 1 || is_missing_any)
     }
 
-    /// Notified when a member goes down or comes back, when [`is_cut_off`](Self::is_cut_off) changes, and when subscriptions
+    /// Notified when the [unreached](Self::unreached) nodes change, when [`is_cut_off`](Self::is_cut_off) changes, and when subscriptions
     /// have caught up with a node.
     pub fn watch_reach(&self) -> watch::Receiver<()> {
         self.shared.reach_changed.subscribe()
@@ -56,12 +60,8 @@ impl Mesh {
         let (mut members, mut remembered) = (self.watch_members(), self.shared.known_changed.subscribe());
         let mut before = None;
         loop {
-            let down: Vec<NodeId> = {
-                let members = members.borrow_and_update();
-                let down = members.iter().filter(|member| member.state == MemberState::Down);
-                down.map(|member| member.node.clone()).collect()
-            };
-            let now = Some((self.is_cut_off(), down));
+            members.mark_unchanged();
+            let now = Some((self.is_cut_off(), self.unreached()));
             if std::mem::replace(&mut before, now) != before {
                 self.shared.reach_changed.send_replace(());
             }
@@ -69,6 +69,7 @@ impl Mesh {
                 _ = members.changed() => {}
                 _ = remembered.changed() => {}
             }
+            tokio::time::sleep(SETTLE_FOR).await;
         }
     }
 }

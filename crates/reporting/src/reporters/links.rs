@@ -21,6 +21,7 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
     mesh.joined().await;
     let (mut ticks, mut raised) = (node.interval(PERIOD), Followed::new());
     let mut links = MissingLinks::new(node.id().clone(), node.uptime());
+    let mut is_over = BTreeSet::new();
     loop {
         ticks.tick().await;
         let (unlinked, now) = (mesh.unlinked(), node.uptime());
@@ -40,7 +41,13 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
             .into_iter()
             .chain(raised.keys().cloned());
         let others: BTreeSet<NodeId> = keys.filter_map(|key| other_node(&key, node.id())).collect();
-        for other in others.iter().filter(|other| !links.is_missing(other)) {
+        let was_over = std::mem::take(&mut is_over);
+        is_over.extend(others.into_iter().filter(|other| !links.is_missing(other)));
+        // The node with the lower name ends the alert. The other node does so a turn later, if it is still open.
+        for other in is_over
+            .iter()
+            .filter(|other| node.id() < *other || was_over.contains(*other))
+        {
             let over = match linked.contains(other) {
                 true => format!("{} and {other} are linked", node.id()),
                 false => format!("{other} is no longer heard of at {}", node.id()),

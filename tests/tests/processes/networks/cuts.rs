@@ -140,7 +140,8 @@ async fn clients_that_subscribe_during_a_cut_are_told_so_and_get_the_later_messa
         );
     }
     for notices in &mut notices {
-        notices.until("this node reaches the others again").await;
+        let before = notices.until("this node reaches the others again").await;
+        assert!(!before.contains("not reached"), "{before}");
     }
     let (mut was_cut_off, mut payloads) = (Vec::new(), Vec::new());
     while payloads.len() < 2 {
@@ -182,7 +183,7 @@ async fn what_a_released_node_has_published_during_a_cut_is_a_gap() {
 }
 
 #[tokio::test]
-async fn doctor_names_a_pair_without_a_link_at_both_of_its_nodes() {
+async fn doctor_and_subscribers_name_a_pair_without_a_link() {
     let Some(hosts) = Hosts::of(&["a", "b", "c"]) else {
         return;
     };
@@ -202,4 +203,9 @@ async fn doctor_names_a_pair_without_a_link_at_both_of_its_nodes() {
         })
         .await;
     }
+    let mut subscriber = spawn(bellwether_at(&hosts.net, "b").args(["sub", "events", "t"]));
+    let mut notices = Transcript::of(subscriber.stderr.take().unwrap());
+    notices.until("live on 2 of 3 nodes, not reached: c").await;
+    hosts.net.heal();
+    notices.until("live on 3 of 3 nodes").await;
 }

@@ -90,7 +90,9 @@ pub(in crate::commands) fn gap_text(gap: &Gap) -> String {
         "backlog_overrun" => "the node no longer keeps them",
         "restarted" => "the node has restarted and forgotten them",
         "unverified" => "they arrived with a wrong signature",
-        "unreachable" => "their node was out of reach, or the time of the message in `--from id:` is unknown",
+        "unreachable" => {
+            "a node was out of reach; some may be older than asked for, or have reached another member of a queue group"
+        }
         "storage" => "the files of that node are damaged",
         other => &printable(other),
     };
@@ -106,7 +108,8 @@ fn ended_text(ended: &EpochEnded) -> String {
     } = ended;
     if ended.tail_unknown && *last_seq == 0 {
         format!(
-            "-- a run of node {node} is over: none of its messages of {instance} was seen here, some may be lost with it"
+            "-- the run {} of node {node} is over: none of its messages of {instance} was seen here, some may be lost with it",
+            ended.epoch
         )
     } else if ended.tail_unknown {
         format!(

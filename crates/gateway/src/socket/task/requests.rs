@@ -53,7 +53,7 @@ impl SocketTask {
                     warning: worker.warning(),
                 };
                 self.push(started.text());
-                self.sources.insert((id, Source::Worker(worker)));
+                self.sources.insert((id, Source::Worker(Box::new(worker))));
             }
             Err(err) => {
                 self.protocol.remove(&id);
