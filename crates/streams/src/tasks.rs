@@ -10,7 +10,6 @@ mod context;
 mod copies;
 mod damage;
 mod directory;
-mod error;
 mod examining;
 mod expiry;
 mod feed;
@@ -37,14 +36,10 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bellwether_catalogue::spelling::{canonical_topic, patterns_of_names};
 use bellwether_mesh::{BoxFuture, Feature, living};
-use bellwether_message::{
-    Draft, Envelope, HeadersView, Instance, MessageId, NATS_MESSAGE_ID, NodeId, Pattern, Place, Timestamp, Topic,
-};
-use serde::{Deserialize, Serialize};
+use bellwether_message::{Envelope, Instance, MessageId, NodeId, Pattern, Place, Topic};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -58,7 +53,6 @@ pub use self::copies::Holdings;
 pub use self::copies::WorkGroups;
 pub use self::directory::Directory;
 use self::directory::info;
-pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub use self::examining::Examination;
 pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
 pub use self::home::Home;
@@ -70,27 +64,11 @@ use self::router::Former;
 pub use self::stored::{StoredFindings, StoredStream};
 pub use self::stub::is_stub;
 pub use self::watches::StreamWatch;
-use crate::rules::{
-    Appended, Expect, Keeps, Lineage, Purge, Removal, StreamId, StreamName, StreamSettings, VoterState,
+use crate::requests::{
+    Append, AppendError, MoveError, Page, PurgeError, ReadStream, SetOptions, SetOutcome, SetStreamError, StreamError,
+    StreamFigures, StreamInfo,
 };
-
-/// Maximum number of messages in one append.
-pub const MAX_APPENDED: usize = 1_000;
-/// Default of [`ReadStream::max`].
-const DEFAULT_PAGE: usize = 1_000;
-/// Header of each stored message: its place among the messages of its topic. Clients cannot set it.
-pub const STREAM_VERSION: &str = "stream-version";
-/// Header of a stored message that was published on its topic: the id of the published one. An append with this header is
-/// refused.
-pub const ORIGIN: &str = "origin-id";
-/// Header with which an appended message is published on its topic: `STREAM/NUMBER`. An append with this header is
-/// refused.
-pub const APPENDED_AS: &str = "appended-as";
-/// Header of a published message with a condition that nobody has checked, because its node knew no stream for it. No
-/// stream captures such a message.
-pub const UNCHECKED: &str = "unchecked-condition";
-/// Headers that a stream sets itself.
-const RESERVED_HEADERS: [&str; 3] = [STREAM_VERSION, ORIGIN, APPENDED_AS];
+use crate::rules::{Appended, Purge, StreamId, StreamName, StreamSettings, VoterState};
 
 /// Whether a message was read from a stream. Its number there is [`Envelope::seq`].
 pub fn is_of_stream(message: &Envelope) -> bool {
@@ -107,299 +85,6 @@ impl Home {
 /// The streams of the mesh, as a node uses them. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Streams(Arc<Home>);
-
-/// A stream and its settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StreamInfo {
-    /// Name of the stream.
-    pub name: StreamName,
-    /// Node that keeps it.
-    pub home: NodeId,
-    /// Other nodes that keep a [copy](StreamSettings::copies). One that is still being filled is not among them.
-    pub holders: Vec<NodeId>,
-    /// The nodes that elect its next home, the home among them. Empty if only an operator can give it another one.
-    pub voters: Vec<NodeId>,
-    /// Rises with each election and move. It begins with 1, and again when the stream gets voters.
-    pub term: u64,
-    /// When it was created.
-    pub created_at: Timestamp,
-    /// Its topics and limits.
-    pub settings: StreamSettings,
-}
-
-/// How a stream is [set](Streams::set_with).
-#[derive(Debug, Clone, Default)]
-#[non_exhaustive]
-pub struct SetOptions {
-    /// The node that is to keep a new stream. Default: this node, once it has joined its mesh.
-    pub home: Option<NodeId>,
-    /// The settings that a stream keeps if it exists. Default: none.
-    pub keeps: Keeps,
-    /// Whether a new stream gets the [default copies](Streams::default_copies) of its home, in place of those in its
-    /// settings. Default: no.
-    pub has_default_copies: bool,
-}
-
-impl SetOptions {
-    /// Keeps the copies that an operator has given the stream: for a program that sets its streams at each start.
-    pub fn keeping_copies() -> Self {
-        let mut options = Self::default();
-        options.keeps.copies = true;
-        options
-    }
-}
-
-/// What [setting](Streams::set_with) a stream has done.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct SetOutcome {
-    /// Whether the stream was created.
-    pub is_new: bool,
-    /// Its settings before. `None` for a new stream, and if only a home of an earlier release knew them.
-    pub before: Option<StreamSettings>,
-    /// Its settings now.
-    pub settings: StreamSettings,
-}
-
-/// What a stream has at present.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct StreamFigures {
-    /// Number of messages.
-    pub messages: u64,
-    /// Size of the messages in bytes, with headers and signatures.
-    pub bytes: u64,
-    /// All messages before this number are removed.
-    pub first: u64,
-    /// Number of the last message; 0 before the first one.
-    pub last: u64,
-    /// Size in bytes of the files on disk.
-    pub file_bytes: u64,
-    /// Number of its [copies](StreamSettings::copies) that are missing, away, or still being filled.
-    #[serde(default)]
-    pub missing_copies: usize,
-    /// Number of its messages that are damaged in the files of its home, and that no copy has given.
-    #[serde(default)]
-    pub damaged_messages: u64,
-    /// Bytes by which all streams of its home can still grow: up to their limit, or to the part of the disk that stays
-    /// free. `None` if the home runs an earlier release.
-    #[serde(default)]
-    pub free_bytes: Option<u64>,
-    /// Size in bytes of the files of all streams of its home; of a stream with voters, each has an equal share. `None` if the
-    /// home runs an earlier release.
-    #[serde(default)]
-    pub home_file_bytes: Option<u64>,
-    /// A bit for each of the voters, in their order: whether it has caught up.
-    #[serde(default)]
-    current_voters: u8,
-}
-
-/// Messages to append, all or none.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Append {
-    /// The messages in their order, from 1 to [`MAX_APPENDED`], each with its condition.
-    pub messages: Vec<(Draft, Expect)>,
-    /// Idempotency key of the request. A request with a key that the stream knows appends nothing, and has the answer of
-    /// the first one. Keys are known for two minutes, also after a restart; with [`Expect::Version`] as long as the
-    /// messages are there. Default: the header `idempotency-key` of the first message.
-    pub key: Option<String>,
-    /// How long ago the request was first sent, if it is repeated. If keys were forgotten since then, it is refused.
-    pub first_sent: Option<Duration>,
-    /// Number of the last message in the whole stream; 0: there has been none. Otherwise nothing is appended. Default: any.
-    pub expect_last: Option<u64>,
-    /// Idempotency key of the last message in the whole stream. Otherwise nothing is appended. Default: any.
-    pub expect_last_key: Option<String>,
-    /// Number of the newest message on the topics that match these patterns; 0: there is none. Otherwise nothing is
-    /// appended. Patterns with wildcards go through all topics that begin like them. Default: any.
-    pub expect_newest: Option<(Vec<Pattern>, u64)>,
-    /// Only in a [bucket](crate::Bucket): the values end after this time, by the clock of the home. From 1 s up to the `max_age` of
-    /// the bucket. Default: they have no age of their own.
-    pub max_age: Option<Duration>,
-    /// When a captured message was published.
-    published_at: Option<Timestamp>,
-    /// Whether a process appends to its own log.
-    is_of_process: bool,
-}
-
-impl Append {
-    /// Appends one message.
-    pub fn new(draft: Draft, expect: Expect) -> Self {
-        Self {
-            messages: vec![(draft, expect)],
-            key: None,
-            first_sent: None,
-            expect_last: None,
-            expect_last_key: None,
-            expect_newest: None,
-            max_age: None,
-            published_at: None,
-            is_of_process: false,
-        }
-    }
-
-    /// Adds the next message. Its condition also counts the messages before it.
-    #[must_use]
-    pub fn and(mut self, draft: Draft, expect: Expect) -> Self {
-        self.messages.push((draft, expect));
-        self
-    }
-
-    /// Sets the idempotency key.
-    #[must_use]
-    pub fn key(mut self, key: impl Into<String>) -> Self {
-        self.key = Some(key.into());
-        self
-    }
-
-    /// Its key, if that is the `Nats-Msg-Id` of its first message.
-    fn message_id(&self) -> Option<&str> {
-        let ((first, _), key) = self.messages.first().zip(self.key.as_deref())?;
-        message_id(first.headers.view()).filter(|id| *id == key)
-    }
-
-    fn request_key(&self) -> Option<String> {
-        let (first, _) = self.messages.first()?;
-        Some(request_key(first.topic.as_str(), self.key.as_ref()?))
-    }
-}
-
-/// The `Nats-Msg-Id` of a message, unless it has another idempotency key.
-fn message_id(headers: HeadersView<'_>) -> Option<&str> {
-    let key = headers.idempotency_key()?;
-    headers.values(NATS_MESSAGE_ID).find(|id| *id == key)
-}
-
-/// What identifies a request: its key counts for the topic of its first message, as for a publish.
-fn request_key(topic: &str, key: &str) -> String {
-    format!("{topic} {key}")
-}
-
-/// Selects messages of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ReadStream {
-    /// Patterns of the topics. Without any, all messages are read.
-    pub patterns: Vec<Pattern>,
-    /// Only messages after this number. Default 0: from the first one.
-    pub after: u64,
-    /// Only the newest message of each topic.
-    pub last_per_topic: bool,
-    /// Maximum number of messages in a [`Page`]. Default 1,000.
-    pub max: usize,
-    /// Whether the messages after each page are counted. Default: no.
-    pub counts: bool,
-    /// The [lineage](Page::lineage) that the reader has got with the number `after`. With it, the read fails if that number
-    /// has been given again since. Default: none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lineage: Option<Lineage>,
-    /// Whether the home answers with what it has, although another node may have been elected. Otherwise a majority of the
-    /// [voters](StreamInfo::voters) confirms the page. Default: no.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_stale: bool,
-    /// Only messages up to this number.
-    until: u64,
-    /// Whether messages after `until` replace nothing, so that several pages show one state.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_as_of_until: bool,
-    /// Whether the reader has had all earlier changes. It gets a marker even if the key was set again since: otherwise a
-    /// lock that has ended would look like one that was renewed.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_watching: bool,
-}
-
-impl ReadStream {
-    /// Selects all messages with these patterns.
-    pub fn new(patterns: impl IntoIterator<Item = Pattern>) -> Self {
-        Self {
-            patterns: patterns.into_iter().collect(),
-            after: 0,
-            last_per_topic: false,
-            max: DEFAULT_PAGE,
-            counts: false,
-            lineage: None,
-            is_stale: false,
-            until: u64::MAX,
-            is_as_of_until: false,
-            is_watching: false,
-        }
-    }
-
-    /// Selects only messages after this number.
-    #[must_use]
-    pub fn after(mut self, number: u64) -> Self {
-        self.after = number;
-        self
-    }
-
-    /// Selects only the newest message of each topic.
-    #[must_use]
-    pub fn last_per_topic(mut self) -> Self {
-        self.last_per_topic = true;
-        self
-    }
-
-    /// Accepts a page that may be [stale](Self::is_stale).
-    #[must_use]
-    pub fn stale(mut self) -> Self {
-        self.is_stale = true;
-        self
-    }
-
-    /// Also counts the messages after each page.
-    #[must_use]
-    pub fn counting(mut self) -> Self {
-        self.counts = true;
-        self
-    }
-
-    /// Limits the number of messages in a page.
-    #[must_use]
-    pub fn max(mut self, messages: usize) -> Self {
-        self.max = messages;
-        self
-    }
-}
-
-/// A message of a stream.
-#[derive(Debug, Clone)]
-pub struct StreamMessage {
-    /// Number in the stream.
-    pub number: u64,
-    /// Place among the messages of its topic: 1, 2, 3, …
-    pub version: u64,
-    /// The message.
-    pub envelope: Envelope,
-}
-
-/// Messages that were read together.
-#[derive(Debug, Clone, Default)]
-#[non_exhaustive]
-pub struct Page {
-    /// The messages, in the order of their numbers.
-    pub messages: Vec<StreamMessage>,
-    /// Everything selected up to this number was read. The next page begins after it.
-    pub through: u64,
-    /// Whether the stream has no further message at present. A page can be shorter than asked for without that.
-    pub is_end: bool,
-    /// Number of selected messages after the page, if they are [counted](ReadStream::counts).
-    pub pending: u64,
-    /// Selected messages up to `through` that are missing, because they were removed.
-    pub removed: Option<Removal>,
-    /// To be kept with the position, and [sent](ReadStream::lineage) with the next read. `None` if the home runs an earlier
-    /// release.
-    pub lineage: Option<Lineage>,
-    /// Number of the last message in the state that the page shows. `None` if the home runs an earlier release.
-    last: Option<u64>,
-}
-
-impl Page {
-    /// The number of the last message, if the read has begun after a higher one. That may be of another stream.
-    pub fn beyond_end(&self) -> Option<u64> {
-        self.last.filter(|last| *last < self.through)
-    }
-}
 
 impl Streams {
     /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::{AdoptError, StreamError, StreamName, Streams};
+use super::{StreamName, Streams};
+use crate::requests::{AdoptError, StreamError};
 
 /// Longest wait for the next of the messages that the nodes retain.
 const NEXT_WITHIN: Duration = Duration::from_secs(15);

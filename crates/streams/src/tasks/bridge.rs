@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout};
 use super::context::NodeContext;
 use super::stream::Stream;
 use super::stub::is_stub;
-use super::{APPENDED_AS, ORIGIN};
+use crate::requests::{APPENDED_AS, ORIGIN};
 use crate::rules::StreamId;
 
 /// How often the progress is stored while there is any.

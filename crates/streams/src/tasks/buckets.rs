@@ -5,7 +5,8 @@ use std::time::Duration;
 use bellwether_message::bucket::{BUCKET_OPERATION, sets_value};
 use bellwether_message::{ContentType, DEFAULT_EVENT, Draft, Pattern, Topic};
 
-use super::{Append, AppendError, ReadStream, StreamError, StreamMessage, Streams};
+use super::Streams;
+use crate::requests::{Append, AppendError, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Appended, Bucket, BucketError, Expect};
 
 /// Stands for a condition that no value meets. A request that is repeated with its key still has the first answer.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::queue::Request;
 use super::stream::Stream;
 use super::writer::Writer;
-use super::{SetStreamError, StreamError};
+use crate::requests::{SetStreamError, StreamError};
 use crate::rules::{Definition, Purge, Usage};
 
 impl Stream {

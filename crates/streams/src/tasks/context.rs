@@ -22,7 +22,7 @@ use super::homed::HOME_BYTES;
 use super::questions::{Asks, Question, STREAM, frame, unframe};
 use super::reading::Listings;
 use super::space::Space;
-use super::{StreamError, TooFewCopies};
+use crate::requests::{StreamError, TooFewCopies};
 use crate::rules::election::is_majority;
 use crate::rules::{COPIES_FOR_FAILOVER, Definition, StreamId, StreamName};
 

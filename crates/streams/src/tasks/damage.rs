@@ -18,7 +18,7 @@ use super::moment::Moment;
 use super::queue::Request;
 use super::stream::Stream;
 use super::writer::Writer;
-use super::{PurgeError, StreamError};
+use crate::requests::{PurgeError, StreamError};
 use crate::rules::{Protected, Purge, Ranges};
 
 /// Holes count as lost when holders have not answered for this long. They are still asked for.

@@ -20,7 +20,7 @@ use self::file::DefinitionFile;
 use super::context::NodeContext;
 use super::copies::Copying;
 use super::questions::{AWAY_WITHIN, ELECTED_WITHIN};
-use super::{SetStreamError, StreamError, StreamInfo};
+use crate::requests::{SetStreamError, StreamError, StreamInfo};
 use crate::rules::{Definition, Definitions, Protections, StreamId, StreamName, StreamSettings};
 
 /// The definitions of all streams of the mesh, as far as this node knows them.

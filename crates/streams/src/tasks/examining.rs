@@ -7,9 +7,10 @@ use bellwether_mesh::{Feature, living};
 use bellwether_message::NodeId;
 use bellwether_text::with_causes;
 
+use super::Streams;
 use super::directory::info;
 use super::homed::HOME_BYTES;
-use super::{StreamError, StreamFigures, StreamInfo, Streams};
+use crate::requests::{StreamError, StreamFigures, StreamInfo};
 use crate::rules::{
     Examined, Failover, Measured, Outage, Space, StreamId, StreamProblem, Usage, VoterInfo, VoterState, majority,
 };

@@ -17,7 +17,7 @@ use super::reading::version_of;
 use super::stream::Stream;
 use super::stub::is_stub;
 use super::writer::Writer;
-use super::{Append, PurgeError};
+use crate::requests::{Append, PurgeError};
 use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 
 /// Messages that are removed before the stream serves its other requests.

@@ -14,7 +14,7 @@ use super::reader::{Place, StreamReader};
 use super::reading::version_of;
 use super::stream::{State, Stream};
 use super::watches::{Needs, StreamWatch};
-use super::{PurgeError, ReadStream, StreamError};
+use crate::requests::{PurgeError, ReadStream, StreamError};
 use crate::rules::{Purge, Ranges, StreamId, WhenDone};
 
 /// Time in which a new home learns of the work groups that were created while it was away.

@@ -7,13 +7,14 @@ use bellwether_lock::Mutex;
 use bellwether_message::Draft;
 use bellwether_store::states::StateFolder;
 
+use super::Views;
 use super::backup::Restores;
 use super::context::{Host, NodeContext, NodeParts};
 use super::copies::Holdings;
 use super::directory::Directory;
 use super::homed::Homed;
 use super::router::Router;
-use super::{Append, AppendError, StreamError, Views};
+use crate::requests::{Append, AppendError, StreamError};
 use crate::rules::{Expect, StreamName};
 
 /// The streams of a node. Without any, it has no thread or file.

@@ -18,6 +18,7 @@ use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::GroupStates;
 use super::context::NodeContext;
 use super::copies::{Elections, Holdings, UnknownGroups, WorkGroups};
 use super::directory::Directory;
@@ -26,7 +27,7 @@ use super::questions::OrRefused;
 use super::queue::Erase;
 use super::refused::Refused;
 use super::stream::Stream;
-use super::{GroupStates, PurgeError, StreamError, StreamFigures};
+use crate::requests::{PurgeError, StreamError, StreamFigures};
 use crate::rules::replication::Event;
 use crate::rules::{Definition, Purge, StreamId, StreamName};
 

@@ -7,7 +7,7 @@ use bellwether_message::Timestamp;
 
 use super::homed::Homed;
 use super::queue::Erase;
-use super::{PurgeError, StreamError};
+use crate::requests::{PurgeError, StreamError};
 use crate::rules::{Purge, StreamId};
 
 impl Homed {

@@ -17,7 +17,7 @@ use super::removing::{Snapshot, StoredPurge};
 use super::stream::{State, Stream};
 use super::stub::is_stub;
 use super::writer::{AwaitingCopies, Writer};
-use super::{message_id, request_key};
+use crate::requests::{message_id, request_key};
 use crate::rules::replication::Event;
 use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, MessageIds, Purge, StreamName, Usage};
 

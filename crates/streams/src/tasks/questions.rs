@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{BackupCursor, Head};
 use super::refused::Refused;
-use super::{ReadStream, StreamError, StreamFigures};
+use crate::requests::{ReadStream, StreamError, StreamFigures};
 use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
 
 pub(super) const STREAM: Subject<Raw, Raw> = Subject::new("stream", Lane::Urgent);

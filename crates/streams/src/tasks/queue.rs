@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 use super::rewriting::Sealed;
 use super::stream::Stream;
-use super::{Append, AppendError, PurgeError, SetStreamError};
+use crate::requests::{Append, AppendError, PurgeError, SetStreamError};
 use crate::rules::replication::Event;
 use crate::rules::{Appended, Definition, Purge, Removed};
 

@@ -11,7 +11,7 @@ use super::reading::Found;
 use super::router::Router;
 use super::stream::{Stored, Stream};
 use super::watches::{StreamWatch, Watches};
-use super::{Page, ReadStream, StreamError, StreamMessage};
+use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, Lineage, Removal};
 
 /// Number of topics whose newest messages a reader finds at once: each time, it goes through all topics.

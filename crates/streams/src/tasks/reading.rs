@@ -21,7 +21,7 @@ pub(super) use self::listing::Listings;
 use super::moment::Moment;
 use super::stream::Stream;
 use super::stub::is_stub;
-use super::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
+use crate::requests::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
 use crate::rules::{Marker, Ranges, Removal};
 
 /// A page ends with the message that reaches this size in bytes.

@@ -7,7 +7,7 @@ use bellwether_broker::StorageProblem;
 use bellwether_message::{NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
-use super::{AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
+use crate::requests::{AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 use crate::rules::{Limit, StreamName, TooManyPurges, WrongVersion};
 
 /// Why the home of a stream refuses a request.

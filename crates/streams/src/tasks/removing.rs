@@ -12,7 +12,6 @@ use bellwether_store::{Journal, Retention, StreamLog, StreamScan};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::PurgeError;
 use super::context::NodeContext;
 use super::expiry::{AGAIN_AFTER, MAX_MARKERS, MAX_PAUSE};
 use super::moment::Moment;
@@ -21,6 +20,7 @@ use super::reading::{literal_beginning, version_of};
 use super::stream::{State, Stream};
 use super::stub::is_stub;
 use super::writer::Writer;
+use crate::requests::PurgeError;
 use crate::rules::replication::Event;
 use crate::rules::{Erasures, Protected, Purge, Ranges, Removed, StreamId, Usage, WhenFull};
 

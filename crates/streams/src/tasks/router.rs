@@ -26,7 +26,7 @@ use super::directory::Directory;
 use super::homed::Homed;
 use super::questions::{AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read, STREAM, frame, outdated, unframe};
 use super::reader::Place;
-use super::{Page, ReadStream, StreamError, StreamMessage};
+use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, StreamId, StreamName};
 
 /// Longest wait for a former home. One that has handed its stream over answers in this time, and nothing is sent twice.

@@ -13,7 +13,8 @@ use super::directory::read_definitions;
 use super::reading::version_of;
 use super::removing::StoredPurge;
 use super::stub::is_stub;
-use super::{StreamId, StreamMessage, StreamName, StreamSettings};
+use super::{StreamId, StreamName, StreamSettings};
+use crate::requests::StreamMessage;
 use crate::rules::{Purge, Removed};
 
 /// A part counts as damaged when it looks so this many times in a row. A running node replaces files.

@@ -23,7 +23,7 @@ use super::removing::Snapshot;
 use super::rewriting::Rewriting;
 use super::watches::Watches;
 use super::writer::Writer;
-use super::{StreamError, StreamFigures, TooFewCopies};
+use crate::requests::{StreamError, StreamFigures, TooFewCopies};
 use crate::rules::{
     Ages, Definition, Lineage, Protections, Purge, Ranges, Removed, StreamId, StreamName, StreamSettings, Usage,
 };

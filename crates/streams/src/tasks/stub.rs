@@ -5,7 +5,7 @@
 
 use bellwether_message::{Draft, Envelope, IDEMPOTENCY_KEY, NATS_MESSAGE_ID, StoredReader, Topic};
 
-use super::{ORIGIN, STREAM_VERSION, message_id};
+use crate::requests::{ORIGIN, STREAM_VERSION, message_id};
 
 /// The event of a stub, and the second value of its version.
 const REMOVED: &str = "removed";

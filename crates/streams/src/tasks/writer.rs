@@ -21,7 +21,7 @@ use super::reading::version_of;
 use super::removing::Oldest;
 use super::rewriting::Sealed;
 use super::stream::Stream;
-use super::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, StreamError, TooFewCopies};
+use crate::requests::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, StreamError, TooFewCopies};
 use crate::rules::replication::Event;
 use crate::rules::{
     Appended, AppendedKeys, Expect, Expiring, KEY_WINDOW, KeysIncomplete, Limit, Marker, MessageIds, Newest, Numbering,

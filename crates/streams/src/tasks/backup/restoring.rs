@@ -17,12 +17,13 @@ use bellwether_store::{Rewrites, StreamCopy};
 use tokio::time::{Instant, sleep};
 
 use super::{BackupCursor, BackupPart};
+use crate::requests::{SetStreamError, StreamError};
 use crate::rules::{Definition, Erasures, MAX_PURGES, Purge, Removed, StreamId, StreamName};
 use crate::tasks::context::{NodeContext, random};
 use crate::tasks::homed::HOME_BYTES;
 use crate::tasks::questions::RETRY_AFTER;
 use crate::tasks::removing::{Snapshot, StoredPurge};
-use crate::tasks::{Home, SetStreamError, StreamError, Streams};
+use crate::tasks::{Home, Streams};
 
 /// Number of streams that a node restores at once. For a further one, the restore that has waited longest is given up.
 const MAX_RESTORES: usize = 16;

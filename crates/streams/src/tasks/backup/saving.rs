@@ -9,6 +9,7 @@ use bellwether_store::Fate;
 use bytes::Bytes;
 
 use super::{BackupCursor, BackupPart, End, Head};
+use crate::requests::StreamError;
 use crate::rules::rewriting::keeps_version;
 use crate::rules::{Purge, StreamId, StreamName};
 use crate::tasks::context::random;
@@ -18,7 +19,7 @@ use crate::tasks::questions::{OrRefused, Save, outdated, split_head};
 use crate::tasks::reading::version_of;
 use crate::tasks::stream::Stream;
 use crate::tasks::stub::{is_stub, stub_of};
-use crate::tasks::{GroupStates, StreamError, Streams};
+use crate::tasks::{GroupStates, Streams};
 
 /// A part has what stays of this many bytes of the files, and of one group more.
 const PART_BYTES: usize = 2 * 1024 * 1024;

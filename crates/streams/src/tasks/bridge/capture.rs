@@ -12,10 +12,10 @@ use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, NodeId, Pattern, 
 use tokio::time::sleep;
 
 use super::{PAUSE, State, StoredPosition};
-use crate::rules::{KEY_WINDOW, StreamName};
+use crate::requests::{APPENDED_AS, Append, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
+use crate::rules::{Expect, KEY_WINDOW, StreamName};
 use crate::tasks::queue::{Answered, Waiting};
 use crate::tasks::stream::Stream;
-use crate::tasks::{APPENDED_AS, Append, Expect, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
 
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);

@@ -7,8 +7,8 @@ use bellwether_message::copy::{COPIED_FROM, sources_of_copy};
 use bellwether_message::{Draft, Envelope, Headers, IDEMPOTENCY_KEY, Topic};
 use bellwether_text::percent_decoded;
 
+use crate::requests::RESERVED_HEADERS;
 use crate::rules::Republish;
-use crate::tasks::RESERVED_HEADERS;
 use crate::tasks::stream::Stream;
 
 const STREAM: &str = "Nats-Stream";

@@ -8,9 +8,9 @@ use tokio::time::timeout;
 use super::electing::MAJORITY_WITHIN;
 use super::restoring::Source;
 use super::{CopyError, Voted};
+use crate::requests::MoveError;
 use crate::rules::election::{self, TERMS_AFTER_LOSS, Vote, next_term};
 use crate::rules::{Cut, Definition, StreamId};
-use crate::tasks::MoveError;
 use crate::tasks::homed::Homed;
 
 impl Homed {

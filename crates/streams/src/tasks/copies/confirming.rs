@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::requests::{Page, ReadStream, StreamError, StreamFigures};
 use crate::rules::replication::Event;
 use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;
-use crate::tasks::{Page, ReadStream, StreamError, StreamFigures};
 
 /// Longest wait for a round. Voters that have failed are known to be missing soon after that.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);

@@ -16,12 +16,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{CopyError, Elect, Keep, Poll, Polled, Stand, changed};
+use crate::requests::{StreamError, TooFewCopies};
 use crate::rules::election::{is_majority, next_term};
 use crate::rules::{Definition, StreamId};
 use crate::tasks::context::random;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::ELECTED_WITHIN;
-use crate::tasks::{StreamError, TooFewCopies};
 
 /// Longest wait for the other voters once a majority has answered. One of them may have what a damaged disk has lost.
 const ALL_WITHIN: Duration = Duration::from_secs(1);

@@ -13,10 +13,11 @@ use bellwether_mesh::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::{CopyError, CopyUpdate};
+use crate::requests::StreamError;
 use crate::rules::StreamId;
+use crate::tasks::GroupStates;
 use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;
-use crate::tasks::{GroupStates, StreamError};
 
 /// Longest wait until the work groups have begun the term of a stream, and the pause between two looks.
 const BEGUN_WITHIN: Duration = Duration::from_secs(1);

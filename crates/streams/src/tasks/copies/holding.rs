@@ -17,13 +17,14 @@ use super::held::{CopyState, Held, has_folder};
 use super::restoring::storage;
 use super::rolling::Fills;
 use super::{Compare, CopyError, CopyUpdate, GroupStates, Mending, Polled, Surveyed};
+use crate::requests::StreamError;
 use crate::rules::election::Standing;
 use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
 use crate::tasks::context::{NodeContext, new_copy, new_id, random};
 use crate::tasks::opening::TOPICS;
 use crate::tasks::stream::Stream;
 use crate::tasks::stub::is_stub;
-use crate::tasks::{Directory, Homed, StreamError};
+use crate::tasks::{Directory, Homed};
 
 /// Pause between two attempts to mend damaged copies.
 const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);

@@ -17,12 +17,12 @@ use super::held::CopyState;
 use super::restoring::{storage, too_few};
 use super::sending::Session;
 use super::{CopyError, IsWhole, Stand};
+use crate::requests::{MoveError, StreamError};
 use crate::rules::election::FIRST_TERM;
 use crate::rules::replication::{Event, Succession};
 use crate::rules::{Definition, StreamId, majority};
 use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;
-use crate::tasks::{MoveError, StreamError};
 
 /// Pause before the definitions are written again after an error.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);

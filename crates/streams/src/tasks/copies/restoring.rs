@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use super::held::CopyState;
 use super::{CopyError, CopyUpdate, Fetch, GroupStates, State, Survey, Surveyed};
+use crate::requests::StreamError;
 use crate::rules::{Cut, Definition, Offer, Removed, Restoration, StreamId};
-use crate::tasks::StreamError;
 use crate::tasks::bridge::Progress;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::{AWAY_WITHIN, RETRY_AFTER};

@@ -8,8 +8,8 @@ use bellwether_mesh::{Feature, Mesh, on_disk};
 use bellwether_message::{Digest, NodeId, Source};
 use tokio::time::Instant;
 
+use crate::requests::StreamError;
 use crate::rules::{Definition, StreamId, StreamName};
-use crate::tasks::StreamError;
 use crate::tasks::context::JOINED_WITHIN;
 use crate::tasks::directory::Directory;
 use crate::tasks::questions::{Find, KeptBy, Known, Reserve, WasHome};

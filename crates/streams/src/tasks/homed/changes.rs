@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bellwether_mesh::on_disk;
 use tokio::time::timeout;
 
+use crate::requests::{SetOutcome, SetStreamError, StreamError};
 use crate::rules::election::FIRST_TERM;
 use crate::rules::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
 use crate::tasks::context::new_id;
 use crate::tasks::homed::Homed;
 use crate::tasks::questions::{AWAY_WITHIN, Wanted};
-use crate::tasks::{SetOutcome, SetStreamError, StreamError};
 
 impl Homed {
     /// Creates a stream of this node with this id, or changes the settings of one.

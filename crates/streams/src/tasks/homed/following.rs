@@ -8,8 +8,8 @@ use bellwether_mesh::Mesh;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::requests::StreamError;
 use crate::rules::Definition;
-use crate::tasks::StreamError;
 use crate::tasks::copies::changed;
 use crate::tasks::homed::Homed;
 use crate::tasks::stream::Stream;

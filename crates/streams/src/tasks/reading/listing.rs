@@ -13,10 +13,10 @@ use bellwether_store::Row;
 use tokio::time::sleep;
 
 use super::Found;
+use crate::requests::{Page, ReadStream};
 use crate::rules::{Lineage, Removed};
 use crate::tasks::context::NodeContext;
 use crate::tasks::moment::Moment;
-use crate::tasks::{Page, ReadStream};
 
 /// Maximum number of listings of a node, and of their rows together, each 32 bytes. When full, the oldest listing goes.
 const MAX_LISTINGS: usize = 64;

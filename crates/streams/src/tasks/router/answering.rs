@@ -8,6 +8,7 @@ use bellwether_message::Envelope;
 use bytes::Bytes;
 use serde::Serialize;
 
+use crate::requests::{SetOutcome, StreamError};
 use crate::rules::{Definition, Keeps, StreamId, StreamName};
 use crate::tasks::copies::{
     COPY, Compare, CopyError, CopyQuestion, Elect, Fetch, IsWhole, Keep, Part, Poll, Rewrite, Stand, State, Survey,
@@ -21,7 +22,6 @@ use crate::tasks::questions::{
 use crate::tasks::queue::Waiting;
 use crate::tasks::refused::Refused;
 use crate::tasks::router::Router;
-use crate::tasks::{SetOutcome, StreamError};
 
 impl Router {
     /// Answers the questions of other nodes.

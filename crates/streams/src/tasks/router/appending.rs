@@ -10,11 +10,11 @@ use bellwether_message::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY, Instance, MAX
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::requests::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
 use crate::rules::{Appended, Bucket, Expect, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
 use crate::tasks::questions::{AllowAges, outdated};
 use crate::tasks::queue::{Answered, Request, Waiting};
 use crate::tasks::router::Router;
-use crate::tasks::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
 
 /// Size in bytes of the longest headers that are added to a message: a number, and the name of the stream with one.
 const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;

@@ -10,9 +10,9 @@ use bellwether_mesh::NoAnswer;
 use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
 use tokio::time::Instant;
 
+use crate::requests::AppendError;
 use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
 use crate::rules::{Definition, StreamId};
-use crate::tasks::AppendError;
 use crate::tasks::questions::{self, AppendHead, Outcomes, Question, frame, unframe};
 use crate::tasks::queue::Waiting;
 use crate::tasks::refused::Refused;

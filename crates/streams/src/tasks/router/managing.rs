@@ -6,6 +6,7 @@ use bellwether_mesh::{BoxFuture, Feature};
 use bellwether_message::NodeId;
 use tokio::time::{Instant, sleep};
 
+use crate::requests::{MoveError, SetOutcome, SetStreamError, StreamError};
 use crate::rules::{Bucket, Definition, StreamId, StreamName};
 use crate::tasks::context::new_id;
 use crate::tasks::questions::{
@@ -14,7 +15,6 @@ use crate::tasks::questions::{
 };
 use crate::tasks::refused::Refused;
 use crate::tasks::router::Router;
-use crate::tasks::{MoveError, SetOutcome, SetStreamError, StreamError};
 
 /// What an operator says of the home from which a stream is moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

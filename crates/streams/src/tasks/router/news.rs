@@ -12,12 +12,12 @@ use bellwether_message::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::requests::{Page, ReadStream};
 use crate::rules::{Definition, StreamId, StreamName};
 use crate::tasks::questions::{AWAY_WITHIN, Changes, News, RETRY_AFTER};
 use crate::tasks::router::Router;
 use crate::tasks::stream::Stored;
 use crate::tasks::watches::Watches;
-use crate::tasks::{Page, ReadStream};
 
 /// Longest wait for news at the home, so that a reader that has gone is noticed.
 const WAIT: Duration = Duration::from_secs(60);

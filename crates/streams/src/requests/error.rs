@@ -137,7 +137,7 @@ pub struct TooFewCopies {
 
 impl TooFewCopies {
     /// For a stream with elections whose voters are there, but the `missing` ones.
-    pub(super) fn of_voters(stream: &Definition, missing: Vec<NodeId>) -> Self {
+    pub(crate) fn of_voters(stream: &Definition, missing: Vec<NodeId>) -> Self {
         let voters = stream.voters.iter().map(|voter| &voter.node);
         let left = voters.filter(|node| !missing.contains(node));
         Self {
