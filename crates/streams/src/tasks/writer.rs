@@ -1,5 +1,7 @@
 //! Serves the requests of a stream, one thread at a time, and appends to it.
 
+mod admission;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,25 +9,20 @@ use std::time::Duration;
 use std::{error, io};
 
 use bellwether_broker::StorageProblem;
-use bellwether_message::bucket::sets_value;
-use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, BatchBuilder, Draft, EXPIRES_AT, Sealer, Timestamp, Topic};
+use bellwether_message::{Batch, BatchBuilder, Sealer, Timestamp, Topic};
 use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::expiry::marker_append;
-use super::homed::HOME_BYTES;
+use self::admission::Admission;
 use super::queue::{Request, Waiting};
-use super::reading::version_of;
 use super::removing::Oldest;
 use super::rewriting::Sealed;
 use super::stream::Stream;
-use crate::requests::{Append, AppendError, PurgeError, ReadStream, STREAM_VERSION, StreamError, TooFewCopies};
+use crate::requests::{AppendError, PurgeError, TooFewCopies};
 use crate::rules::replication::Event;
 use crate::rules::{
-    Appended, AppendedKeys, Expect, Expiring, KEY_WINDOW, KeysIncomplete, Limit, Marker, MessageIds, Newest, Numbering,
-    Ranges, SteadyClock, StreamSettings, Usage,
+    Appended, AppendedKeys, Expiring, Marker, MessageIds, Newest, Numbering, Ranges, SteadyClock, StreamSettings, Usage,
 };
 
 /// Pause between two warnings that the duplicate window of a stream is too long for its ids.
@@ -85,8 +82,10 @@ pub(super) struct WriteBatch {
     /// Their values of `Nats-Msg-Id`.
     ids: HashMap<String, Appended>,
     answers: Vec<Answering>,
-    /// Bytes that the disk can still take: of any append, and of one that removes a value.
-    room: (u64, u64),
+    /// Bytes that the disk can still take of any append.
+    room: u64,
+    /// Bytes that it can take of an append that removes a value, which may use a part of the reserve.
+    room_for_removals: u64,
     holes: Ranges,
 }
 
@@ -136,22 +135,6 @@ impl Answering {
     }
 }
 
-impl WriteBatch {
-    /// Checks that the node has space for more bytes. The removal of a key may take a part of the reserve.
-    fn check_disk(&self, stream: &Stream, bytes: u64, is_removal: bool) -> Result<(), AppendError> {
-        if stream.node.is_full() && !is_removal {
-            return Err(AppendError::HomeFull { limit: HOME_BYTES });
-        }
-        if bytes > if is_removal { self.room.1 } else { self.room.0 } {
-            stream.node.space.on_refused(bytes);
-            // Now less is worth a pass.
-            stream.node.wake_keeper();
-            return Err(AppendError::NotStored(StorageProblem::Full));
-        }
-        Ok(())
-    }
-}
-
 impl Writer {
     pub(super) fn new(
         log: StreamWriter,
@@ -182,7 +165,7 @@ impl Writer {
         for request in requests {
             match request {
                 Request::Append(waiting) => appends.push(waiting),
-                // A caller that has gone needs no answer, here and below.
+                // Errors of `send` are dropped in all arms: a caller that has gone needs no answer.
                 Request::Purge(.., answer) | Request::PurgeDamaged(answer) if self.awaiting_copies.is_some() => {
                     // The request may be a repetition of the purge that waits.
                     let may_be_stored = !matches!(self.awaiting_copies, Some(AwaitingCopies::Messages(..)));
@@ -240,7 +223,7 @@ impl Writer {
     pub(super) fn note_keys(&mut self, stream: &Stream) -> u64 {
         let now = stream.node.uptime();
         let from = self.keys.needed_from(now).min(self.ids.needed_from(now));
-        // Keys that come later are behind the last message.
+        // Without any key that counts, the next key will be that of a message after the last one.
         let next = stream.with_state(|state| state.last) + 1;
         stream.keys_from.store(from.min(next), Ordering::Relaxed);
         from
@@ -280,7 +263,7 @@ impl Writer {
     fn stop(&mut self, stream: &Arc<Stream>) {
         self.awaiting_copies = None;
         if stream.directory.home_of(stream.id).is_none() {
-            // It is deleted.
+            // The stream is deleted, so nothing has to be written for a next start.
             return stream.end_files();
         }
         if let Err(err) = self.log.finish() {
@@ -313,6 +296,7 @@ impl Writer {
         let now = stream.node.uptime();
         let (last, usage, protections) = stream.with_state(|state| (state.last, state.usage, state.protections));
         self.ids.set_window(protections.duplicate_window);
+        let (room, room_for_removals) = stream.node.space.room();
         let mut batch = WriteBatch {
             numbering: Numbering::after(last),
             time: stream.node.broker.timestamp(),
@@ -325,7 +309,8 @@ impl Writer {
             keys: HashMap::new(),
             ids: HashMap::new(),
             answers: Vec::with_capacity(appends.len()),
-            room: stream.node.space.room(),
+            room,
+            room_for_removals,
             holes: stream.holes(),
         };
         for Waiting {
@@ -338,11 +323,19 @@ impl Writer {
         } in appends
         {
             let accepted = match &is_refused {
-                // It must not overtake that message: the log shows how far a feed was captured.
+                // An earlier captured message was refused. This one must not overtake it, since the last message in the log
+                // shows how far a feed was captured.
                 Some(is_refused) if is_refused.load(Ordering::Relaxed) => {
                     Err(AppendError::NotStored(StorageProblem::Behind))
                 }
-                _ => self.accept(stream, &settings, &mut batch, append, (bytes, now)),
+                _ => Admission {
+                    stream,
+                    settings: &settings,
+                    writer: self,
+                    batch: &mut batch,
+                    now,
+                }
+                .accept(append, bytes as u64),
             };
             if let (Some(is_refused), Err(_)) = (&is_refused, &accepted) {
                 is_refused.store(true, Ordering::Relaxed);
@@ -357,7 +350,8 @@ impl Writer {
         }
         batch.sealed.extend(batch.open.finish());
         match self.write(stream, &settings, &batch) {
-            // A refusal, too, may rest on a state that another home has changed.
+            // With voters, even a batch of only refusals waits for a majority: another home may have been elected, and
+            // have appended what the conditions expect.
             Ok(places) if (!places.is_empty() || stream.copying.has_elections()) && stream.await_copies() => {
                 self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(batch), places));
             }
@@ -389,7 +383,7 @@ impl Writer {
     /// Lets the messages of a batch be read once they are written, and answers its appends.
     fn finish(&mut self, stream: &Arc<Stream>, batch: WriteBatch, written: Result<Vec<BodyPlace>, StorageProblem>) {
         if let Err(problem) = written.and_then(|places| self.commit(stream, &batch, places)) {
-            // All depend on it: a condition that was not met may be met without the messages before.
+            // Refused appends get this error, too: their conditions may have failed only because of messages in this batch.
             let answers = batch.answers.into_iter();
             return answers.for_each(|answer| answer.refuse(AppendError::NotStored(problem)));
         }
@@ -416,325 +410,6 @@ impl Writer {
         }
     }
 
-    /// Numbers the messages of an append and adds them to the batch, or finds out why not.
-    fn accept(
-        &mut self,
-        stream: &Arc<Stream>,
-        settings: &StreamSettings,
-        batch: &mut WriteBatch,
-        append: Append,
-        (bytes, now): (usize, Duration),
-    ) -> Result<Appended, AppendError> {
-        let (key, id) = (append.request_key(), append.message_id().map(str::to_owned));
-        if let Some(id) = &id
-            && let Some(known) = batch.ids.get(id).copied().or_else(|| self.ids.find(id, now))
-        {
-            return Ok(Appended {
-                is_repeated: true,
-                ..known
-            });
-        }
-        // After a short window, an id is free again, but not for a node that repeats a request.
-        let is_free = id.is_some() && self.ids.window() < KEY_WINDOW && append.first_sent.is_none();
-        if let Some(key) = key.as_ref().filter(|_| !is_free) {
-            if let Some(known) = batch.keys.get(key) {
-                return Ok(Appended {
-                    is_repeated: true,
-                    ..*known
-                });
-            }
-            match self.keys.find(key, append.first_sent, now) {
-                Ok(Some(known)) => return Ok(known),
-                Ok(None) => {}
-                Err(KeysIncomplete) => {
-                    let known = self
-                        .appended_before(stream, &append)
-                        .map_err(|err| stream.storage_error(err))?;
-                    return known.ok_or(AppendError::UnknownOutcome);
-                }
-            }
-        } else if append.first_sent.is_some() {
-            return Err(AppendError::UnknownOutcome);
-        }
-        let (protections, ages) = stream.with_state(|state| (state.protections, state.ages));
-        for (draft, _) in &append.messages {
-            protections.check_message(draft).map_err(|rule| stream.refusal(rule))?;
-        }
-        Self::check_holes(stream, batch, &append)?;
-        self.check_last(stream, batch, &append)?;
-        Self::check_newest(stream, batch, &append)?;
-        for (draft, expect) in &append.messages {
-            if !batch.numbering.knows(&draft.topic) || is_planted(Planted::NewestMissingInCheck) {
-                let newest = stream
-                    .newest(draft.topic.as_str())
-                    .map_err(|err| stream.storage_error(err))?;
-                batch.numbering.learn(&draft.topic, newest);
-            }
-            if let Expect::Number(expected) = *expect
-                && ages.is_bucket
-                && ages.has_limit()
-            {
-                self.end_key(stream, settings, batch, (draft, expected), now)?;
-            }
-        }
-        if let Some(limit) = settings
-            .max_messages_per_topic
-            .filter(|_| settings.additions.refuses_on_full_topic)
-            && Self::would_replace(stream, batch, &append, limit).map_err(|err| stream.storage_error(err))?
-        {
-            return Err(AppendError::Full(Limit::OnTopic(limit)));
-        }
-        let more = Usage {
-            messages: append.messages.len() as u64,
-            bytes: bytes as u64,
-        };
-        let mut drafts = append.messages.iter().map(|(draft, _)| draft);
-        let only_removes = drafts.all(|draft| !sets_value(draft.headers.view()));
-        let mut has_space = batch.usage.check(more, settings).map_err(AppendError::Full);
-        if has_space.is_err() {
-            // A bucket that is full takes removals, and values that replace others.
-            has_space = match only_removes {
-                true => Ok(()),
-                false => {
-                    let replaced = Self::replaced(stream, settings, &append);
-                    let left = batch.usage.without(replaced.map_err(|err| stream.storage_error(err))?);
-                    left.check(more, settings).map_err(AppendError::Full)
-                }
-            };
-        }
-        let has_space = has_space.and_then(|()| batch.check_disk(stream, more.bytes, ages.is_bucket && only_removes));
-        let first = batch.numbering.last() + 1;
-        let messages = append.messages.iter().map(|(draft, expect)| (&draft.topic, *expect));
-        let placed = match has_space {
-            Ok(()) => batch.numbering.append(messages),
-            Err(full) => return Err(full),
-        };
-        let placed = match placed {
-            Ok(placed) => placed,
-            Err(wrong) => {
-                let known = self
-                    .appended_before(stream, &append)
-                    .map_err(|err| stream.storage_error(err))?;
-                return known.ok_or(AppendError::WrongVersion(wrong));
-            }
-        };
-        let appended = Appended {
-            first,
-            last: batch.numbering.last(),
-            version: placed.last().map_or(0, |last| last.version),
-            is_repeated: false,
-        };
-        batch.usage.messages += more.messages;
-        batch.usage.bytes += more.bytes;
-        batch.room = (
-            batch.room.0.saturating_sub(more.bytes),
-            batch.room.1.saturating_sub(more.bytes),
-        );
-        let time = append.published_at.unwrap_or(batch.time);
-        batch.last_key = Some(append.key.clone());
-        for ((mut draft, _), placed) in append.messages.into_iter().zip(placed) {
-            // There is space for it: the request was checked.
-            let _ = draft.headers.push(STREAM_VERSION, &placed.version.to_string());
-            if let Some(age) = append.max_age {
-                // By the clock that ends the value.
-                let _ = draft.headers.replace(EXPIRES_AT, &time.after(age).to_string());
-            }
-            let is_large = BatchBuilder::is_large(&draft.payload);
-            if is_large || batch.open.is_full() {
-                batch.sealed.extend(batch.open.finish());
-            }
-            let absorbed = self.sealer.absorb(&draft.payload);
-            let sealed = self.sealer.seal(absorbed, &draft, placed.number, time, &mut batch.open);
-            sealed.expect("a checked draft can be sealed");
-            if is_large {
-                batch.sealed.extend(batch.open.finish());
-            }
-            if ages.has_own {
-                batch
-                    .expiring
-                    .extend(draft.headers.view().expires_at().map(|time| (time, placed.number)));
-            }
-            batch.placed.push((draft.topic, placed));
-        }
-        if let Some(key) = key {
-            batch.keys.insert(key, appended);
-        }
-        batch.ids.extend(id.map(|id| (id, appended)));
-        Ok(appended)
-    }
-
-    /// Lets a key count as absent for a condition that expects this revision, if its newest message is too old, or is a
-    /// marker of which the publisher need not know. Before the `next` value, one that has ended gets its marker.
-    fn end_key(
-        &mut self,
-        stream: &Arc<Stream>,
-        settings: &StreamSettings,
-        batch: &mut WriteBatch,
-        (next, expected): (&Draft, u64),
-        now: Duration,
-    ) -> Result<(), AppendError> {
-        let topic = &next.topic;
-        let newest = stream.stored_on(topic, batch.numbering.newest(topic).number);
-        let Some(newest) = newest.map_err(|err| stream.storage_error(err))? else {
-            return Ok(());
-        };
-        let ages = stream.with_state(|state| state.ages);
-        if ages.hides(&newest, batch.time) {
-            let marker = ages.marker_for(&newest, batch.time);
-            if let Some(marker) = marker.filter(|_| sets_value(next.headers.view())) {
-                let (append, bytes) = marker_append(marker, topic.clone(), Expect::Any, batch.time);
-                self.accept(stream, settings, batch, append, (bytes, now))?;
-            }
-        } else if expected != 0 || !Marker::is_of_key(&newest) {
-            return Ok(());
-        }
-        let version = batch.numbering.newest(topic).version;
-        batch.numbering.learn(topic, Newest { number: 0, version });
-        Ok(())
-    }
-
-    /// The messages that go because their topics have as many as they may.
-    fn replaced(stream: &Arc<Stream>, settings: &StreamSettings, append: &Append) -> io::Result<Usage> {
-        let (mut replaced, mut topics) = (Usage::default(), HashMap::new());
-        let Some(limit) = settings.max_messages_per_topic else {
-            return Ok(replaced);
-        };
-        for (draft, _) in &append.messages {
-            *topics.entry(draft.topic.as_str()).or_insert(0) += 1;
-        }
-        for (topic, more) in topics {
-            let newest = stream.newest(topic)?.version;
-            let through = (newest + more).saturating_sub(limit).min(newest);
-            for version in (through + 1).saturating_sub(more).max(1)..=through {
-                if let Some(row) = stream.topics.find_version(topic, version, limit)?
-                    && stream.has(topic, row.number, row.version)?
-                {
-                    replaced.add(row.bytes.into());
-                }
-            }
-        }
-        Ok(replaced)
-    }
-
-    /// Whether an append removes a message by the limit for each topic, also one of the same batch.
-    fn would_replace(stream: &Stream, batch: &WriteBatch, append: &Append, limit: u64) -> io::Result<bool> {
-        let mut versions = HashMap::new();
-        for (Draft { topic, .. }, _) in &append.messages {
-            let version = versions
-                .entry(topic)
-                .or_insert_with(|| batch.numbering.newest(topic).version);
-            *version += 1;
-            let (topic, replaced) = (topic.as_str(), version.saturating_sub(limit));
-            if replaced > stream.newest(topic)?.version {
-                return Ok(true);
-            }
-            if replaced > 0
-                && let Some(row) = stream.topics.find_version(topic, replaced, limit)?
-                && stream.has(topic, row.number, row.version)?
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Refuses conditions on topics that may have damaged messages.
-    fn check_holes(stream: &Stream, batch: &WriteBatch, append: &Append) -> Result<(), StreamError> {
-        let Some(first) = batch.holes.iter().next() else {
-            return Ok(());
-        };
-        if append.expect_newest.is_some() && stream.with_state(|state| state.is_blind()) {
-            return Err(stream.damaged(first));
-        }
-        for (draft, _) in append.messages.iter().filter(|(_, expect)| *expect != Expect::Any) {
-            let hole = stream.moment().hole_on(&batch.holes, draft.topic.as_str());
-            if let Some(hole) = hole.map_err(|err| stream.storage_error(err))? {
-                return Err(stream.damaged(hole));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks what an append expects of the newest message on some topics.
-    fn check_newest(stream: &Stream, batch: &WriteBatch, append: &Append) -> Result<(), AppendError> {
-        let Some((patterns, expected)) = &append.expect_newest else {
-            return Ok(());
-        };
-        let read = ReadStream::new(patterns.iter().cloned()).with_names(stream.settings().instance);
-        let last = match batch.placed.iter().rfind(|(topic, _)| read.selects(topic.as_str())) {
-            Some((_, placed)) => placed.number,
-            None => {
-                let found = stream.moment().newest_of_topics(&read, usize::MAX);
-                let rows = found.map_err(|err| stream.storage_error(err))?.rows;
-                rows.back().map_or(0, |row| row.number)
-            }
-        };
-        match last == *expected {
-            true => Ok(()),
-            false => Err(AppendError::WrongLast { last, key: None }),
-        }
-    }
-
-    /// Checks what an append expects of the last message of the stream.
-    fn check_last(&self, stream: &Arc<Stream>, batch: &WriteBatch, append: &Append) -> Result<(), AppendError> {
-        let last = batch.numbering.last();
-        if append.expect_last_key.is_none() && append.expect_last.is_none_or(|expected| expected == last) {
-            return Ok(());
-        }
-        let key = match &batch.last_key {
-            Some(key) => key.clone(),
-            None => {
-                let message = stream.log.find(last).map_err(|err| stream.storage_error(err))?;
-                message.and_then(|message| message.head().headers().idempotency_key().map(str::to_owned))
-            }
-        };
-        let has_number = append.expect_last.is_none_or(|expected| expected == last);
-        let has_key = append.expect_last_key.is_none() || append.expect_last_key == key;
-        match has_number && has_key {
-            true => Ok(()),
-            false => Err(AppendError::WrongLast { last, key }),
-        }
-    }
-
-    /// The answer to an earlier attempt of this append, if the message after the expected version has its key.
-    /// That can be known long after the key itself was forgotten.
-    fn appended_before(&self, stream: &Arc<Stream>, append: &Append) -> io::Result<Option<Appended>> {
-        let Some(((draft, Expect::Version(expected)), key)) = append.messages.first().zip(append.key.as_deref()) else {
-            return Ok(None);
-        };
-        let topic = draft.topic.as_str();
-        let Some(version) = expected.checked_add(1) else {
-            return Ok(None);
-        };
-        let newest = stream.newest(topic)?;
-        if newest.version < version {
-            return Ok(None);
-        }
-        let within = newest.version - expected;
-        let Some(row) = self.row_of_version(stream, topic, version, within)? else {
-            return Ok(None);
-        };
-        let last = row + append.messages.len() as u64 - 1;
-        let has_key = |number| {
-            let message = stream.log.find(number)?;
-            let message = message.filter(|message| message.head().headers().idempotency_key() == Some(key));
-            Ok::<_, io::Error>(message.map(|message| version_of(&message)))
-        };
-        let is_same = has_key(row)?.is_some();
-        Ok(has_key(last)?.filter(|_| is_same).map(|version| Appended {
-            first: row,
-            last,
-            version,
-            is_repeated: true,
-        }))
-    }
-
-    fn row_of_version(&self, stream: &Arc<Stream>, topic: &str, version: u64, within: u64) -> io::Result<Option<u64>> {
-        let row = stream.topics.find_version(topic, version, within)?;
-        let row = row.filter(|row| !stream.with_state(|state| state.removed.has(topic, row.number)));
-        Ok(row.map(|row| row.number))
-    }
-
     /// Writes and syncs the messages of a batch. Returns their places.
     fn write(
         &mut self,
@@ -742,7 +417,7 @@ impl Writer {
         settings: &StreamSettings,
         batch: &WriteBatch,
     ) -> Result<Vec<BodyPlace>, StorageProblem> {
-        // Refusals, too: the holders may have messages that change them.
+        // With voters, a failed disk does not even answer refusals: holders may have messages that this disk has lost.
         if self.has_failed && (!batch.sealed.is_empty() || stream.copying.has_elections()) {
             return Err(StorageProblem::Failed);
         }
@@ -754,7 +429,8 @@ impl Writer {
             return Err(StorageProblem::Unwritable);
         }
         let (copying, last, mut is_sent) = (&stream.copying, batch.numbering.last(), false);
-        // Voters sync at the same time. If this node then loses the batch, it is like one that an election has left over.
+        // Voters get the batch before the sync here, and sync it at the same time. If this node then loses it, the next
+        // election keeps or cuts it.
         let send = || {
             is_sent = copying.has_elections();
             if is_sent {
