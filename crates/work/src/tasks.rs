@@ -83,7 +83,7 @@ impl Groups {
             if home.as_ref() != Some(&self.broker().source().node) {
                 sum.add(&group.metrics());
             }
-            // The other nodes report an empty one.
+            // Only the home of the group's stream knows the progress. The other nodes report an empty progress.
             let mut progress = None;
             if let Some(home) = home {
                 let figures = self.figures_at_home(&group, &home);
@@ -127,7 +127,8 @@ impl Groups {
         let Ok(group) = self.get(group) else {
             return answers.into_iter().map(|_| Err(AnswerError::UnknownGroup)).collect();
         };
-        // Collected first: to get the next answer may need the state of the group, for example to detach a job.
+        // Collect the answers before the group is locked: the caller's iterator may lock the group itself, for example
+        // to detach a job.
         let answers: Vec<_> = answers.into_iter().collect();
         let mut done = Vec::new();
         if confirms && group.stream().is_some() {

@@ -18,18 +18,18 @@ pub fn dead_letter(group: &GroupName, envelope: &Envelope, reason: &str, deliver
     let mut draft = envelope.to_draft();
     let given = std::mem::take(&mut draft.headers);
     let given = given.view();
-    // If a dead letter was sent again, it is still about the first message.
+    // The job may itself be a dead letter that was sent again. The new letter then names the original message, too.
     let id = given.get(ID).map_or_else(|| envelope.id().to_string(), str::to_owned);
     let topic = original_topic(envelope);
     let mut headers = Headers::default();
     for (name, value) in [
         (ID, &*id),
         (ORIGINAL_TOPIC, topic),
-        // On one line.
+        // Line breaks and other control characters become spaces, so that the reason is one line.
         (REASON, &cut(reason).replace(char::is_control, " ")),
         (DELIVERIES, &deliveries.to_string()),
     ] {
-        // They fit: an id, a topic and a reason are short.
+        // These four headers always fit: an id, a topic, a shortened reason and a number are short.
         let _ = headers.push(name, value);
     }
     for (name, value) in sources_first(given).filter(|(name, _)| !ALL.contains(name)) {

@@ -219,7 +219,8 @@ impl Definitions {
     /// Adds another node's definition of a group. Returns whether it changed anything.
     pub fn learn(&mut self, mut definition: Definition) -> bool {
         if definition.has_lost_its_stream() {
-            // Then any node that has the whole definition replaces it.
+            // Lower the version of this incomplete definition, so that the complete one from any other node replaces
+            // it.
             definition.version.number = definition.version.number.saturating_sub(1);
         }
         if let Some(Err(_)) = definition.settings.as_ref().map(GroupSettings::check) {

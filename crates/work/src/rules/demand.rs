@@ -63,7 +63,7 @@ impl Demand {
     /// Returns the notice that there are no jobs for the node, unless it knows that.
     pub fn decline(&mut self) -> Option<Notice> {
         let credit = std::mem::take(&mut self.credit);
-        // It may have asked again before the notice arrived.
+        // Credit needs a notice, too: the node may have asked for more jobs before the previous `Empty` reached it.
         let awaits_notice = std::mem::take(&mut self.is_notified) || credit > 0;
         awaits_notice.then_some(Notice::Empty(credit))
     }

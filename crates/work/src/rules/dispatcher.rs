@@ -211,7 +211,8 @@ impl Dispatcher {
             begin: first,
             ..
         } = &self.settings;
-        // Otherwise it has also passed messages that are not its own.
+        // Only a group that selects every message has worked on all that it has settled. Any other group has also
+        // settled messages that it left out, and the stream must not remove those.
         let is_all = patterns.is_empty() && after.unwrap_or_default() == 0 && newest_through.is_none();
         let known = settled
             .get(&begin.epoch)

@@ -22,7 +22,8 @@ pub(crate) fn join(mut states: Vec<Vec<Record>>) -> Vec<Record> {
         }
     }
     for state in states.into_iter().rev() {
-        // Otherwise a dead letter would count as done, and a queue would remove its message.
+        // Take over this state's dead letters along with its `Done` ranges, unless a more recent state has settled the
+        // message. Otherwise a dead letter would count as done, and a queue would remove its message.
         let is_open = |number| done.get(&Place::FIRST.epoch).is_none_or(|done| !done.contains(number));
         let dead = state
             .iter()
@@ -45,7 +46,7 @@ pub(crate) fn join(mut states: Vec<Vec<Record>>) -> Vec<Record> {
     for (epoch, ranges) in done {
         joined.extend(ranges.iter().map(|(first, last)| Record::Done(epoch, first, last)));
     }
-    // Last: a later `Done` would end them.
+    // The `Again` records come last: when the state is read, a `Done` cancels each earlier `Again` in its range.
     joined.extend(again);
     joined
 }

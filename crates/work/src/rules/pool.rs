@@ -125,7 +125,8 @@ impl Pool {
         self.free -= worker.free();
         self.waiting.retain(|waiting| *waiting != id);
         match worker.held {
-            // The usual case: each request that takes jobs has a worker of its own, which has passed them on.
+            // The usual case, which needs no search: each client request that takes jobs has a worker of its own, and
+            // has detached the jobs before the worker is removed.
             0 => Vec::new(),
             _ => self.take_held(|holder| matches!(holder, Holder::Worker(by) if *by == id)),
         }
@@ -213,7 +214,8 @@ impl Pool {
             let Some(Arrived { origin, job }) = self.queue.pop_back() else {
                 break;
             };
-            // Otherwise it is a copy from before the group was rewound, and a worker may have the job.
+            // Return the job only if it is still held by the queue. Otherwise this entry is a stale copy from before
+            // the group was rewound, and a worker may have the job.
             let held = self.held_mut(&origin, job.job);
             if held.is_some_and(|held| matches!(held.by, Holder::Queue)) {
                 self.remove_held(&origin, job.job);
@@ -343,7 +345,8 @@ impl Pool {
         let mut arrived = 0;
         for job in jobs {
             arrived += 1;
-            // A group that was rewound counts deliveries from 1 again. Workers may still have the earlier ones.
+            // A group that was rewound counts deliveries from 1 again, so this node may still hold a job with the same
+            // place and delivery number. The new job replaces it.
             if let Some(before) = self.hold(origin, job.job, queued) {
                 if let Holder::Queue = before.by {
                     let is_other = |queued: &Arrived| queued.job.job != job.job || queued.origin != *origin;

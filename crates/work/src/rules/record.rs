@@ -143,7 +143,8 @@ impl Changes {
         let changes = std::mem::take(self);
         let delivered = changes.delivered.iter();
         let delivered = delivered.map(|(place, known)| (place, known.deliveries, known.to.as_deref()));
-        // First: if only a part is stored, a dead letter must not count as done.
+        // The `Dead` records come before the `Done` records: if a crash cuts the write short, a dead letter must not
+        // count as done.
         let dead = changes
             .dead
             .iter()
@@ -204,7 +205,8 @@ impl Restored {
             match record {
                 Record::Begin(number, place) => {
                     let begin = (number == change).then_some(place);
-                    // Otherwise it is the second copy of the same state.
+                    // A whole state is written twice in a row. A `Begin` that repeats the present one starts the second
+                    // copy, and keeps the records read so far.
                     if begin.is_none() || begin != this.begin {
                         this = Self {
                             begin,
@@ -222,7 +224,8 @@ impl Restored {
                 Record::HandedOut(epoch, first, last, deliveries, node, its_epoch) => {
                     let source = |node| Source { node, epoch: its_epoch };
                     let to = NodeId::new(&node).ok().map(source).map(Arc::new);
-                    // A record is about messages in memory, of which there are few.
+                    // Limit the range, so that one record cannot take unbounded memory. A record covers only jobs that
+                    // were in memory together, which rarely exceed this limit.
                     let last = last.min(first.saturating_add(MAX_CHANGES as u64));
                     let delivered = Delivered { deliveries, to };
                     let places = (first..=last).map(|seq| (Place { epoch, seq }, delivered.clone()));

@@ -62,7 +62,8 @@ impl<K: RingKey, V> RingMap<K, V> {
             Some(index) => index,
             None if self.others.len() < self.used => return self.others.insert(key, value),
             None => {
-                // Most keys can no longer be in the ring, so it begins again with the new key.
+                // The new key does not fit into the ring, and the tree has at least half of the entries. Move the
+                // ring's entries to the tree, and begin a new ring at the new key.
                 self.others.extend(self.ring.drain(..).flatten());
                 self.used = 0;
                 0

@@ -252,7 +252,8 @@ impl Disk {
                 return;
             }
             thread::park_timeout(pause);
-            // More may come: one write for all of it.
+            // Wait a moment for more changes, to write them together. Only a group's first waiting message in memory is
+            // noted at once.
             if !self.has_first_waiting.load(Ordering::Acquire) {
                 thread::park_timeout(COLLECT_FOR);
             }
@@ -264,7 +265,7 @@ impl Disk {
         let mut synced_at = Instant::now();
         loop {
             let pause = self.step(groups, &mut synced_at, false);
-            // The next step finds out which of both it was.
+            // Whether the pause is over or the task was woken does not matter: `step` checks what there is to do.
             let _ = timeout(pause, self.wake.notified()).await;
             if !self.has_first_waiting.load(Ordering::Acquire) {
                 sleep(COLLECT_FOR).await;
@@ -275,7 +276,8 @@ impl Disk {
     /// Writes the changes, and syncs them if that is due. Returns the longest pause before the next step.
     fn step(&self, groups: &Groups, synced_at: &mut Instant, is_last: bool) -> Duration {
         let mut journals = self.journals.lock();
-        // First: the sooner, the fewer crashes go unnoticed.
+        // The tally comes first: if the node crashes before it is written, the next start cannot report the messages
+        // that were lost from memory.
         let tallied = self.write_tally(&mut journals, groups);
         if self.has_changes.swap(false, Ordering::AcqRel) || journals.has_failed || tallied.is_err() {
             self.write(&mut journals, groups, tallied);
@@ -338,7 +340,7 @@ impl Disk {
         journals.needs_sync = true;
         let mut written = tallied.and(self.write_definitions(journals, groups));
         written = written.and(self.write_letters(groups));
-        // A node that stops is about to replace the kept messages.
+        // Delete the kept messages that no group needs any more, unless the node stops and is about to replace them.
         for (instance, last) in self
             .kept
             .ends()
@@ -385,7 +387,8 @@ impl Disk {
             None => {
                 let (journal, unread) = open_definitions(&self.files, &self.folder)?;
                 if !unread.is_empty() {
-                    // The first write would replace them.
+                    // The file could not be read at the start, so this node does not have the definitions in it. The
+                    // first write would replace them.
                     return Err(io::Error::other("the earlier ones can be read again: restart the node"));
                 }
                 journals.definitions.insert(journal)
@@ -395,7 +398,8 @@ impl Disk {
         match journal.wants_rewrite() {
             true => journal.rewrite(groups.definitions().all().filter_map(encode)),
             false if changed.is_empty() => Ok(()),
-            // Synced before the progress, which is void with the definition from before a rewind.
+            // `store` syncs, so that a definition is on disk before the progress of its group. After a rewind, the new
+            // progress would be discarded if a restart found only the old definition.
             false => journal.store(changed.iter().filter_map(encode)),
         }
     }

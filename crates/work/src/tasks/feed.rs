@@ -120,7 +120,7 @@ impl OwnFeeds {
 
     /// Moves to a place before which nothing was published at this time or later. Waits while the disk cannot be read.
     pub(super) async fn seek(mut self, time: Timestamp) -> Self {
-        // The store does not know kept messages.
+        // The store cannot search the messages that were kept at the last stop. If there are any, stay at this place.
         let Some(store) = self
             .broker
             .store(self.instance)
@@ -141,7 +141,8 @@ impl OwnFeeds {
                 Err(_) => sleep(READ_AGAIN_AFTER).await,
             }
         };
-        // Messages that are not on disk yet are in memory. If there is no such message, all that is on disk is older.
+        // If the store has found nothing, all messages on disk are older than `time`. Continue with the oldest message
+        // in memory, where all messages are that are not on disk yet.
         let (epoch, seq) = found.unwrap_or_else(|| {
             let kept = self.broker.backlog_extent(self.instance);
             (self.broker.source().epoch, kept.oldest)
@@ -160,7 +161,8 @@ impl OwnFeeds {
         }
         let mut messages = Vec::new();
         if self.stored.is_some() {
-            // While it reads from disk, nearly always only later messages are in memory. They are not read in vain.
+            // While the feed is read from disk, the backlog nearly always has only later messages. Check that first, so
+            // that they are not fetched in vain.
             let kept = self.broker.backlog_extent(self.instance);
             if kept.oldest > self.next.seq {
                 return Err(kept.oldest);
@@ -215,11 +217,12 @@ impl OwnFeeds {
             }
             let present = self.broker.source().epoch;
             match self.stored.take() {
-                // The reader may have come to the end of a file that was written since.
+                // The file may have grown since the reader was opened. The next round opens a new reader.
                 Some(_) if self.next.epoch == present && was_open => {}
                 Some(_) if self.next.epoch < present => self.next = Place::after_epoch(self.next.epoch),
                 _ if self.next.epoch < present => self.next = Place::of_epoch(present),
-                // A message leaves the memory only once it is on disk, so its file has been deleted.
+                // The next message is neither in memory nor on disk, so it was deleted. It cannot be on its way to the
+                // disk: with a store, a message leaves the memory only once it is written.
                 _ => return Ok(Some(self.deleted(oldest - 1))),
             }
         }

@@ -215,7 +215,8 @@ impl Group {
             }
             let ends = state.dispatcher.take_ends();
             if let Some(stream) = self.stream.filter(|_| !ends.is_empty()) {
-                // Under the lock: whoever finds that a job has ended also finds how.
+                // Report the ends while the group is locked, so that whoever sees that a job has ended can rely on the
+                // process having been told how.
                 self.node.steps.on_ends(stream, ends);
             }
             if let Some(stream) = self
@@ -285,7 +286,8 @@ impl Group {
             let may_get_earlier = store.is_some_and(|store| store.may_get_more());
             state.start =
                 match state.dispatcher.is_beginning() || (state.dispatcher.awaits_earlier() && !may_get_earlier) {
-                    // They are restored, or the state is void: the group begins at the place in its definition.
+                    // The stored state no longer has a valid beginning, or the earlier messages that it waited for are
+                    // no longer outstanding. In both cases, read from the beginning in the group's definition.
                     true => state.start.map(|(start, _)| (start, true)),
                     false => {
                         let place = state.dispatcher.next_to_read(Place::FIRST);
@@ -361,7 +363,8 @@ impl Group {
         self.change(|state, _| {
             // Messages that the earlier patterns have left out need not be read.
             self.pass_others(state);
-            // Before the watch changes: it leaves out later messages that the new patterns do not match.
+            // The old patterns apply up to `newest`. Read it before the watch gets the new patterns, or the watch could
+            // skip a message up to `newest` that only the old patterns match.
             let newest = Place {
                 epoch: self.node.own().epoch,
                 seq: self.node.broker.head(self.instance),
@@ -387,7 +390,7 @@ impl Group {
         self.node
             .disk
             .change_letters(|letters| letters.remove_group(&self.name));
-        // Programs may keep their workers.
+        // A program that keeps its worker keeps this group and its watch alive, so stop the watch from matching.
         self.watch.set_patterns(&[]);
         self.end_workers();
         self.wake.notify_one();
@@ -438,7 +441,7 @@ impl Group {
             if outcome != MessageOutcome::Open || Instant::now() >= until {
                 return Some(outcome);
             }
-            // The next round finds out which of both it was.
+            // Whether the group has changed or the time is over does not matter: the next round checks both.
             let _ = timeout_at(until, changes.changed()).await;
         }
     }
@@ -479,14 +482,14 @@ impl Group {
             let next = self.lock().next;
             let from = next.seq.max(selection.after.unwrap_or_default() + 1);
             let newest_through = selection.newest_through.unwrap_or_default();
-            // Without them, the last count stays.
+            // If the stream cannot count the messages now, the previous count stays.
             let Ok((count, last)) = feed.count(from, &selection.patterns, newest_through).await else {
                 return;
             };
             let mut state = self.lock();
             if state.next == next && state.dispatcher.settings().has_selection_of(&selection) {
                 let last = Place { seq: last, ..next };
-                // After a restart, some of them may be done.
+                // After a restart, some of the counted messages may be done already.
                 let done = state.dispatcher.count_done(next, last.seq);
                 return state.dispatcher.set_ahead(last, count.saturating_sub(done));
             }
@@ -506,7 +509,8 @@ fn retention_used(broker: &Broker, envelope: &Envelope) -> f64 {
     let (messages, bytes) = broker.backlog_size(instance);
     let newer = match envelope.source() == broker.source() {
         true => broker.head(instance).saturating_sub(envelope.seq()) as f64,
-        // It was kept when the node stopped, and stays until it is done.
+        // A message of an earlier epoch in an instance in memory was kept when the node stopped. It stays until it is
+        // done.
         false if broker.store(instance).is_none() => return 0.0,
         // A message of an earlier epoch is among the oldest.
         false => f64::INFINITY,

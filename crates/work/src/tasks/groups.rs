@@ -112,7 +112,8 @@ impl Groups {
         }));
         {
             let mut table = this.lock();
-            // The journal has earlier versions, too. Applied in turn, they would repeat each rewind.
+            // The journal also has earlier versions of each definition. Apply only the final version of each group:
+            // applying them in turn would repeat each rewind.
             let mut names = BTreeSet::new();
             for definition in definitions {
                 let name = definition.name.clone();
@@ -272,7 +273,7 @@ impl Groups {
     /// Writes the remaining changes to disk. Call it after all tasks have ended. With `keeps_waiting`, also writes the
     /// messages of instances in memory that are not done, and returns how many of these are lost.
     pub async fn close(&self, keeps_waiting: bool) -> u64 {
-        // Otherwise the next epoch would read them.
+        // Record the unread messages that do not match as done. Otherwise the next epoch would have to read them.
         self.all().iter().for_each(|group| group.pass_unread());
         self.0.node.disk.close(self, keeps_waiting).await
     }

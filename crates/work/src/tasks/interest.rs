@@ -42,7 +42,7 @@ impl Groups {
         if let Some(term) = directory.term_here(id) {
             self.remove_unneeded_here(id, term).await;
         } else if let Some((home, origins)) = directory.home_of(id).zip(self.origins()) {
-            // Without an answer, the next round does it.
+            // If the home does not answer, its next regular round removes the messages.
             let _ = origins.mesh.ask(&REMOVE, &home, stream).await;
         }
     }
@@ -52,7 +52,7 @@ impl Groups {
     pub(super) async fn follow_interest(self, supervisor: Supervisor) {
         let directory = self.streams().directory();
         let mut changes = directory.changes();
-        // A task ends once its entry is gone.
+        // Each task has a weak reference to its entry in this map, and ends once the entry is dropped.
         let mut running: BTreeMap<(StreamId, u64), Arc<()>> = BTreeMap::new();
         loop {
             changes.borrow_and_update();
@@ -85,7 +85,8 @@ impl Groups {
         let Ok(Some(feed)) = self.streams().homed().feed(id, term).await else {
             return false;
         };
-        // Before the groups are listed: one that was created before any of these messages is among them.
+        // Get the messages before listing the groups. Then the list has every group that was created before one of
+        // these messages, and none of them loses a message that it needs.
         let kept = feed.kept_for_interest();
         let Some((_, last)) = kept.last() else { return true };
         let mut needed = Ranges::default();

@@ -52,7 +52,7 @@ impl Kept {
                     this.messages.lock().insert(instance, messages.into());
                     this.journals.lock().insert(instance, journal);
                 }
-                // The definitions cannot be read either, which is logged.
+                // A file is in the way of the groups' folder. `Disk::open` has logged that for the definitions.
                 Err(err) if err.kind() == io::ErrorKind::NotADirectory => {}
                 Err(err) => {
                     tracing::error!(target: LOG_TARGET, folder = %this.folder.path.display(), %instance, %err, "cannot read the messages that waited for work groups at the last stop: they stay where they are");
@@ -110,7 +110,8 @@ impl Kept {
         journal
             .map_or_else(|| Ok::<_, io::Error>(self.read(instance)?.0), Ok)?
             .delete()?;
-        // The progress of the groups goes next. Without it, they would work on these messages again.
+        // Sync the deletion before the caller deletes the progress of the groups. If a power failure brought the
+        // messages back without the progress, the groups would work on them again.
         self.disk.sync_folder(&self.folder.path)?;
         self.messages.lock().remove(&instance);
         Ok(())

@@ -44,7 +44,7 @@ impl StoredLetters {
             Ok((journal, records)) => {
                 (this.journal, this.letters) = (Mutex::new(Some(journal)), Mutex::new(Letters::restore(records)));
             }
-            // The definitions cannot be read either, which is logged.
+            // A file is in the way of the groups' folder. `Disk::open` has logged that for the definitions.
             Err(err) if err.kind() == io::ErrorKind::NotADirectory => {}
             Err(err) => {
                 tracing::error!(target: LOG_TARGET, folder = %this.folder.path.display(), %err, "cannot read the dead letters: they stay where they are");
@@ -133,7 +133,7 @@ impl Groups {
         for (_, answer) in asked.join_all().await {
             let theirs = match answer {
                 Ok(Raw(packed)) => unpack(&packed),
-                // Earlier versions keep none.
+                // Nodes of earlier releases refuse the question, and keep no dead letters.
                 Err(NoAnswer::Refused) => Some(Vec::new()),
                 Err(_) => None,
             };

@@ -120,7 +120,7 @@ pub(super) async fn run(groups: Groups, origins: Arc<Origins>, supervisor: Super
         if origins.mesh.has_joined() {
             for group in groups.all() {
                 let is_gone = |taker: &Source| {
-                    // A later epoch than the known one has just begun.
+                    // A taker with a later epoch than in the list of members has just restarted, and is not gone.
                     let is_it = |member: &Member| member.node == taker.node && member.epoch <= taker.epoch;
                     !known.iter().any(is_it)
                 };

@@ -106,7 +106,8 @@ impl Source {
                 counting,
             },
             Self::Stream(mut stream) => {
-                // Without the stream, the group begins with the first message, and leaves out the earlier ones.
+                // If the stream cannot be opened, reading begins at the first message, and the dispatcher leaves out
+                // the messages before `time`.
                 if let Ok(Some(feed)) = stream.open(group).await {
                     let number = feed.number_at(time).await;
                     stream.next.seq = stream.next.seq.max(number);
@@ -153,7 +154,8 @@ impl Source {
                 stream.is_uncounted = stream.count_at.is_some_and(|at| at > began);
                 if let (Some(feed), false) = (&stream.feed, stream.is_uncounted) {
                     group.count_stream(feed).await;
-                    // With a million topics it takes seconds, in which the group gets no messages.
+                    // With a million topics, a count takes seconds, in which the group reads no messages. So a slow
+                    // count is followed by a long pause.
                     let took = Some(began.elapsed()).filter(|took| *took > QUICK_COUNT);
                     stream.count_at = took.map(|took| Instant::now() + took * COUNT_PAUSE);
                 }
@@ -176,7 +178,8 @@ impl Source {
     pub(super) async fn remove_done(&mut self, group: &Group) {
         let Self::Stream(stream) = self else { return };
         if stream.feed.is_some() {
-            // Otherwise the removal fails, and is tried again.
+            // Open the stream again if it has ended here. If that fails, so does the removal below, which is then tried
+            // again.
             let _ = stream.open(group).await;
         }
         if stream.feed.as_ref().is_some_and(|feed| !feed.removes_done()) {
@@ -184,10 +187,12 @@ impl Source {
         }
         let finished = {
             let mut state = group.lock();
-            // Without a feed, it is about to read again after a change, while workers go on.
+            // There is no feed while the group is about to read again after a change. Workers go on finishing jobs
+            // meanwhile, so the finished numbers are taken in any case.
             if let Some(feed) = &stream.feed {
                 let begins = !std::mem::replace(&mut stream.has_removed, true) && state.is_unchanged;
-                // The copies of a stream do not have the dead letters.
+                // A stream with copies keeps the messages of dead letters, because the dead letters themselves are not
+                // copied with the stream.
                 state.dispatcher.collect_finished(begins, feed.has_copies());
             }
             state.dispatcher.take_finished()
@@ -244,7 +249,8 @@ impl GroupStream {
             if let Some(feed) = &self.feed {
                 let dispatcher = &mut group.lock().dispatcher;
                 dispatcher.set_removals(feed.removals());
-                // Before the first job can be done.
+                // Begin to collect finished messages now, before the first job can be done, so that the stream removes
+                // all of them.
                 if feed.removes_done() {
                     dispatcher.collect_finished(false, feed.has_copies());
                 }

@@ -36,7 +36,7 @@ pub(super) async fn run(groups: Groups, mut streams: mpsc::Receiver<WorkStream>,
             }
         });
     }
-    // The mesh is stopping.
+    // The channel has closed because the mesh is stopping. Do not return: this task must run as long as the node.
     std::future::pending().await
 }
 
@@ -208,7 +208,8 @@ impl Taker {
             if !is_same {
                 taken.group = group;
                 if taken.is_joined {
-                    // Jobs that it has requested from the earlier group do not come.
+                    // The jobs that the taker has requested from the previous group of this name will not come. `Empty`
+                    // cancels all those requests.
                     frame::put(&FromOrigin::Empty(number as u32, u32::MAX), &[], &mut self.out);
                     taken.join(&self.source, self.is_in_other_zone, &self.signal);
                 }

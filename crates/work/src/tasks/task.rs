@@ -21,7 +21,8 @@ const COUNT_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Supervisor) {
     let begin = |start: Start| Source::new(&group, start.place);
     let mut source = begin(Start::FIRST);
-    // While messages may come back, the group remembers all that is done. Once they are there, it starts again.
+    // While lost messages of this node may still come back from copies, the group must not forget what is done in
+    // earlier epochs: once the messages are back, it reads those epochs again.
     let mut may_get_more = false;
     loop {
         // Before anything is read, so that later messages wake this task.
@@ -37,13 +38,14 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
                 if let Some(since) = start.since {
                     source = source.seek(&group, since.time).await;
                 }
-                // Not earlier: after a restart, everything from there on is handed out that is not done.
+                // Begin at the place that `seek` has found, not earlier: the time is not stored with the progress, so
+                // after a restart every message from the beginning on is handed out unless it is done.
                 may_get_more = group.begin(start, keeps_done, source.next(), may_get_earlier) || may_get_later;
                 let next = group.lock().dispatcher.next_to_read(Place::FIRST);
                 source.skip_to(next);
                 let unread = group.lock().dispatcher.unread_dead_letters();
                 for place in unread {
-                    // If it has been deleted, reading will find that too.
+                    // This fails if the dead letter has been deleted since, and then there is nothing to hand out.
                     let _ = group.send_dead_letter_again(place).await;
                 }
                 continue;
@@ -125,7 +127,8 @@ async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
                 published.push((place, id));
             }
             Err(err) => {
-                // Mostly the disk is full. All of them are tried again every second.
+                // The usual cause is a full disk. Each failed letter is tried again every second, so only the first
+                // failure of the batch is logged.
                 if !std::mem::replace(&mut is_logged, true) {
                     tracing::warn!(target: LOG_TARGET, group = %group.name, message = %envelope.id(), err = &err as &dyn std::error::Error, "cannot publish dead letters: they are tried again");
                 }
@@ -144,7 +147,8 @@ async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
 fn letter_of(broker: &Broker, id: &MessageId, draft: &Draft) -> Option<Envelope> {
     let mut read = Vec::new();
     broker.read_feed(id.instance, id.seq, 1, &mut read);
-    // Other messages may have pushed it out of the backlog.
+    // The published letter is read only for its timestamp. Newer messages may have pushed it out of the backlog, and
+    // then the present time is used.
     let found = read.first().filter(|letter| letter.seq() == id.seq);
     let time = found.map_or_else(|| broker.timestamp(), Envelope::timestamp);
     broker.sealer(id.instance).seal_one(draft, id.seq, time).ok()

@@ -109,7 +109,7 @@ impl Future for Next<'_> {
 impl Drop for Next<'_> {
     fn drop(&mut self) {
         if self.is_waiting {
-            // If the worker was woken for a job, another one gets it.
+            // If this worker was woken for a job that it will not take now, `change` wakes another worker for the job.
             let worker = &self.worker;
             worker.group.change(|state, _| state.pool.stop_waiting(worker.id));
         }

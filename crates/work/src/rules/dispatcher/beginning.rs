@@ -74,7 +74,8 @@ impl Dispatcher {
         if self.since.is_none()
             && let Some(since) = &mut since
         {
-            // From the present beginning on, no message is left out, whatever its time.
+            // `since` may leave out only messages before the present beginning. From there on, the group has taken
+            // messages whatever their time, and goes on doing so.
             let (begin, ..) = self.progress.parts();
             let before = Place {
                 seq: begin.seq.saturating_sub(1),

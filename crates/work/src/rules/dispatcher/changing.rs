@@ -41,7 +41,7 @@ impl Dispatcher {
     ) -> Option<(Start, bool)> {
         let before = std::mem::replace(&mut self.settings, settings);
         let selected = std::mem::replace(&mut self.selection, selection);
-        // The next request for jobs finds out.
+        // The new settings may end or change a pause. The next `hand_out` computes the pause from them.
         self.pause = None;
         if before.order_by != self.settings.order_by {
             self.order_again();
@@ -113,7 +113,8 @@ impl Dispatcher {
         }
         self.finished_last = reached;
         self.progress.reopen_after(Place::FIRST.epoch, reached);
-        // The stream may have removed messages that were passed. They were not missed.
+        // The stream may have removed messages that the previous selection left out. With `has_begun` false, reading
+        // them again does not count them as lost.
         (self.ahead, self.has_begun) = (Ahead::default(), false);
         let place = self.progress.next_open(Place::FIRST);
         (Start { place, since: None }, true)

@@ -48,7 +48,7 @@ impl Dispatcher {
     /// Records that the dead letter of a message is published and stored; or that it could not be, and has to be
     /// published again later.
     pub fn on_buried(&mut self, place: Place, is_published: bool, now: Now) {
-        // Otherwise the group has been rewound since, and works on the message again.
+        // If the job is no longer dead, the group was rewound meanwhile and works on the message again: leave it alone.
         let is_dead = |job: &Job| matches!(job.stage, Stage::Dead { .. });
         if !self.jobs.get(&place).is_some_and(is_dead) {
             return;

@@ -63,7 +63,8 @@ impl Dispatcher {
         let mut needed = self
             .progress
             .open_between(self.settings.after.unwrap_or_default() + 1, last);
-        // Without a limit, a worker has given up on each of them.
+        // Without a limit on deliveries, a message becomes a dead letter only if a worker gives up on it on purpose.
+        // Such a message is not needed any more.
         if self.settings.max_deliveries > 0 {
             needed.extend(self.buried.iter().map(|number| (*number, *number)));
         }

@@ -58,7 +58,7 @@ impl Dispatcher {
         let can_go_on = |job: &Job| match &job.stage {
             Stage::Ready | Stage::HandedOut { .. } | Stage::Dead { .. } => true,
             Stage::Delayed { until } => *until < time,
-            // It depends on the job before it.
+            // This job waits for an earlier job with the same key, so the stage of the earlier job decides.
             Stage::Behind => false,
         };
         if self.pause.is_some_and(|ends| ends >= time) {
@@ -84,7 +84,7 @@ impl Dispatcher {
                 self.settle(place);
                 continue;
             }
-            // A node with workers may have named any number, see `recall`.
+            // Saturating, because `recall` takes the number of deliveries from another node, which may send any number.
             job.deliveries = job.deliveries.saturating_add(1);
             let (delivery, envelope) = (job.deliveries, job.envelope.clone());
             self.counts.redelivered += u64::from(delivery > 1);

@@ -28,8 +28,9 @@ impl Dispatcher {
     /// Records another node's report about a job, like [`on_outcome`](Self::on_outcome). If it repeats the report
     /// because its link was lost, this node may know the outcome already.
     pub fn on_call(&mut self, job: JobRef, outcome: Outcome, is_repeated: bool, now: Now) -> bool {
-        // A job that has not reached a worker is missing among the jobs that the node still has. By now, another node
-        // may have the same delivery.
+        // A repeated `Unseen` is ignored: the job is also missing from the node's list of held jobs, so `on_held` hands
+        // it back. Applying the report twice could take the job from another node, which may have got it under the same
+        // delivery number by now.
         let is_known = is_repeated && outcome == Outcome::Unseen;
         is_known || self.on_outcome(job, outcome, now) || (is_repeated && self.is_done(job.place))
     }
@@ -61,7 +62,7 @@ impl Dispatcher {
         }
         match outcome {
             _ if is_done => self.finish(place),
-            // The last two were handled above.
+            // `Working` and `DoneThrough` never get here: both have returned above.
             Outcome::Answered(Answer::Done | Answer::Working) | Outcome::DoneThrough => self.finish(place),
             Outcome::Answered(Answer::Retry { after, reason }) => {
                 let after = after.min(MAX_ACK_WAIT).max(self.settings.retry_delay(job.delivery));
@@ -69,7 +70,7 @@ impl Dispatcher {
                 self.on_failure(place, reason.unwrap_or("the workers have failed"), after, now);
             }
             Outcome::Answered(Answer::GiveUp { reason }) => {
-                // The worker answers for the earlier deliveries, too.
+                // For the step of a process, giving up decides the outcome even if an earlier delivery had no answer.
                 if let Some(job) = self.jobs.get_mut(&place) {
                     job.has_given_up = true;
                 }
@@ -144,7 +145,8 @@ impl Dispatcher {
         delivered.to = None;
         let not_counted = u32::from(*outcome == Outcome::Unseen);
         delivered.deliveries = delivered.deliveries.saturating_sub(not_counted);
-        // Without the message there can be no dead letter. Another worker will give up as well.
+        // `GiveUp` is refused: the message is not read yet, so no dead letter can be made of it. The job is handed out
+        // again, and the next worker will give up as well.
         !matches!(outcome, Outcome::Answered(Answer::GiveUp { .. }))
     }
 
@@ -153,7 +155,8 @@ impl Dispatcher {
     /// letter.
     fn on_late_done(&mut self, JobRef { place, delivery }: JobRef) -> bool {
         let Some(job) = self.jobs.get_mut(&place) else {
-            // The process may have undone the step meanwhile.
+            // The job has ended already. If it is a step, its process must still learn that a worker has done it: the
+            // process may have undone the step meanwhile, and then has to undo it again.
             if self.is_done(place) {
                 self.note_end(place, JobEnd::Done);
             }
@@ -163,7 +166,8 @@ impl Dispatcher {
             Stage::Ready | Stage::Behind | Stage::Delayed { .. } => self.withdraw(place),
             Stage::HandedOut { .. } if delivery <= job.late => {
                 job.is_done = true;
-                // At once, so that it is on disk if this node is restarted before the other worker is through.
+                // Another worker has the job by now. Record it as done without waiting for that worker, so that a
+                // restart of this node does not hand it out again.
                 self.settle_range(place.epoch, place.seq, place.seq);
                 return true;
             }
@@ -261,7 +265,8 @@ impl Dispatcher {
         }
         let until = now.elapsed.saturating_add(after);
         job.stage = Stage::Delayed { until };
-        // It may stay for days: it must not keep the memory that it shares with others.
+        // A delayed job may wait for days. Copy its message, so that it does not keep alive the buffer that it shares
+        // with other messages.
         if let Some(copy) =
             Batch::copied(std::slice::from_ref(&job.envelope)).and_then(|batch| batch.envelopes().next())
         {

@@ -52,7 +52,7 @@ impl Dispatcher {
     pub fn on_read(&mut self, envelopes: &[Envelope], now: Now) {
         self.has_begun = true;
         let mut wanted = Vec::new();
-        // Messages that need no work, as long as they follow each other.
+        // The current run of consecutive messages that need no work (epoch, first and last seq), settled as one range.
         let mut passed: Option<(Epoch, u64, u64)> = None;
         for envelope in envelopes {
             let place = place_of(envelope);

@@ -25,7 +25,8 @@ impl Dispatcher {
         (self.progress, self.buried) = (Progress::new(begin), restored.dead);
         self.finished_last = match restored.selection {
             Some(_) => restored.finished_last,
-            // Earlier versions do not tell messages that are done from messages that they have passed.
+            // An earlier release has written this state. It does not tell finished messages from messages that were
+            // left out, so the highest settled number counts as finished.
             None => {
                 let of_stream = restored.done.iter().filter(|(epoch, ..)| *epoch == Place::FIRST.epoch);
                 of_stream.map(|(.., last)| *last).max().unwrap_or_default()

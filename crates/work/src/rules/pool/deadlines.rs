@@ -61,7 +61,7 @@ impl Pool {
         {
             self.on_due(origin, job, now);
         }
-        // Nodes may come and go.
+        // Forget origins without held jobs, so that the map does not grow as nodes come and go.
         self.held.retain(|_, jobs| !jobs.is_empty());
     }
 
@@ -75,7 +75,8 @@ impl Pool {
             return self.listed.push(Reverse((until, origin, job)));
         }
         if let Holder::Queue = by {
-            // The next worker leaves it out, even if it has read the clock before.
+            // The job stays in the queue until `next_job` skips it. A deadline of zero makes sure of that, even for a
+            // worker that read the clock before the time was over.
             held.until = Duration::ZERO;
             return;
         }

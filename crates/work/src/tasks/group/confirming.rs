@@ -77,7 +77,7 @@ impl Group {
                     biased;
                     replied = &mut replied => match replied {
                         Ok(confirmed) => return confirmed,
-                        // The caller whose turn it was has gone.
+                        // The caller that was confirming these numbers for all was cancelled. Queue them again.
                         Err(_) => continue,
                     },
                     turn = self.confirming.turn.acquire() => turn,

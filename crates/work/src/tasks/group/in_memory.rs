@@ -54,7 +54,8 @@ impl Group {
         if state.next.epoch >= present {
             return state.dispatcher.jobs_from(present) + unread;
         }
-        // It still reads kept messages, and does not know how many of the unread ones are newer.
+        // The group still reads the messages that were kept at the last stop, which are on disk. It does not know how
+        // many unread messages are of the present epoch, so that number is estimated from the watch.
         let (_, matching) = self.next_match(Place::of_epoch(present));
         unread.min(matching as u64)
     }
@@ -110,7 +111,8 @@ impl Group {
         }
         let disk = &self.node.disk;
         {
-            // Locked, so that a group that is deleted meanwhile leaves none behind.
+            // The group stays locked while the letters are added, so that a deletion at the same time leaves no letters
+            // behind.
             let state = self.lock();
             let letters = letters.into_iter().filter(|_| !state.is_deleted);
             disk.add_letters(letters);

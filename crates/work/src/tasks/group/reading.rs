@@ -127,7 +127,7 @@ impl Group {
     /// Takes the watch of the messages that the group's task reads from its stream.
     pub(crate) fn set_stream_watch(&self, watch: Option<Arc<StreamWatch>>) {
         let mut state = self.lock();
-        // Programs may keep the workers of a deleted group.
+        // A deleted group drops the watch here, because a program that keeps its worker keeps the group alive.
         state.stream_watch = watch.filter(|_| !state.is_deleted);
     }
 
@@ -166,9 +166,10 @@ impl Group {
     /// come back. Returns whether the group has to look for such messages later.
     pub(crate) fn begin(&self, start: Start, keeps_done: bool, place: Place, may_get_earlier: bool) -> bool {
         let mut state = self.lock();
-        // From the first place on, messages that have come back are considered, too.
+        // A start at the very first place also reads the earlier messages that have come back, so it ends the wait for
+        // them, unless more may come.
         let awaits_earlier = may_get_earlier || (state.dispatcher.awaits_earlier() && start.place != Place::FIRST);
-        // Otherwise it has to begin elsewhere again.
+        // If another start was requested meanwhile, this one is out of date, and the task begins again.
         if state.start.is_none() {
             let start = Start { place, ..start };
             match keeps_done && !state.dispatcher.is_beginning() {

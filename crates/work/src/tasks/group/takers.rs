@@ -40,8 +40,8 @@ impl Group {
     pub(crate) fn on_join(&self, taker: &Arc<Source>, is_in_other_zone: bool, signal: &Arc<Notify>, held: &[JobRef]) {
         self.change(|state, now| {
             if let Some(link) = state.link(signal) {
-                // All that was sent on this stream arrives. But if the node has created the group again, it has
-                // forgotten that there are jobs.
+                // The node has joined on this stream before, so no job sent to it was lost, and `held` need not be
+                // compared. But if the node has created the group again, it has forgotten that there are jobs.
                 link.has_workers = true;
                 link.demand.notify_again();
                 return;

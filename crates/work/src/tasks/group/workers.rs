@@ -131,7 +131,8 @@ impl Group {
             return Answered::Known(Err(AnswerError::Unreachable));
         };
         let (origin, job) = (&*origin, job_ref(job));
-        // Before the check below: also if the origin is gone, the worker can take another job.
+        // Release the job before checking that its origin can be reached, so that the worker can take another job even
+        // if the origin is gone.
         let is_held = state.release(origin, job, &outcome, now);
         if let Some(earlier) = state.homes[1].clone() {
             state.release(&earlier, job, &outcome, now);
@@ -166,14 +167,15 @@ impl Group {
     pub(crate) fn detach(&self, origin: &NodeId, job: JobRef) {
         self.change(|state, now| match *origin == self.node.own().node {
             true => drop(state.pool.release(origin, job, now)),
-            // After a lost link, the origin has to know that the job is still here.
+            // The pool goes on holding the job: after a lost link, it has to tell the origin that the job is still
+            // here.
             false => state.pool.detach(origin, job, state.dispatcher.ack_wait(), now),
         });
     }
 
     /// Reports the outcome of a job to its origin.
     fn report(&self, state: &mut State, origin: &NodeId, job: JobRef, outcome: Outcome, now: Now) {
-        // The stream may have moved since.
+        // If the group's stream has moved since the job was handed out, the outcome goes to the new home.
         let moved = state.homes[0].clone().filter(|home| home != origin);
         let origin = moved.as_ref().unwrap_or(origin);
         match *origin == self.node.own().node {

@@ -44,7 +44,8 @@ impl Groups {
         let unknown = || GroupError::UnknownStream { stream: name.clone() };
         let (id, stream) = self.streams().directory().find_by_name(name).ok_or_else(unknown)?;
         (settings.stream_id, settings.instance) = (Some(id), stream.instance);
-        // Then it keeps all of them when the stream gets others.
+        // A group that names exactly the patterns of its stream is stored without patterns. So it goes on working on
+        // all messages when the stream gets other patterns.
         let has_all = stream
             .patterns
             .iter()
@@ -109,7 +110,8 @@ impl Groups {
         let own = self.broker().source().node.clone();
         for definition in definitions {
             let name = definition.name.clone();
-            // A program may have asked for the group here before this node knew other nodes.
+            // A program may have created the group here before this node learned that the mesh had it already. Its
+            // settings are then applied again below, on top of the mesh's definition.
             let asked = table.definitions.created_later(&definition).cloned();
             let asked = asked.and_then(|asked| Some((asked.settings?, asked.started.at, *table.created.get(&name)?)));
             let is_deleted = definition.settings.is_none();
@@ -118,7 +120,8 @@ impl Groups {
             }
             if let Some((settings, time, configured_at)) = asked {
                 if is_deleted {
-                    // Otherwise the new group would begin where the deleted one has begun.
+                    // Delete the group before defining it again, so that it gets a new beginning and not the beginning
+                    // of the deleted group.
                     table.definitions.delete(&name, &own, time);
                 }
                 match define(&mut table.definitions, &name, settings, configured_at, (&own, time)) {

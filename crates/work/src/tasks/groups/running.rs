@@ -149,7 +149,8 @@ impl Groups {
             true => self.restored(name, started.change),
             false => None,
         };
-        // The stream may have come here before this node knew the group.
+        // The stream may have moved to this node before the node knew the group. Then continue from the progress that
+        // was copied from the previous home.
         if let (None, Some(stream)) = (&restored, settings.stream_id.filter(|_| term > Some(1))) {
             restored = copied(&self.streams().holdings().copied_groups(stream), name, started.change);
         }
@@ -190,7 +191,7 @@ impl Groups {
     ) -> Start {
         let broker = self.broker();
         let newest = match stream {
-            // It is not known before the stream is open.
+            // The last number of a stream is `None` until the stream is open.
             Some(stream) => self
                 .streams()
                 .homed()

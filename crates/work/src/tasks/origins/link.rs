@@ -167,7 +167,7 @@ impl OriginLink {
             if std::mem::take(&mut has_changed) {
                 changes.borrow_and_update();
                 let working = groups.with_workers(self.lane);
-                // One that was deleted and created again is another one.
+                // Compare by identity: a group that was deleted and created again under its name has to join again.
                 let is_same = |name: &GroupName, group: &Arc<Group>| {
                     working.get(name).is_some_and(|present| Arc::ptr_eq(present, group))
                 };
@@ -175,7 +175,8 @@ impl OriginLink {
                     let number = self.number(&name, &mut out);
                     frame::put(&FromTaker::Leave(number), &[], &mut out);
                 }
-                // Later answers are among the calls, which are sent first.
+                // List the held jobs now, and send the lists after the calls. So the origin has the answer to a job
+                // before it finds the job missing from a list, and does not hand it out again.
                 let new = working
                     .into_iter()
                     .filter(|(name, group)| joined.insert(name.clone(), group.clone()).is_none());
@@ -268,7 +269,7 @@ impl OriginLink {
                         self.change(groups, group, |state, _| state.pool.on_empty(&self.node, credit));
                     }
                     FromOrigin::Answered(group, job, goes_on) => {
-                        // It may have arrived with the same bytes.
+                        // The answered job may have arrived in the same read, so pass the jobs to the pool first.
                         self.deliver(groups, &mut jobs);
                         self.change(groups, group, |state, now| match goes_on {
                             true => state.pool.extend(&self.node, job, state.dispatcher.ack_wait(), now),
