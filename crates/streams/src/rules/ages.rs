@@ -56,7 +56,8 @@ impl Ages {
             max_age: settings.max_age,
             has_own,
             is_bucket,
-            // A NATS program that has configured its bucket without markers takes one for an entry.
+            // A NATS program that has configured its bucket without markers would mistake a marker for an entry. So a
+            // bucket with a NATS configuration (`extra`) gets this marker only if it has asked for markers.
             marker_by_max_age: asked.or(of_key.filter(|_| settings.extra.is_none())),
             marker_by_own_age: asked.or(of_key),
         }
@@ -100,7 +101,7 @@ impl Marker {
         let end = stays.map(|stays| (EXPIRES_AT, now.after(stays).to_string()));
         let mut draft = Draft::new(topic, DEFAULT_EVENT);
         for (name, value) in [(REASON, "MaxAge".to_owned()), header].into_iter().chain(end) {
-            // They are short and valid.
+            // Cannot fail: these headers are short and valid.
             let _ = draft.headers.push(name, &value);
         }
         draft

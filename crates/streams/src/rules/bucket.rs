@@ -68,7 +68,8 @@ impl Bucket {
             let known: &mut Option<u64> = ends.entry(id).or_default();
             *known = last.max(*known);
         }
-        // No bucket gets a change each microsecond. JavaScript reads such numbers exactly until the year 2255.
+        // If the last revision of a deleted bucket is unknown, the present time in microseconds is above it, since no
+        // bucket changes every microsecond. JavaScript reads such numbers exactly until the year 2255.
         let unknown = u64::try_from(now.as_millis()).unwrap_or_default().saturating_mul(1_000);
         let ends = ends.into_values().map(|last| last.unwrap_or(unknown));
         ends.max().unwrap_or_default()

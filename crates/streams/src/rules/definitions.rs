@@ -332,7 +332,8 @@ impl Definitions {
         for definition in definitions {
             if self.is_new(&definition) {
                 let before = self.all.insert(definition.id, definition.clone());
-                // An election changes none of these, and there may be a thousand at once.
+                // The indexes are rebuilt only if a field that they depend on has changed. An election changes none of
+                // these fields, and a thousand streams may have elections at once.
                 needs_indexes |= before.is_none_or(|before| {
                     (before.age(), before.is_branch, &before.name, &before.settings)
                         != (
@@ -407,7 +408,7 @@ impl Definitions {
     /// Whether a node is or was the home of a stream that has or had this name.
     pub fn was_home(&self, node: &NodeId, name: &StreamName) -> bool {
         let renamed = name_at(name, node);
-        // The rest may have given way to a number.
+        // Only the beginning of the new name is compared: `free_name` may have cut off its end to fit a number.
         let renamed = renamed.get(..MAX_STREAM_NAME_BYTES - "-1000".len()).unwrap_or(&renamed);
         let mut all = self.all.values();
         all.any(|known| {

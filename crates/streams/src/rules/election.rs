@@ -203,7 +203,8 @@ pub fn next_change(
         return Some(with_voter(stream, own_copy, &first.voter));
     }
     if let Some(returned) = ready.iter().find(|voter| stream.voter(&voter.node).is_some()) {
-        // It stays a holder, and is added again with the id of its new copy.
+        // A voter has returned with a new copy. The node is removed as a voter but stays a holder, and a later change
+        // adds it again with the id of the new copy.
         let holders = stream.holders.clone();
         return Some(Definition {
             holders,
@@ -222,7 +223,7 @@ pub fn next_change(
             (seen.progress == Progress::Away, !seen.is_suitable)
         })
     };
-    // After a move, the node that was left goes first.
+    // Among voters with the same faults, the previous home of the stream is removed first.
     let was_home = |voter: &Voter| stream.earlier_homes.last().is_some_and(|(home, _)| *home == voter.node);
     let worst = others.max_by_key(|voter| (faults(voter), was_home(voter), progress(voter) != Progress::Complete))?;
     let has_too_many = stream.voters.len() > wanted + usize::from(successor.is_some());
@@ -257,7 +258,7 @@ fn without_voter(stream: &Definition, node: &NodeId) -> Definition {
     next.voters.retain(|voter| voter.node != *node);
     next.holders.retain(|holder| holder != node);
     if !next.has_elections() {
-        // It was half of the voters, so it has everything.
+        // The removed node was one of only two voters, so nothing was committed without it. It can stay as the holder.
         next.holders = [node.clone()].into_iter().take(stream.copies()).collect();
     }
     next

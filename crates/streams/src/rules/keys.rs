@@ -84,7 +84,8 @@ impl MessageIds {
 
     /// Adds the id of a message that was appended `ago`. Call it in the order of the messages.
     pub fn add(&mut self, id: &str, appended: Appended, ago: Duration, now: Duration) {
-        // The clocks that have timed the messages may differ.
+        // The messages may have been timed by different clocks. `ages` has to stay sorted, so an id never gets an
+        // earlier time than the previous id.
         let newest = self.0.ages.back().map_or(Duration::ZERO, |(_, at)| *at);
         let at = (BEFORE_START + now).saturating_sub(ago).max(newest);
         self.0.expire(at);

@@ -7,7 +7,8 @@ pub fn overlap(one: &Pattern, other: &Pattern) -> bool {
     let (mut one, mut other) = (one.levels().peekable(), other.levels().peekable());
     loop {
         let (Some(left), Some(right)) = (one.next(), other.next()) else {
-            // One of them has ended. Both match if the other has, too.
+            // Only one pattern has ended, so they match topics of different lengths. Patterns that end at the same
+            // level are handled below.
             return false;
         };
         let (ends_left, ends_right) = (one.peek().is_none(), other.peek().is_none());

@@ -184,7 +184,7 @@ impl Examined<'_> {
                     "make sure that it is off, and continue from the copies with {moving}, or with {all} for all its streams"
                 )
             }
-            // Until then, a deletion waits for the home.
+            // A deletion waits for the home for as long as the home is listed as a member.
             None => format!(
                 "there is no copy: once `bellwether members` no longer lists {home}, which takes five minutes, {}",
                 self.begin_again()

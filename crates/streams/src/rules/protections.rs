@@ -87,7 +87,7 @@ impl Protections {
         let headers = draft.headers.view();
         let is_added = |name: &str| ADDED_HEADERS.iter().any(|added| added.eq_ignore_ascii_case(name));
         let given = headers.iter().filter(|(name, _)| !is_added(name));
-        // Each is a line `name: value`.
+        // A header counts as the line `name: value`, so `: ` and CRLF add 4 bytes.
         let header_bytes: usize = given.map(|(name, value)| name.len() + value.len() + 4).sum();
         let bytes = (draft.payload.len() + header_bytes) as u64;
         match bytes > limit && (sets_value(headers) || !draft.payload.is_empty()) {

@@ -260,7 +260,8 @@ impl Removed {
             forgotten_through,
             ..
         } = self.erasures;
-        // A purge of earlier messages is forgotten here, unless it is of a later round.
+        // A purge of topics that ends at or before `forgotten_through` counts as covered: `self` has erased and
+        // forgotten it. That does not hold if `other` is in a later round, whose purges may be new to `self`.
         let forgotten_through = if round < other.erasures.round {
             0
         } else {

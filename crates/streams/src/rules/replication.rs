@@ -211,7 +211,8 @@ impl Replication {
             Event::Purged(purges) => self.written.purges = self.written.purges.max(purges),
             Event::Awaited => {
                 self.wait = Wait::Since(now);
-                // What the voters have answered before says nothing about the present.
+                // If nothing new was written, earlier answers of the voters would be enough to commit, but they do not
+                // show that this node is still the home. So such a commit waits for a new round.
                 let (has, had) = (self.written, self.committed);
                 if (has.last, has.purges) == (had.last, had.purges) && self.definition.has_elections() {
                     self.round += 1;
@@ -305,7 +306,8 @@ impl Replication {
         let has_all = |voter: &Voter| {
             voter.node == known.home || (self.holders.has_copy_of(voter) && self.holders.has(&voter.node, self.written))
         };
-        // While voters are added, a majority of them is fewer nodes than the copies promise.
+        // While voters are still being added, a majority of them can be fewer nodes than the `copies` setting promises.
+        // So the home and half of `copies` are required as well.
         let has_copies = known.voters.iter().filter(|voter| has_all(voter)).count() > known.copies().div_ceil(2);
         let is_confirmed = self.confirmed_round() >= self.awaited_round;
         (is_majority(known, has_all) && has_copies && is_confirmed) || is_planted(Planted::AnsweredBeforeCopied)
@@ -334,7 +336,8 @@ impl Replication {
     }
 
     fn choose_senders(&mut self, now: Duration, steps: &mut Vec<Step>) {
-        // A node of the next list must not be told that its copy is not needed.
+        // The senders stay as they are while a list of holders is being stored. A node without a sender may be told
+        // that its copy is not needed, although the next list names it.
         if matches!(self.listing, Listing::Storing { .. }) {
             return;
         }

@@ -29,7 +29,8 @@ impl Cut {
     /// For a `home` that is about to restore a stream from `source`. Everything up to the number `removed` is removed.
     pub fn of_home(home: &LogOutline, source: &LogOutline, removed: u64) -> Self {
         let agreed = home.agreed_with(source);
-        // Files with removed messages are deleted, not saved in a branch.
+        // If the home's log differs from the source but all its messages are removed, the log is emptied without a cut:
+        // a cut would save removed messages in a branch.
         let is_removed = agreed < home.last && home.last <= removed;
         Self {
             last: if is_removed { home.last } else { agreed },

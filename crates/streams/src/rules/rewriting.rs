@@ -317,11 +317,12 @@ impl Schedule {
         }
         let slack = if fill.is_short { SHORT_SLACK_BYTES } else { SLACK_BYTES };
         let needed = fill.kept + self.overhead;
-        // Whoever empties a full disk wants the space of what was removed.
+        // A pass begins sooner when the disk is short of space: whoever removes messages then wants their space back.
         let growth = needed / if fill.is_short { 8 } else { 3 };
         let unused = fill.files.saturating_sub(fill.kept);
         let coming = unused.saturating_sub(self.unused.replace(unused).unwrap_or(unused));
-        // Any earlier, a pass would find few files that are worth it.
+        // The growth that is expected until the next look counts only up to half of `growth`. A pass that began any
+        // earlier would find few files that are worth rewriting.
         let is_bloated = fill.has_removed && fill.files + coming.min(growth / 2) > needed + growth + slack;
         let due = match (is_bloated || self.is_wanted, fill.owes_erasure) {
             _ if self.is_running => return Due::Nothing,

@@ -138,7 +138,8 @@ impl Surveyed {
     /// Whether what a `cut` leaves of this log can be continued by another one, which ends with the number `last`.
     fn fits(&self, cut: Cut, last: u64, erasures: Erasures) -> bool {
         let Rewritten { through, erased, .. } = self.rewritten;
-        // It would lack messages that only another history has replaced or purged.
+        // This log was rewritten beyond the part that it shares with the other log, or erased in a round that the other
+        // log does not know. It may then lack messages that only its own history has replaced or purged.
         let has_other_past =
             cut.last < through.min(self.log.last) || last < through || (1..erased).contains(&erasures.round);
         self.log.epochs.is_empty() || (!has_other_past && erased >= erasures.forgotten)

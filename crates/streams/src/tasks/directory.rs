@@ -99,7 +99,7 @@ impl Directory {
         match self.by_id(id) {
             Some(known) if known.settings.is_some() => Ok(known),
             Some(Definition { name, .. }) => Err(StreamError::Unknown { name }),
-            // Another node knows it. This one may have lost its disk, and learns of it in a moment.
+            // The id comes from another node. This node may have lost its disk, and learns of the stream in a moment.
             None => Err(StreamError::HomeAway {
                 home: self.node.own().clone(),
             }),
@@ -176,7 +176,7 @@ impl Directory {
 
     /// The streams of this node with the retention `interest`, and their terms.
     pub fn following_interest(&self) -> Vec<(StreamId, u64)> {
-        // To parse each configuration would take too long for each change.
+        // The search for the word comes first: parsing the JSON of every stream at each change would take too long.
         let follows = |settings: &StreamSettings| {
             settings.extra.as_ref().is_some_and(|extra| extra.contains("interest"))
                 && Protections::of(settings).follows_interest
@@ -221,7 +221,8 @@ impl Directory {
             if !is_next || !is_free {
                 return Ok(false);
             }
-            // A stream that only gets another name keeps its topics, also if an older one has them.
+            // Only new or changed settings are checked. So a stream that is just renamed keeps its topics, even if an
+            // older stream has them, too.
             let has_changed = known.map_or(!definition.is_branch, |known| known.settings != definition.settings);
             if let Some(settings) = definition.settings.as_ref().filter(|_| has_changed) {
                 table.definitions.check(&definition.name, settings)?;
@@ -239,7 +240,8 @@ impl Directory {
             .map_err(|source| StreamError::Storage { name, source })?;
         let mut table = self.table.lock();
         table.learn([definition.clone()]);
-        // Under the lock: an open stream with another definition than the table is opened again.
+        // The open stream gets the definition while the table is still locked. If its definition were seen to differ
+        // from the table's, the stream would be closed and opened again.
         if let Some(stream) = table.followers.get(&definition.id).and_then(Weak::upgrade) {
             stream.on_definition(&definition);
         }

@@ -97,7 +97,8 @@ impl Homed {
     /// Returns a stream of this node, and opens it if necessary. [`StreamError::HomeAway`] if it is not here at present.
     pub(crate) async fn open(self: &Arc<Self>, definition: &Definition) -> Result<Arc<Stream>, StreamError> {
         let cell = {
-            // First, so that whoever ends the stream after this check finds the cell.
+            // `open` is locked before the definition is checked, so that whoever ends the stream after the check finds
+            // the cell.
             let mut open = self.open.lock();
             self.directory.with_table(|table| {
                 table.check_running()?;
@@ -119,8 +120,9 @@ impl Homed {
             Some(stream) => stream.clone(),
             None => {
                 let (this, id) = (self.clone(), definition.id);
-                // No other thread may open the same files after the caller has gone. Boxed, because this large future would
-                // otherwise be a part of each request.
+                // The opening runs to its end even if the caller goes away, so that no second thread opens the same
+                // files meanwhile. Boxed, because this large future would otherwise enlarge the future of every
+                // request.
                 let opening = Box::pin(async move {
                     let opened = cell.get_or_try_init(|| this.open_first(id)).await;
                     this.outages.on_opened(id, opened.as_ref().err());
@@ -192,7 +194,8 @@ impl Homed {
         if self.is_outdated_here(stream) {
             self.directory.changed.send_replace(());
         }
-        // Otherwise the thread of the listeners would publish all that its clients append.
+        // The tasks run on the node's runtime, not the caller's. If a listener has opened the stream, the listeners'
+        // thread would otherwise publish all that clients append.
         let _runtime = self.runtime.enter();
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", stream.clone().run_bridge());
@@ -227,7 +230,7 @@ impl Homed {
     /// Whether this node has a stream open as its home, or is opening it.
     pub(crate) fn has_files_open(&self, id: StreamId) -> bool {
         let open = self.open.lock();
-        // Who opens it holds the cell.
+        // A task that is opening the stream holds a second reference to the cell.
         let cell = open.get(&id);
         cell.is_some_and(|cell| cell.initialized() || Arc::strong_count(cell) > 1)
     }
@@ -275,7 +278,8 @@ impl Homed {
         }
         let protections = stream.with_state(|state| state.protections);
         protections.check_purge(&purge).map_err(|rule| stream.refusal(rule))?;
-        // The ids of captured messages go with their files. Without them, the position has to be on disk.
+        // The ids of captured messages, by which the bridge knows what it has captured already, are deleted with their
+        // files. So the bridge's positions in the feeds have to be on disk first.
         stream.bridge.store().await;
         let instance = stream.settings().instance;
         let patterns = match &purge.pattern {
@@ -303,7 +307,7 @@ impl Homed {
                 stream.bridge.finish().await;
             }
         };
-        // What is left is read again after the restart, if its instance is on disk.
+        // Messages that are not captured in time are captured after the restart, if their instance is kept on disk.
         let _ = timeout(FINISH_WITHIN, finishing).await;
         self.directory.stop();
         for stream in &open {
@@ -321,7 +325,7 @@ impl Homed {
 
     /// Tells the streams where they get the progress of their work groups, for their copies.
     pub fn set_groups(&self, groups: impl WorkGroups + 'static) {
-        // There is one caller.
+        // Cannot fail: this is called only once, when the node starts.
         let _ = self.groups.set(Box::new(groups));
     }
 

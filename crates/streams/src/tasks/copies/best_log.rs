@@ -50,7 +50,8 @@ impl Homed {
         }
         let progress = voted.iter().filter_map(|(of, _)| of.state.progress.clone());
         let progress = progress.max_by_key(|progress| progress.order());
-        // A former home that has not read its groups has older ones than its holders.
+        // The progress of work groups is sorted with the most recent last. A former home that votes without the present
+        // progress of its groups has only older progress than its holders, so it comes before them.
         let mut by_groups: Vec<_> = voted.iter().collect();
         by_groups.sort_by_key(|(of, has_own_groups)| {
             (
@@ -63,13 +64,13 @@ impl Homed {
         let groups = by_groups.into_iter().filter_map(|(of, _)| of.state.groups.clone());
         let groups = Some(self.inherit_groups(id, groups.collect()));
         let session = (id, mine.surveyed.session);
-        // Otherwise it keeps its index.
+        // If this node has the best log and all purges, nothing is cut or fetched, so its copy keeps its index.
         if source.offer.node != *own || removed != mine.offer.removed {
             let cut = Cut {
                 last: mine.offer.log.agreed_with(&source.offer.log),
                 empties: false,
             };
-            // A copy that is begun again is no voter.
+            // This node cannot win if its copy would have to be begun again: a new copy gets a new id, and is no voter.
             let lacks_beginning = mine.offer.log.lacks_beginning_of(&source.offer.log, removed.through());
             if lacks_beginning || !mine.surveyed.fits(cut, last, removed.erasures) {
                 return Ok(None);
@@ -78,7 +79,7 @@ impl Homed {
                 .await?;
         }
         let becoming = self.holdings.in_session(session, move |held, _, _| {
-            // A damaged part of the source is left out, and mended later. Its end must not be.
+            // Damaged parts of the source's log are left out and mended later, but the end of the log must be here.
             let has_all = held.end() >= last;
             has_all.then(|| held.become_home(term, progress, groups)).transpose()
         });
@@ -112,7 +113,7 @@ impl Homed {
         }
         let (this, own) = (self.clone(), own.clone());
         let going_on = async move {
-            // Otherwise this node may stand, and end the session.
+            // Keeps this node from standing for election meanwhile, which would end the session begun below.
             let _candidacy = this.elections.hold(id).await;
             this.step_down(id).await?;
             let groups = this.group_states(id, stream.term).filter(|_| stream.home == own);

@@ -20,7 +20,7 @@ impl Stream {
         if !self.copying.has_elections() {
             return Ok(());
         }
-        // Boxed, because it would otherwise be a part of each read.
+        // Boxed, because this future would otherwise enlarge the future of every read.
         Box::pin(self.await_round()).await
     }
 
@@ -92,7 +92,7 @@ impl Homed {
         let lacks_majority = stream.copying.confirmed.borrow().lacks_majority;
         stream.bridge.skip();
         stream.stop();
-        // Nobody waits for the commit.
+        // The queue may be held for a commit that will not come. This releases it, so that the stop is served at once.
         stream.on_overdue();
         stream.ended().await;
         drop(stream.served.lock().take());

@@ -203,7 +203,7 @@ impl Homed {
             return Err(CopyError::failed("it is stopping"));
         }
         let this = self.clone();
-        // The voters have stopped for it, even if the home goes away.
+        // The election runs to its end even if the home goes away, because the voters stop serving and copying for it.
         let standing = async move { Ok::<_, StreamError>(this.stand(&stream, Occasion::Asked).await) };
         match self.node.complete(standing).await.map_err(CopyError::failed)? {
             Ok(elected) => Ok(Box::new(elected)),
@@ -297,7 +297,7 @@ impl Homed {
         self.check_poll(stream, &polled, occasion)?;
         let term = next_term(stream, polled.values().map(|polled| polled.standing));
 
-        // Its own vote first: without it, the others would stop for nothing.
+        // This node votes for itself first. If that fails, the other voters have not stopped copying for nothing.
         let own_vote = self.vote(stream.clone(), own, term).await.map_err(|err| match err {
             CopyError::Failed(_) => Defeat::Unfit(ranked(stream, &polled, own)),
             err => err.into(),
@@ -387,7 +387,8 @@ impl Homed {
             return Err(CopyError::failed("the other voters have a home").into());
         }
         if matches!(occasion, Occasion::HomeIsLost(attempts) if attempts < ATTEMPTS_OF_BEST) {
-            // The ranking differs from stream to stream, so those of a lost home go to several nodes.
+            // The ranking decides between equal logs. It differs from stream to stream, so the streams of a lost home
+            // go to several nodes.
             let ranking = self
                 .node
                 .mesh

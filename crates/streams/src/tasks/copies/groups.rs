@@ -121,14 +121,16 @@ impl Homed {
                 _ => (changed.last(), sent.and_then(|sent| changed.after(sent))),
             }
         };
-        // Before the states: a group that becomes known in between is among them.
+        // The unknown groups are collected before the states of the known groups. A group that becomes known in between
+        // is then among the states, and is not missed by both.
         let unknown = only
             .is_none()
             .then(|| self.unknown_groups.0.lock().get(&stream.id).cloned());
         let mut states = unknown.flatten().unwrap_or_default();
         states.retain(|name, _| !self.knows_group(name));
         let (began, term) = (Instant::now(), stream.copying.definition.borrow().term);
-        // Without them, the holder would count although it may lack confirmed acknowledgements.
+        // The update waits for the states of the groups. Without them, the holder would count towards a majority
+        // although it may lack confirmed acknowledgements.
         loop {
             let groups = self.groups.get();
             match groups.and_then(|groups| groups.states(stream.id, term, only.as_deref())) {

@@ -159,7 +159,8 @@ impl Held {
     /// Opens the files, or begins an empty copy.
     pub(super) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
         let (mut states, mut state) = CopyState::read(node, id)?;
-        // First, or the folder would be taken for that of the first home.
+        // The state is stored before the folder is created: a folder without a state would be mistaken for the files of
+        // the stream's first home.
         if !has_folder(node, id)? {
             let number = state.as_ref().map_or(0, |state| state.number);
             let empty = CopyState {
@@ -267,7 +268,8 @@ impl Held {
     }
 
     pub(super) fn rewritten(&self) -> Rewritten {
-        // First: once a pass has ended, its note is stored.
+        // The flag is read before the rewrites of the log. A pass stores its result before it clears the flag, so a
+        // pass that is reported as ended is also reported with its result.
         let was_running = self.is_rewritten.load(Ordering::Acquire);
         let rewrites = self.log().rewrites();
         Rewritten {
@@ -284,7 +286,8 @@ impl Held {
     }
 
     pub(super) fn begin_pass(&mut self) -> io::Result<Begun> {
-        // The pass takes the ids of captured messages.
+        // The pass removes ids of captured messages, by which the bridge knows what it has captured already. So the
+        // bridge's positions in the feeds have to be on disk first.
         self.bridge.sync()?;
         let (rewriter, is_running) = (self.seal()?, self.is_rewritten.clone());
         is_running.store(true, Ordering::Release);
@@ -353,7 +356,8 @@ impl Held {
             self.progress = Some(progress);
         }
         if !update.purges.is_empty() || has_all_purges || update.home_in.is_some() || update.rewritten.is_some() {
-            // The ids of captured messages go with their files. Without them, the position has to be on disk.
+            // The ids of captured messages, by which the bridge knows what it has captured already, are deleted with
+            // their files. So the bridge's positions in the feeds have to be on disk first.
             self.bridge.sync()?;
             let removed = Arc::make_mut(&mut self.removed);
             removed.extend(update.purges.iter().cloned());
@@ -389,7 +393,8 @@ impl Held {
         let (bytes, purges) = (batches.len() as u64, self.counted.purges);
         self.log.append(batches, max_bytes)?;
         let snapshot = update.snapshot.map(|snapshot| Snapshot { purges, ..snapshot });
-        // A first index that is begun during a pass could keep the rows of what the pass removes.
+        // A copy without an index does not begin one during a pass. That pass would not compact the new index, which
+        // could then keep the rows of messages that the pass removes.
         if self.index.rows().is_some() || !self.is_rewritten.load(Ordering::Acquire) {
             self.index
                 .on_update((self.log.log(), self.log.last()), &self.removed, snapshot, bytes);
@@ -444,7 +449,7 @@ impl Held {
         self.change_state(|state| state.home_in = None)?;
         self.index.cut(last)?;
         self.log.cut(last)?;
-        // It takes whole groups, so the log may end earlier.
+        // The log may now end before `last`: it is empty if all its files began after that number.
         self.index.cut(self.end())
     }
 

@@ -318,7 +318,8 @@ impl Holdings {
                     .upgrade()
                     .is_some_and(|homed| homed.has_files_open(stream.id))
             };
-            // A node that stands for election uses its files only in a session.
+            // While this node opens the stream as its home, it may be restoring the files, so another home gets no
+            // session. That is not needed with elections: a candidate uses its files only within a session.
             let is_restored = stream.home != *this.node.own() && !stream.has_elections() && is_open();
             if slot.is_branching || is_restored || this.served(stream.id).is_some() {
                 return Err(CopyError::failed(
@@ -335,7 +336,7 @@ impl Holdings {
             };
             match admit(&mut held, &stream, &known) {
                 Ok(()) => {}
-                // The disk may have failed, so the copy is opened again.
+                // The disk may have failed, so `held` is dropped, and the next session opens the files again.
                 Err(err @ CopyError::Failed(_)) => {
                     slot.session = None;
                     return Err(err);
@@ -445,7 +446,8 @@ impl Holdings {
     pub(crate) async fn give_up_copy(self: &Arc<Self>, stream: Definition) -> Result<bool, CopyError> {
         let (id, home) = (stream.id, stream.home.clone());
         let compare = |log| Compare(id, self.node.own().clone(), log);
-        // First without a session, which would end that of the home.
+        // The home is first asked without a session: beginning one would end the session in which the home may be
+        // filling this copy.
         let ((_, is_needed), _) = self
             .directory
             .ask_about_copy(&home, compare(Default::default()), &[])
@@ -464,7 +466,7 @@ impl Holdings {
         on_disk(&*self.node.disk, move || {
             let slot = this.slot(id);
             let mut slot = slot.lock();
-            // Otherwise the home has begun to fill it again.
+            // If the session is no longer the one begun above, the home has begun to fill the copy again.
             let is_unused = slot.session.take_if(|(present, _)| *present == session).is_some();
             if is_unused {
                 slot.held = None;
@@ -504,7 +506,8 @@ impl Holdings {
             })
             .await
         };
-        // Otherwise the next session would save them again.
+        // Runs to its end even if the caller goes away. If the messages were saved but not cut off the copy, the next
+        // session would save them again.
         let completed = self.node.complete(async { Ok::<_, StreamError>(branching.await) });
         completed.await.map_err(CopyError::failed)?
     }

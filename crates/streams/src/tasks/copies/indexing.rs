@@ -97,10 +97,10 @@ impl CopyIndex {
     ) {
         (self.next, self.bytes) = (snapshot.unwrap_or(self.next), self.bytes + bytes);
         let (next, messages) = (self.next, self.next.last.saturating_sub(self.through));
-        // The copy may still be on its way to the snapshot.
+        // A copy that is catching up may not yet have all messages that the snapshot counts.
         let is_due = next.last <= last && !next.is_incomplete && messages > 0;
         let is_busy = |rows: &Arc<Rows>| rows.is_adding.load(Ordering::Acquire);
-        // Only a new snapshot has all of the bytes.
+        // The appended bytes count only when a new snapshot has come: an older snapshot does not cover all of them.
         let bytes = if snapshot.is_some() { self.bytes } else { 0 };
         if !is_due || !is_worth_indexing(messages, bytes) || self.rows.as_ref().is_some_and(is_busy) {
             return;
@@ -183,7 +183,8 @@ impl Rows {
                 }
             }
             if self.topics.unwritten().0 >= MAX_UNWRITTEN && scan.next_number() <= snapshot.last {
-                // Nobody has counted the messages up to here.
+                // Too many rows are in memory, so they are written before the snapshot is reached. The home's counts do
+                // not apply to this earlier number, so they are marked as incomplete.
                 write(Snapshot {
                     last: scan.next_number() - 1,
                     is_incomplete: true,
@@ -201,7 +202,7 @@ impl Rows {
     pub(super) fn compact(&self, horizon: Horizon, removed: &Removed) -> io::Result<()> {
         let _changing = self.changing.lock();
         match compact_rows(&self.topics, horizon, removed) {
-            // It is damaged, or the disk is full. The next rows begin a new one.
+            // The index is damaged, or the disk is full. It is cleared, and the next `add` builds it again.
             Err(err) if err.kind() != ErrorKind::Interrupted => self.topics.clear(removed.through() + 1),
             compacted => compacted,
         }

@@ -65,7 +65,7 @@ impl Mending {
                 break;
             }
             let (seal, removed) = (seal.clone(), self.removed.clone());
-            // The other node may not have erased them yet.
+            // The source may not have erased removed messages yet, so they are written as stubs, without payloads.
             let stub = move |message: &Envelope| {
                 let is_removed = removed.has(message.topic(), message.seq());
                 is_removed.then(|| stub_of(message)).flatten()
@@ -92,12 +92,13 @@ impl Homed {
                     .ok_or_else(|| CopyError::failed("its copy is not open"))?,
             };
             let last = wanted.last.min(outline.agreed_with(&wanted.log));
-            // Otherwise it would bring back what forgotten purges have removed.
+            // Files that have not erased the purges which the asking node has forgotten would bring back purged
+            // messages.
             if log.rewrites().erased < wanted.erased {
                 return Ok(Vec::new());
             }
             let part = log.copy_part(wanted.first.max(1), last, SENT_BYTES);
-            // It may have met damage of its own.
+            // The read may have found damage in the files of this node, which the keeper has to get mended.
             this.node.wake_keeper();
             Ok(part?)
         })

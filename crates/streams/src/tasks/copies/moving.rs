@@ -50,7 +50,7 @@ impl Homed {
                     return Err(MoveError::Failed(format!("it is being moved to `{other}`")));
                 }
                 let moved = match this.wait_for_successor(&stream, &to).await {
-                    // Of several callers, one goes on. The others ask again.
+                    // Of several callers, only the one that stops the stream goes on. The others have to ask again.
                     Ok(()) if !stream.stop() => return Err(stream.gone().into()),
                     Ok(()) if copying.has_elections() => {
                         let elected = this.have_elected(&stream, &to).await;
@@ -62,7 +62,7 @@ impl Homed {
                         return Err(err);
                     }
                 };
-                // Unless it has moved, it is opened again.
+                // If the hand-over has failed, this node is still the home and opens the stream again.
                 this.forget_open(&stream);
                 moved.map_err(|err| MoveError::Failed(format!("`{to}` did not get its last messages: {err}")))
             })
@@ -118,7 +118,8 @@ impl Homed {
             Ok(true) => tracing::info!(stream = %moved.name, home = %to, "a stream has moved to another node"),
             Ok(false) => return Err(CopyError::failed("the stream was changed at the same time")),
             Err(err) => {
-                // The disk may have the definition. Until it is certain that it has not, nothing more may be appended here.
+                // The new definition may be on disk in spite of the error, and would move the stream after a restart.
+                // So nothing more may be appended here until the file is written again without it.
                 while !self.directory.is_stopping() {
                     let this = self.clone();
                     match on_disk(&*stream.node.disk, move || this.directory.store_all(Vec::new())).await {
@@ -157,7 +158,8 @@ impl Homed {
         let (this, known) = (self.clone(), stream.copying.definition.borrow().clone());
         let (name, groups) = (known.name.clone(), self.group_states(known.id, known.term));
         let begun = on_disk(&*self.node.disk, move || {
-            // After a crash between the two, the stream is restored from its copies.
+            // If the node crashes after marking the files and before storing the definition, their terms differ, and
+            // the stream is restored from its copies.
             let marked = CopyState::change(&this.node, known.id, |state| {
                 (state.home_in, state.is_whole) = (Some(FIRST_TERM), true);
                 state.groups.extend(groups.into_iter().flatten());
@@ -181,7 +183,7 @@ impl Homed {
             .with_rule(|rule, _| rule.current_holders().cloned().collect());
         for node in &holders {
             if let Ok(mut session) = Session::begin(&self, &stream, node).await {
-                // Otherwise the last second is done again.
+                // If this fails, a new home only repeats what the bridge and the work groups did in the last second.
                 let _ = session.send_next(true, None).await;
             }
         }
@@ -191,7 +193,8 @@ impl Homed {
     /// it has elections.
     pub(crate) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         loop {
-            // The next term replaces all changes of the present term, so none may be missed: they name the holders.
+            // The next term replaces every definition of the present term, so it has to start from the latest one,
+            // which names the present holders.
             let stream = self.directory.latest(id).await?;
             if stream.home == *self.node.own() || stream.has_elections() {
                 return Ok(stream);
@@ -199,7 +202,8 @@ impl Homed {
             if living(self.node.members()).iter().any(|(node, _)| *node == stream.home) {
                 return Err(MoveError::HomeIsRunning { home: stream.home });
             }
-            // Once the term has begun, the old home could no longer go on with what it has.
+            // The term is begun only if enough whole copies answer for a restore. Once it has begun, the old home can
+            // no longer return and go on with its own files.
             let mut present = 0;
             for node in &stream.holders {
                 let is_whole = match node == self.node.own() {

@@ -139,7 +139,8 @@ impl Copying {
         state.steps.extend(steps);
         let taken = take(&mut state.steps);
         let (written, due) = (state.rule.written(), state.rule.next_due(now));
-        // After the rule, so that no sender acknowledges what the rule does not know.
+        // The senders learn what is written only after the rule has, so that they never report an acknowledgement of
+        // messages that the rule does not know.
         self.written
             .send_if_modified(|known| std::mem::replace(known, written) != written);
         let confirmed = Confirmed {
@@ -167,7 +168,7 @@ impl Copying {
     /// locked, so calls do not overlap.
     pub(crate) fn on_definition(&self, next: &Definition) {
         if next.is_next_in_term_of(&self.definition.borrow()) && next.settings.is_some() {
-            // First: a sender that is woken by the event has to find it.
+            // The definition is replaced before the event is reported, so that a sender which the event wakes finds it.
             self.definition.send_replace(next.clone());
             self.on(Event::Defined(Box::new(next.clone())));
         }
@@ -181,7 +182,7 @@ impl Copying {
     /// Waits until the rule says yes.
     pub(crate) async fn wait_until(&self, is_met: impl Fn(&Replication, Duration) -> bool) {
         let mut events = self.events.subscribe();
-        // It has the sender.
+        // `changed` cannot fail, because `self` owns the sending half of the channel.
         while !self.with_rule(&is_met) && events.changed().await.is_ok() {}
     }
 
@@ -234,7 +235,8 @@ impl Homed {
         while !stream.stored.borrow().has_ended {
             let lacks_majority = copying.confirmed.borrow().lacks_majority;
             if std::mem::replace(&mut lacked_majority, lacks_majority) != lacks_majority {
-                // Its work groups stop or go on.
+                // The work groups of the stream watch the directory, and hand out no jobs while the majority is
+                // missing.
                 self.directory.changed.send_replace(());
             }
             let steps = std::mem::take(&mut copying.state.lock().steps);

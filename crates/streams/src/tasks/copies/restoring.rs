@@ -68,7 +68,7 @@ impl Homed {
             let own = self.offer(self.node.own().clone(), &stream).await;
             self.close_copy(id).await;
             let own = own.map_err(|err| storage(&stream, io::Error::other(err.to_string())))?;
-            // This also tells a home that was replaced while it was away.
+            // If this node was replaced as the home while it was away, it learns that from the holders' answers, too.
             let offers = self.offers(&stream).await;
             if !offers.iter().any(|holder| holder.offer.has_more_than(&own.offer)) {
                 return self
@@ -103,7 +103,8 @@ impl Homed {
             removed,
         );
         let Some(plan) = plan else {
-            // They may have named a later home.
+            // The holders may have answered with a later definition. If that names another home, this is the error to
+            // report.
             self.directory.own_definition(id)?;
             return Err(too_few(&stream, offers.len()));
         };

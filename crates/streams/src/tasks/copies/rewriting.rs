@@ -114,7 +114,7 @@ impl Holdings {
             stream.settings.and_then(|settings| settings.max_bytes),
         );
         let passed: io::Result<()> = on_disk(&*self.node.disk, move || {
-            // All of it, so that the pass counts as running until here.
+            // Moves all of `begun` into the closure, so that the pass counts as running until the closure ends.
             let (begun, mut removed) = (begun, Removed::default());
             removed.extend(purges);
             let pass = Pass {

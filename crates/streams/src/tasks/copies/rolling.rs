@@ -113,7 +113,7 @@ impl Homed {
         let current: Vec<_> = stream
             .copying
             .with_rule(|rule, _| rule.current_holders().cloned().collect());
-        // The ranking differs from stream to stream, so they go to several nodes.
+        // The ranking of the candidates differs from stream to stream, so the streams of this node go to several nodes.
         for node in self
             .node
             .candidates(stream.id)

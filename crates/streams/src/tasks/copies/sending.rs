@@ -45,7 +45,8 @@ impl Homed {
     }
 
     async fn send_to(self: Arc<Self>, stream: Arc<Stream>, sender: Sender) {
-        // Without a position, the next home would not know from where to read the topics.
+        // Sending waits until the bridge has its positions in the feeds. Without them, the next home would not know
+        // from where to capture the topics.
         if !stream.bridge.progress().has_position() && !stream.copying.has_elections() {
             stream.bridge.live().await;
         }
@@ -54,7 +55,8 @@ impl Homed {
             let to = &sender.to;
             let err = tokio::select! {
                 biased;
-                // Its link seems to be up for some seconds more, and it may return with an empty disk.
+                // The session ends as soon as the holder stops or restarts. Its link seems to be up for some seconds
+                // more, and it may return with an empty disk.
                 () = ends_or_starts(&mut members, to) => CopyError::failed("the node has stopped"),
                 Err(err) = self.send_session(&stream, &sender) => err,
             };
@@ -92,7 +94,8 @@ impl Homed {
         loop {
             session.are_groups_due = groups_at.take_if(|at| *at <= Instant::now()).is_some();
             let with_progress = progress_at.take_if(|at| *at <= Instant::now()).is_some();
-            // First: the update has to have all that was written before the round.
+            // The round is read before the update is made: an update confirms a round only if it has all that was
+            // written before that round.
             let round = *rounds.borrow_and_update();
             let has = session.send_next(with_progress, None).await?;
             copying.on(Event::Acked(sender.clone(), has));
@@ -196,7 +199,9 @@ impl<'a> Session<'a> {
             .directory
             .ask_about_copy(to, Survey(Box::new(definition)), &[])
             .await?;
-        // Otherwise the copy would know of removals that the home does not, after a crash. If it fails, that costs a restore.
+        // What limits have removed is stored before the holder hears of it. Otherwise, after a crash, the copy would
+        // know of removals that the home does not. An error is ignored: at worst, the home then has to restore the
+        // stream.
         let noting = stream.clone();
         let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
         let (removed, erasures) = stream.with_state(|state| (state.removed.through(), state.removed.erasures));
@@ -206,7 +211,8 @@ impl<'a> Session<'a> {
                 "it runs an earlier release, which would keep purged messages: update it",
             ));
         }
-        // An election has decided about what it has got in an earlier term.
+        // If the copy last caught up in an earlier term, an election has decided against any messages that only it has.
+        // They are cut off, and do not mean that the home has lost something.
         let is_of_term = !has_elections || surveyed.standing.copied_in >= term;
         let Some(mut cut) = Cut::of_copy(
             &surveyed.log,
@@ -222,7 +228,8 @@ impl<'a> Session<'a> {
         let (own, has) = (stream.log.rewrites(), surveyed.rewritten);
         let is_behind = has.is_unfinished || has.erased < own.erased || has.through < own.through;
         if rewrites && is_behind && !surveyed.log.epochs.is_empty() && stream.rewriting.order.borrow().is_none() {
-            // It has missed the orders before the stream was opened.
+            // The holder has missed orders from before the stream was opened, and there is no order to pass on yet. A
+            // new pass issues one.
             stream.rewriting.schedule.lock().want();
             homed.node.wake_keeper();
         }
@@ -265,7 +272,8 @@ impl<'a> Session<'a> {
         }
         let (directory, id, order) = (&self.homed.directory, self.stream.id, orders.to_send(&latest));
         if order.is_some() {
-            // The order counts on it.
+            // The holder first gets the progress of the bridge, because the pass removes the ids of captured messages
+            // that this progress covers.
             let update = CopyUpdate {
                 progress: Some(self.progress.insert(self.stream.bridge.progress()).clone()),
                 ..CopyUpdate::default()
@@ -295,14 +303,14 @@ impl<'a> Session<'a> {
             .scan
             .take()
             .ok_or_else(|| CopyError::failed("the session is over"))?;
-        // Before the files are read: they are erased at least so far.
+        // `erased` is read before the files are, so the batches are erased at least up to that round.
         let (from, erased) = (scan.next_number(), stream.log.rewrites().erased);
         if self.orders.is_none() {
             scan.split_through(stream.with_state(|state| state.rewritten));
         }
         let mut batches = Vec::new();
         let mut is_whole = Ok(true);
-        // A holder that keeps up needs no other thread.
+        // A holder that keeps up gets the newest batch from memory, which needs no thread for the disk.
         scan.copy_newest(&mut batches, last);
         if scan.next_number() <= last {
             (scan, batches, is_whole) = on_disk(&*stream.node.disk, move || {
@@ -315,7 +323,8 @@ impl<'a> Session<'a> {
         let holes = stream.holes();
         let mut holes = holes.within(from, scan.next_number() - 1);
         if let Some(hole) = holes.find(|hole| !stream.damage.is_lost(*hole)) {
-            // The copy would lack them, too.
+            // The home's files lack these messages, so the copy would lack them, too. The keeper has to mend them
+            // first.
             stream.node.hurry_keeper();
             return Err(CopyError::failed(bellwether_text::with_causes(stream.damaged(hole))));
         }
@@ -337,7 +346,8 @@ impl<'a> Session<'a> {
         self.counted = snapshot.map_or(self.counted, |sent| (sent.last, 0));
         let rewritten = (from <= rewritten).then_some(rewritten);
         let progress = stream.bridge.progress();
-        // Purged messages no longer show how far the topics were read.
+        // The ids of captured messages show how far the bridge has read the topics, but purges and rewriting remove
+        // them. So an update with either also carries the bridge's positions, if these have changed.
         let is_needed =
             |sent: &Progress| (!purges.is_empty() || rewritten.is_some()) && !sent.has_position_of(&progress);
         let is_due = self

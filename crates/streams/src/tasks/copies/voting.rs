@@ -28,7 +28,8 @@ impl Homed {
             .as_ref()
             .map(|mesh| mesh.ranked_in_zone(""))
             .unwrap_or_default();
-        // Gossip may come through other nodes, but the stream does not. Other zones have no links of this kind.
+        // Gossip may come through other nodes, but a stream needs direct links in both directions. Members in other
+        // zones have no such links, so only their state counts.
         let is_linked = |member: &Member| (member.inbound && member.outbound) || !in_zone.contains(&member.node);
         let members = self.node.members().into_iter();
         let reached = members.filter(|member| states.contains(&member.state) && is_linked(member));
@@ -84,7 +85,8 @@ impl Homed {
         let has_own_groups = groups.is_some();
         let this = self.clone();
         let voting = self.holdings.begin_session_if(stream, move |held, stream, known| {
-            // After a crash, its groups may have read a state from before the last election.
+            // After a crash, the work groups of this node may have read their progress from before the last election,
+            // so it is joined with the progress that is stored with the copy.
             let groups = groups.map(|own| this.join_groups(vec![held.groups(), own]));
             match held.standing().check_vote(&own, known, stream, term) {
                 Ok(()) => Ok(held.promise(term, groups)?),
@@ -109,7 +111,7 @@ impl Homed {
         let began = Instant::now();
         loop {
             match self.holdings.served(id) {
-                // Otherwise the progress of its work groups would be missing.
+                // Also waits until the work groups are read from disk, or their progress would be missing from a vote.
                 None if self.knows_groups() => return Ok(()),
                 _ if began.elapsed() > ENDED_WITHIN => {
                     return Err(CopyError::failed("the node still serves the stream"));

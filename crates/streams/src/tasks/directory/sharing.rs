@@ -40,7 +40,8 @@ impl SharedRecords for Sharing {
                 digest.number(known.id.0);
                 digest.number(known.term);
                 digest.number(known.change);
-                // Two nodes may have taken it over at the same time.
+                // Two nodes may have taken over the stream at the same time. Then only the home tells their definitions
+                // apart.
                 if known.term > 1 {
                     digest.text(known.home.as_str());
                 }
@@ -110,7 +111,7 @@ impl Directory {
                 );
                 self.node.host().raise_alert("stream_renamed", &name, &message);
             }
-            // The next exchange of definitions finds it again.
+            // The stream was changed meanwhile. The next exchange of definitions finds the clash of names again.
             Ok(false) => {}
             Err(err) => tracing::warn!(stream = %name, %err, "cannot give a stream its new name"),
         }
@@ -124,7 +125,7 @@ impl Directory {
         if node == self.node.own() {
             return false;
         }
-        // After a partition, its messages may arrive before its definitions.
+        // After a partition, the messages of a node may arrive before its definitions, so the node itself is asked.
         if self.node.lacks(node, Feature::KeyAges) {
             let found = self.node.ask_once(node, Find(name.clone())).await;
             return found.is_ok_and(|found| found.is_some_and(|found| found.home == *node));
@@ -144,7 +145,8 @@ impl Directory {
 
     /// The definition of a stream. If this node does not know it, another one may have created it just now.
     pub(crate) async fn find(self: &Arc<Self>, name: &StreamName) -> Result<Definition, StreamError> {
-        // Read first: the members that are asked must be all.
+        // Read before the members are asked: their answers prove that there is no such stream only if this node had
+        // already joined, and so has asked all of them.
         let had_joined = self.node.has_joined();
         if let Some(found) = self.look_for(name).await? {
             return Ok(found);
@@ -183,7 +185,8 @@ impl Directory {
                 return self.on_reserve(name, id, node);
             }
             let question = Reserve(name.clone(), id, self.node.own().clone());
-            // A node that does not answer, or is of an earlier release, is left out by the others, too.
+            // A node that does not answer, or runs an earlier release, is skipped. Other nodes skip it, too, so all ask
+            // the same next node.
             if let Ok(taken) = self.node.ask_once(&node, question).await {
                 return taken;
             }

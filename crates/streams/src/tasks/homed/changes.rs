@@ -21,7 +21,8 @@ impl Homed {
         wanted: Wanted,
     ) -> Result<SetOutcome, SetStreamError> {
         let (this, name) = (self.clone(), name.clone());
-        // Otherwise a new stream would not read its topics until somebody uses it.
+        // Runs to its end even if the caller goes away. Otherwise a new stream could be stored but not opened, and
+        // would not capture its topics until somebody uses it.
         self.node
             .complete(async move { this.set_to_end(&name, id, &wanted).await })
             .await
@@ -94,7 +95,7 @@ impl Homed {
         };
         self.keep_process(name, &mut settings, before)?;
         if settings.extra.is_none() {
-            // A client that does not know it keeps it.
+            // A client that sends no `extra` does not know this setting of another protocol, so the stream keeps it.
             settings.extra.clone_from(&before.extra);
         }
         let checked = Protections::check_change(before, &settings);
@@ -143,11 +144,13 @@ impl Homed {
         if !self.directory.store(new.clone()).await? {
             return Ok(false);
         }
-        // From then on, nothing that is published on its topics is missing.
+        // Waits for the bridge's subscription, so that the stream captures all that is published after this call
+        // returns.
         let stream = self.open(&new).await?;
         stream.bridge.live().await;
         if has_voters {
-            // From then on, it outlives its home. If a node is slow, the figures show a missing copy.
+            // Waits for the voters, so that the stream survives the loss of its home once this call returns. If a node
+            // is slow, the stream is created all the same, and its figures show a missing copy.
             let _ = timeout(AWAY_WITHIN, stream.copying.wait_until(|rule, _| rule.is_settled())).await;
         }
         Ok(true)
@@ -183,15 +186,17 @@ impl Homed {
                     true => this.open(&definition).await.ok(),
                     false => None,
                 };
-                // From here on it is gone, also if the node ends before its files are.
+                // Once this definition is stored, the stream is deleted, even if the node stops before removing its
+                // files.
                 let stored = match bucket {
-                    // Only its writer knows its last revision.
+                    // The deletion of a bucket records its last revision, which only the writer of the stream knows.
                     Some(bucket) => bucket.change(deleted.clone()).await,
                     None => this.directory.store(deleted.clone()).await,
                 };
                 match stored {
                     Err(SetStreamError::Stream(err)) => return Err(err),
-                    // It was changed or deleted at the same time.
+                    // Another caller has changed or deleted the stream at the same time, so its definition is read
+                    // again.
                     Ok(false) => {}
                     _ => {
                         tokio::join!(this.end(&deleted), this.tell_voters(id));
@@ -205,10 +210,11 @@ impl Homed {
 
     /// Ends a deleted stream, and deletes its files.
     pub(crate) async fn end(self: &Arc<Self>, deleted: &Definition) {
-        // It stays there, so that whoever deletes the stream at the same time waits, too.
+        // The cell stays in `open` until the stream has ended, so that another caller that deletes the stream at the
+        // same time waits, too.
         let cell = self.open.lock().get(&deleted.id).cloned();
         let stream = match cell {
-            // Waits while it is being opened.
+            // Waits if the stream is being opened, but never opens it.
             Some(cell) => cell.get_or_try_init(async || Err(())).await.ok().cloned(),
             None => None,
         };

@@ -32,7 +32,8 @@ pub(super) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
         for id in ids {
             let Some(homed) = homed.upgrade() else { return };
             let found = on_disk(&*node.disk, move || match homed.opened(id) {
-                // An error is damage, which the index notes itself, or is met by the next reader.
+                // An error of the check is ignored: the index notes damage itself, and the next reader meets any other
+                // error.
                 Some(stream) => Some((stream.log.clone(), stream.topics.check().unwrap_or_default())),
                 None => homed.holdings.open_log(id).map(|(log, _)| (log, 0)),
             });
@@ -41,7 +42,7 @@ pub(super) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
             };
             pause_for(index_bytes.max(STEP_BYTES / 4)).await;
             match check(&node, &log).await {
-                // It was deleted meanwhile.
+                // The stream or the file was deleted meanwhile.
                 Err(err) if err.kind() == io::ErrorKind::NotFound => {}
                 Err(err) => tracing::warn!(stream = %id, %err, "the files of a stream cannot be read"),
                 Ok(()) => {}

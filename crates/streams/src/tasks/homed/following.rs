@@ -56,7 +56,8 @@ impl Homed {
                     Ok(_) => drop(logged.remove(&stream.id)),
                 }
             }
-            // A round looks at all streams, and each of their elections asks for one.
+            // Each turn of this loop looks at all streams, and each election causes another turn. With many streams, a
+            // pause lets several changes share one turn.
             let streams = self.holdings.all().len();
             if streams >= MANY_STREAMS {
                 sleep(PAUSE_PER_STREAM * streams as u32).await;

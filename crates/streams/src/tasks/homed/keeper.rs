@@ -66,7 +66,7 @@ fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, 
     }
     for stream in idle {
         stream.with_state(State::drop_tail);
-        // One that is in use does all of that itself.
+        // If the writer is locked, the stream is in use again, and its files stay open.
         if let Some(mut writer) = stream.writer.try_lock() {
             writer.rest(stream);
         }
