@@ -110,7 +110,8 @@ impl Bridge {
     pub(super) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
         let (mut journal, newest) = Progress::read(node, id)?;
         let is_new = newest.is_none();
-        // Without a record of an old stream, it is better to publish nothing again than everything.
+        // If a stream has messages but no record of its progress, they all count as published: that is better than
+        // publishing the whole stream again.
         let progress = newest.unwrap_or(Progress {
             published: last,
             last,
@@ -189,7 +190,7 @@ impl Bridge {
 
     /// Like [`ended`](Self::ended), however long it takes.
     pub(super) async fn has_ended(&self) {
-        // It has the sender.
+        // The wait cannot fail, because `self` owns the sender of the channel.
         let _ = self.state.subscribe().wait_for(|state| *state == State::Ended).await;
     }
 
@@ -406,7 +407,7 @@ impl Stream {
             }
             for message in messages.iter().filter(|message| origin_of(message).is_none()) {
                 let mut draft = message.to_draft();
-                // There is space for it: the request was checked.
+                // The header fits: space for it was left when the append was checked.
                 let _ = draft.headers.push(APPENDED_AS, &format!("{name}/{}", message.seq()));
                 if !self.publish(message.instance(), &draft).await {
                     return;
@@ -421,10 +422,12 @@ impl Stream {
     async fn publish(&self, instance: Instance, draft: &Draft) -> bool {
         loop {
             let published = {
-                // Locked until the number is noted: the subscription may have the message already.
+                // The lock is held until the seq is noted. The stream's own subscription may receive the message at
+                // once, and has to recognise it so as not to capture it.
                 let mut own = self.bridge.published.lock();
                 let published = self.node.broker.publish(instance, draft);
-                // Republished messages do not come back, and would stay there.
+                // Only the seqs of appended messages are noted. Republished messages do not come back to the stream's
+                // subscription, so their seqs would stay in the list.
                 if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {
                     own.push_back(id.seq);
                 }

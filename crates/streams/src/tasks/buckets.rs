@@ -155,7 +155,7 @@ impl BucketValues {
                 KeyCondition::Any if sets_value(draft.headers.view()) => Expect::Any,
                 KeyCondition::Revision(revision) => Expect::Number(revision),
                 _ => {
-                    // It decides the answer.
+                    // This read decides whether the condition is met, so it must not be stale.
                     let present = Self {
                         is_stale: false,
                         ..self.clone()
@@ -163,7 +163,8 @@ impl BucketValues {
                     let newest = present.newest(&draft.topic).await?;
                     let number = newest.as_ref().map_or(0, |newest| newest.number);
                     let is_met = newest.as_ref().is_some_and(has_value) != (condition == KeyCondition::HasNoValue);
-                    // Without a condition, a request that is repeated must have its first answer, too.
+                    // There is no value to remove. A request with an idempotency key is sent all the same, with
+                    // `NEVER`: it may be a repetition, and then has to get the answer of the first request.
                     if !is_met && condition == KeyCondition::Any && change.key.is_none() {
                         return Ok(KeyOutcome::NoValue);
                     }

@@ -44,7 +44,8 @@ impl Stream {
             let name = self.name();
             return Err(SetStreamError::MoreOnEachTopic { name, limit });
         }
-        // The index may lack their rows, so a later purge would not find their payloads.
+        // The payloads are erased from all files now. The index may lack the rows of replaced messages, so a later
+        // purge would not find them.
         let stored = self.erase(purges, Usage::default(), [(1, u64::MAX)].into_iter().collect());
         Ok(stored.map_err(|err| self.storage_error(err))?)
     }
@@ -53,7 +54,8 @@ impl Stream {
     fn replaced_messages(&self, limit: u64) -> io::Result<Vec<Purge>> {
         let (removed, mut purges) = (self.moment().removed, Vec::new());
         for (topic, version) in self.topics_above(limit)? {
-            // Rewritten files lack some of the versions, so the purge reaches up to the first one that stays.
+            // After a pass, some versions of the topic may be missing. So the purge ends just before the oldest message
+            // that is within the limit and still in the index.
             let mut staying = (1..=limit).map(|nth| self.topics.find_version(&topic, version + nth, limit));
             let first = staying.find_map(Result::transpose).transpose()?;
             let through = first.map(|row| row.number - 1);
@@ -125,7 +127,8 @@ impl Writer {
             state.set_settings(&name, settings);
         });
         if replaced != Usage::default() {
-            // Otherwise the next start would count them, if a crash comes first.
+            // This empty purge stores the new usage. Without it, the start after a crash would still count the messages
+            // that the lower limit has removed.
             let _ = stream.remove(vec![Purge::all_through(0)], Usage::default());
         }
         self.remove_expired(stream);

@@ -179,7 +179,7 @@ impl Homed {
         let blind = stream.with_state(|state| state.blind.clone());
         let blind_before: u64 = before.iter().map(|(first, last)| blind.count(first, last)).sum();
         if holes.iter().map(|(first, last)| blind.count(first, last)).sum::<u64>() < blind_before {
-            // The index lacks them.
+            // Messages were fetched that the index has no rows for. Opening the stream again adds these rows.
             self.reopen(&stream);
         }
         let mut attempts = stream.damage.state.lock();

@@ -27,7 +27,7 @@ impl Outages {
 
     /// Records the outcome of an attempt.
     pub(super) fn on_opened(&self, id: StreamId, failure: Option<&StreamError>) {
-        // A stream that moves is not away.
+        // `Away` from an attempt to open a stream means that it moves to another node, which is no outage.
         let outage = failure.and_then(outage_of).filter(|outage| *outage != Outage::Away);
         let mut known = self.0.lock();
         match outage {
@@ -178,7 +178,8 @@ impl StreamFigures {
         let used = self.home_file_bytes?;
         let to_limit = HOME_BYTES.saturating_sub(used);
         let free = self.free_bytes.map_or(to_limit, |free| free.min(to_limit));
-        // The two figures are not taken at one moment.
+        // `used` and `free_bytes` are not measured at the same moment. So the disk counts as the tighter limit only if
+        // the difference is more than 1% of `HOME_BYTES`.
         let is_of_disk = to_limit - free > HOME_BYTES / 100;
         Some(Space { used, free, is_of_disk })
     }

@@ -41,7 +41,8 @@ impl Stream {
                 let due = *next.borrow_and_update();
                 let left = due.map(|due| due.since(self.node.broker.timestamp()));
                 if left.is_some_and(|left| left.is_zero()) {
-                    // The writer answers by the next time, so only one request waits.
+                    // The writer answers by setting `next_expiry`. Waiting for that keeps further requests from piling
+                    // up in the queue.
                     self.ask(Request::Expire);
                     let _ = next.changed().await;
                     sleep(PAUSE).await;
@@ -53,7 +54,8 @@ impl Stream {
                 }
             }
         };
-        // A stream that never expires anything is not woken by each append.
+        // Until the stream has a limit of age, this task waits only for changes of the settings. Waiting on `stored`,
+        // as below, would wake it for each append.
         let mut settings = self.bridge.settings.subscribe();
         while !self.with_state(|state| state.ages.has_limit()) {
             tokio::select! {
@@ -107,11 +109,12 @@ impl Writer {
         }
         let now = stream.node.broker.timestamp();
         if self.awaiting_copies.is_some() {
-            // The log has messages that do not count yet, until enough copies are back.
+            // The log ends with messages that are not committed. Nothing is removed until enough copies are back.
             stream.next_expiry.send_replace(Some(now.after(AGAIN_AFTER)));
             return;
         }
-        // First: after an error, the whole log is read again. The markers of a bucket need no purge.
+        // Whether another purge fits is checked first, because after an error in `remove_due` the whole log is read
+        // again. A bucket goes on even if none fits: its values are ended by markers, which need no purge.
         if let Err(err) = stream.with_state(|state| state.removed.check(&Purge::between((1, 1))))
             && !ages.is_bucket
         {
@@ -149,13 +152,15 @@ impl Writer {
             let is_value = sets_value(message.head().headers());
             let is_of_key = is_bucket && stream.newest(topic.as_str()).map_err(storage)?.number == number;
             let has_history = version_of(&message) > 1 && stream.settings().max_messages_per_topic != Some(1);
-            // An earlier value of a key must never become its newest one.
+            // Removing the newest value of a key would make an earlier value the newest. So a marker is appended first,
+            // and the expired value is looked at again a moment later.
             if is_of_key && is_value {
                 let marker = stream.with_state(|state| state.ages.marker_by_own_age);
                 self.markers.extend(marker.map(|marker| (topic, marker)));
                 self.expiring.add(now.after(AGAIN_AFTER), number);
             } else if is_of_key && (has_history || has_space) {
-                // Nothing stays of the key then, and the purge can be forgotten.
+                // The key has no value, and its last message has expired, so its whole topic is purged. Unlike the
+                // purge of a single number, that purge can be forgotten later.
                 let (pattern, from, through) = (Some(Pattern::from(topic)), None, number);
                 purges.push(Purge { pattern, from, through });
             } else {
@@ -163,7 +168,7 @@ impl Writer {
                 singles.push((topic, number));
             }
         }
-        // Earlier values of these keys are counted with them.
+        // A message whose whole key is purged above gets no purge of its own, or it would be counted twice.
         for (topic, number) in singles {
             let has_it = |purge: &Purge| purge.pattern.as_ref().is_some_and(|key| key.matches(topic.as_str()));
             if !purges.iter().any(has_it) {
@@ -172,7 +177,8 @@ impl Writer {
         }
         purges.extend(numbers.iter().map(Purge::between));
         if is_bucket {
-            // Otherwise they are not read as values, and are tried again after the next start.
+            // Purges that do not fit are left out. Their messages stay, but are not read as values, and their removal
+            // is tried again after the next start.
             purges.retain(|purge| stream.with_state(|state| state.removed.check(purge).is_ok()));
         }
         self.purge_expired(stream, purges)?;

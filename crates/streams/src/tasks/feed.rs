@@ -85,7 +85,7 @@ impl Homed {
             return Ok(None);
         }
         let stream = self.open_own(id).await?;
-        // It may have been restored for that.
+        // Opening the stream may have restored it from its copies, which begins a new term.
         if stream.copying.definition.borrow().term != term {
             return Ok(None);
         }
@@ -135,7 +135,8 @@ impl StreamFeed {
         }
         let removed = self.stream.with_state(|state| state.removed.through());
         if next <= removed {
-            // The group has not lost messages that it does not select.
+            // Removed messages that the group does not select are no loss to it. As far as the watch knows that none
+            // was selected, they are skipped instead of being reported as removed.
             let passed = self.watch.as_ref().map(|watch| watch.pass(next - 1));
             return Ok(Some(match passed.filter(|passed| *passed >= next) {
                 Some(passed) => StreamPart::Messages(Vec::new(), passed),
@@ -264,7 +265,8 @@ impl StreamFeed {
         let Some(watch) = &self.watch else {
             return std::future::pending().await;
         };
-        // Limits wake nobody when they remove messages. That is stored as a purge a moment later.
+        // A limit wakes no group when it removes messages. A moment later that removal is stored as a purge, which
+        // wakes the groups that it concerns.
         watch.set_needs(Needs { oldest_job, next });
         if self.stream.with_state(|state| state.purges) == self.removed.purges {
             watch.changed().await;
@@ -295,7 +297,8 @@ impl Removals for StreamRemovals {
             newer.is_some_and(|row| row.version >= version_of(message).saturating_add(*limit))
         };
         let removal = removal.or_else(|| limit.filter(is_replaced).map(|_| JobRemoval::Intended));
-        // A dead letter that was sent again has a seq of its node.
+        // A dead letter that was sent again is not a message of the stream. Its seq is from the feed of a node, and
+        // only looks like a number of the stream.
         removal.filter(|_| StreamId::of_writer(&message.source().node) == Some(stream.id))
     }
 }

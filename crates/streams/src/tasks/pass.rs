@@ -78,7 +78,8 @@ impl Pass<'_> {
         let joined = if self.is_short { small } else { joined };
         let (mut sieve, mut passed) = (Sieve::new(horizon, self.removed), Passed::default());
         let (mut open, mut newer, mut failed) = (None::<Run>, None::<StreamFile>, None);
-        // On a full disk, the next file may need less space, and free some.
+        // The pass goes on after an error and returns it at the end: on a full disk, the next file may need less space
+        // to be rewritten, and free some.
         let mut replace = |run: Option<Run>| match run.map_or(Ok(()), |run| self.replace(run)) {
             Err(err) if err.kind() != ErrorKind::Interrupted => {
                 failed = Some(err);
@@ -91,7 +92,8 @@ impl Pass<'_> {
                 self.rewriter.delete_unused(&file)?;
                 continue;
             }
-            // What was cut off at the end of an epoch may have been appended again in the next one.
+            // The last file of an epoch may still have messages that were cut off, and appended again in the next
+            // epoch. So it is also dirty if the first file of the next epoch is.
             let reach = newer.replace(file).filter(|newer| !newer.has_epoch_of(&file));
             let is_dirty = dirty.overlaps(file.first, reach.unwrap_or(file).last);
             let run = match self.order.is_whole || is_dirty || file.bytes <= small {
@@ -129,7 +131,7 @@ impl Pass<'_> {
         is_dirty: bool,
         passed: &mut Passed,
     ) -> io::Result<Option<Run>> {
-        // With the size of each message, and of its stub.
+        // Each entry also has the sizes of the body and of the topic, to estimate the size of the message or its stub.
         let mut messages: Vec<(Noted, u32, u32)> = Vec::new();
         let found = self.rewriter.survey(&file, |message| {
             let noted = sieve.note(self.describe(message));

@@ -176,7 +176,7 @@ impl Stream {
 
     /// Waits until a stream that is ending has written its files for the last time.
     pub(super) async fn ended(&self) {
-        // It has the sender.
+        // The wait cannot fail, because `self` owns the sender of the channel.
         let _ = self.stored.subscribe().wait_for(|stored| stored.has_ended).await;
         self.bridge.ended().await;
     }
@@ -184,7 +184,7 @@ impl Stream {
     /// Holds the queue until enough copies have everything that is written. Returns false if they have it, or the
     /// stream has none.
     pub(super) fn await_copies(&self) -> bool {
-        // After the write: a holder that is added from now on gets it first.
+        // This is checked after the write, so a holder that is added later gets that write when its copy is filled.
         if !self.copying.is_awaited() {
             return false;
         }

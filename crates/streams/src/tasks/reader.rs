@@ -150,7 +150,7 @@ impl StreamReader {
                     self.ready.extend(page.removed.map(StreamItem::Removed));
                     self.ready.extend(page.messages.into_iter().map(StreamItem::Message));
                 }
-                // Ends with the stream.
+                // There is nothing to read now. The reader waits for more, and ends if nothing more can come.
                 None if !self.changed().await => return Ok(None),
                 None => {}
             }
@@ -167,7 +167,8 @@ impl StreamReader {
             let Some(stored) = self.present().await? else {
                 return Ok(None);
             };
-            // Of a stream elsewhere, the news may not have arrived yet.
+            // Unless the last page has reached the end, the next page is read whatever `stored` says: if the home is
+            // another node, the news of how far the stream is may not have arrived yet.
             self.seen.take_if(|_| !self.is_at_end);
             if let Some(page) = self.watch_page(stored).await? {
                 self.is_at_end = page.is_end;
@@ -202,14 +203,16 @@ impl StreamReader {
                 if stored.is_away {
                     return Err(router.directory.away(known.id, known.home));
                 }
-                // Its next definition is on its way, or it is opened again.
+                // The stream has ended at its home, but no other home is known. Either the definition with the next
+                // home is on its way, or the same home is opening the stream again.
                 sleep(RETRY_AFTER).await;
             }
             self.read.after = self.passed();
             self.place = router.place_of(known).await?;
             self.found = Found::default();
             self.watch_place();
-            // The next page has the lineage of the new home, without which nothing is passed.
+            // A reader with a watch reads a page at once, to learn the lineage of the new home. Without that lineage,
+            // the watch lets it skip no messages.
             self.seen.take_if(|_| self.watch.is_some());
         }
     }
@@ -244,7 +247,7 @@ impl StreamReader {
     /// Reads on for a reader that follows the stream, not for a work group.
     async fn watch_page(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
         let page = match self.page_of(stored).await {
-            // It is read again at its next home.
+            // The stream has ended at this home. The caller finds the next home, and reads the page there.
             Err(StreamError::HomeAway { .. }) if self.stored.borrow().has_ended => return Ok(None),
             page => page?,
         };
@@ -253,7 +256,8 @@ impl StreamReader {
     }
 
     async fn page_of(&mut self, stored: Stored) -> Result<Option<Page>, StreamError> {
-        // A stream that ends before the position was set back, or its news are late: only the home knows.
+        // If the stream seems to end before the reader's position, it was set back, or the news from its home are late.
+        // Only the home knows which, so it is asked once for each such last number.
         let seen = self.seen.filter(|_| stored.last <= self.read.after);
         if seen.is_some_and(|seen| seen == stored.last || (seen < stored.last && stored.last == self.read.after)) {
             self.seen = Some(stored.last);
@@ -270,13 +274,14 @@ impl StreamReader {
         };
         let were_news_late = seen.is_some() && page.last == Some(self.read.after);
         (self.read.after, self.seen) = (page.through, Some(stored.last));
-        // A message that was answered never changes.
+        // Only the first page has to be confirmed by a majority of the voters: committed messages never change.
         self.read.is_stale = true;
         if page.beyond_end().is_none() {
             self.read.lineage = page.lineage;
         }
         if self.read.last_per_topic {
-            // First the newest of each topic, as they were at the first page, and then everything.
+            // The reader first gets the newest message of each topic, as of its first page, and then all later
+            // messages.
             let last = page.last.or((stored.last > 0).then_some(stored.last));
             if let Some(last) = last.filter(|_| self.read.until == u64::MAX) {
                 (self.read.until, self.read.is_as_of_until) = (last, true);
@@ -294,7 +299,8 @@ impl StreamReader {
         if self.stored.borrow().has_ended {
             return true;
         }
-        // A reader beyond the end is told so after each message.
+        // A reader whose position is beyond the end of the stream is told so after each new message. So it waits for
+        // any message, not only for those on its topics.
         let is_within = self.read.after <= self.stored.borrow().last;
         match self.watch.as_ref().filter(|_| is_within) {
             Some(watch) => watch.changed().await,

@@ -99,7 +99,8 @@ impl Stream {
         let holes = self.holes();
         let mut holes = holes.within(first, last).peekable();
         if holes.peek().is_some() && holes.all(|hole| self.damage.is_lost(hole)) {
-            // An earlier value would be taken for the present one, and a process would go on without an event.
+            // The damaged messages are lost. Most readers get the page without them. But a read of the newest messages
+            // would take an earlier value for the present one, and a process would go on without an event.
             return match read.last_per_topic || self.settings().process.is_some() {
                 true => Err(self.damaged((first, last))),
                 false => Ok(true),
@@ -186,14 +187,16 @@ impl Stream {
         loop {
             let moment = self.moment_for(&read);
             if moment.lacks_state_of(&read) {
-                // The listing goes on to the present, and so gets the messages that have replaced those it lacks.
+                // A pass may have taken messages that were the newest when the listing began. So the listing is
+                // extended to the present, and gets the messages that have replaced them.
                 (read.to_mut().until, read.to_mut().is_as_of_until) = (u64::MAX, false);
                 continue;
             }
             let mut page = read_at(&moment, &read)?;
             attempts += 1;
             match moment.deleted_since(&read) {
-                // Passes begin a second apart, or more if the stream is so large that a read takes that long.
+                // A pass has begun during the read, so the read is repeated. That rarely happens many times: passes
+                // begin a second apart, or more if the stream is so large that a read takes that long.
                 _ if moment.is_overtaken() && attempts < 10 * ATTEMPTS => continue,
                 _ if moment.is_overtaken() => return Err(io::Error::other("it is rewritten faster than it is read")),
                 Some(_) if attempts < ATTEMPTS => continue,
@@ -289,13 +292,15 @@ impl Moment<'_> {
 
     /// Leaves out values that are too old, and adds what the reader is told beside the messages.
     fn finish(&self, read: &ReadStream, mut page: Page) -> Page {
-        // A reader that counts would wait for the value. It is removed in a moment.
+        // A reader that counts still gets values that are too old: they are in its count, so it would wait for them.
+        // They are removed in a moment anyway.
         if read.last_per_topic && !read.counts && self.ages.has_limit() {
             let now = self.stream.node.broker.timestamp();
             page.messages.retain(|message| !self.ages.hides(&message.envelope, now));
         }
         let known = read.after.max(self.settings.additions.begins_after);
-        // The newest messages of all topics, read from the beginning, lack nothing.
+        // The reader is told of removed messages after its position, unless it reads the newest message of each topic
+        // from the beginning: such a read lacks nothing.
         if known < self.removed.through() && !(read.last_per_topic && read.after == 0) {
             Removal::add(&mut page.removed, known + 1, self.removed.through(), false);
         }
@@ -320,7 +325,7 @@ impl Moment<'_> {
                 ..Page::default()
             });
         }
-        // The limit for each topic needs the index.
+        // Only the index tells which message is the newest of its topic, or was replaced under the limit per topic.
         if read.last_per_topic || self.settings.max_messages_per_topic.is_some() {
             return None;
         }
@@ -369,7 +374,7 @@ impl Moment<'_> {
         }
         let mut removed = None;
         let mut found = match (read.last_per_topic, self.is_by_index(read)) {
-            // Most readers want no second page.
+            // A listing is kept only from the second page on, because most readers want no second page.
             (true, _) if read.after > 0 && !read.has_only_topics() => return self.page_of_listing(read),
             (true, _) => self.newest_of_topics(read, read.max)?,
             (false, true) => self.rows_of_topics(read, after, &mut removed)?,
@@ -427,7 +432,7 @@ impl Moment<'_> {
                 Removal::add_damaged(&mut damaged, row.number, row.number);
             }
         }
-        // Nothing that comes before the newest message of a single topic matters.
+        // If only the newest message of a single topic is read, damage before that message does not matter.
         let is_single = read.last_per_topic && read.has_only_topics() && read.patterns.len() == 1;
         let after = rows.first().filter(|_| is_single).map_or(read.after, |row| row.number);
         let blind = self.stream.with_state(|state| state.blind.clone());
@@ -558,7 +563,8 @@ impl Moment<'_> {
             let Some(newest) = self.row_then(&topic, newest)?.filter(|row| row.number > after) else {
                 continue;
             };
-            // A pass may have taken the rows of messages that were removed alone. Behind these, versions have no gaps.
+            // A pass may have taken the rows of messages that were removed alone, so up to `gaps_until` the rows are
+            // counted one by one. After it, the versions have no gaps, and their difference is the count.
             let gaps_until = self.removed.single().last().min(self.rewritten).min(newest.number);
             let is_kept = |row: &Row| newest.version.saturating_sub(row.version) < limit;
             let mut messages = 0;
@@ -600,7 +606,7 @@ impl Moment<'_> {
     /// Calls `visit` with the newest message of each selected topic, if the read reaches it.
     fn for_each_newest(&self, read: &ReadStream, mut visit: impl FnMut(Row)) -> io::Result<()> {
         let is_reached = |row: &Row| row.number > read.after && row.number <= self.end(read);
-        // Topics whose last message is removed, or has come since.
+        // Topics whose last row is removed, or was added after this moment. Their newest message is looked up below.
         let mut others = Vec::new();
         self.for_each_topic(read, |topic, row| {
             if row.number <= read.after.max(self.removed.through_of(topic)) {
@@ -655,7 +661,8 @@ impl Moment<'_> {
         for (first, last) in holes.within(after + 1, page.through) {
             Removal::add_damaged(&mut page.removed, first, last);
         }
-        // The topics of messages that a pass has taken are unknown, so those are named that may have been selected.
+        // The topics of messages that a pass has taken are unknown. So all of them that the read may have selected are
+        // reported as removed.
         let purged = LazyCell::new(|| self.removed.purged_among(&read.patterns));
         for (first, last) in gaps.within(after + 1, page.through) {
             let single = self.removed.single().within(first, last);

@@ -129,7 +129,8 @@ impl Stream {
         if new.is_empty() {
             return Ok(());
         }
-        // Locked until the purge has its effect, so that the next one has the right state.
+        // The journal stays locked until the purge is applied to the state, so that the next purge is stored with a
+        // snapshot that includes this purge.
         let mut journal = self.journal.lock();
         let journal = journal.as_mut().ok_or_else(has_ended)?;
         let (mut then, mut erasures) = self.with_state(|state| (state.snapshot(), state.removed.erasures));
@@ -140,7 +141,8 @@ impl Stream {
             .filter(|purge| purge.pattern.is_none() && purge.from.is_none());
         then.removed = of_all.fold(then.removed, |removed, purge| removed.max(purge.through));
         if !dirty.is_empty() {
-            // By the clock, so that a home that has lost its last purges does not use their rounds again.
+            // The round is taken from the clock, so that a home that has lost its last purges does not use the numbers
+            // of their rounds again.
             let now = u64::try_from(self.node.broker.timestamp().as_millis()).unwrap_or_default();
             erasures.round = now.max(erasures.round + 1);
         }
@@ -192,7 +194,7 @@ impl Stream {
         journal.want_rewrite();
         StoredPurge::write(journal, (then, removed.erasures), |_| removed.purges().collect())?;
         self.with_state(|state| {
-            // It may have their messages.
+            // The newest messages in memory may include some that only the forgotten purges have hidden from readers.
             state.drop_tail();
             state.removed = removed;
         });
@@ -245,7 +247,7 @@ impl Writer {
         }
         let now = stream.node.broker.timestamp();
         let next = match self.awaiting_copies {
-            // The log has messages that do not count yet.
+            // The log ends with messages that are not committed. Nothing is removed until enough copies have them.
             Some(_) => Some(now.after(AGAIN_AFTER)),
             None => self.remove_oldest(stream, now).unwrap_or_else(|err| {
                 tracing::warn!(stream = %stream.name(), %err, "the oldest messages of a stream cannot be read, and are not removed");
@@ -261,7 +263,8 @@ impl Writer {
     fn remove_oldest(&mut self, stream: &Arc<Stream>, now: Timestamp) -> io::Result<Option<Timestamp>> {
         let mut cut = Cut::default();
         let next = self.find_cut(stream, now, &mut cut);
-        // Also after an error: these messages are not read again.
+        // The cut is applied even if the search has failed midway, because `self.oldest` has moved past these messages
+        // and does not read them again.
         if let Some(through) = cut.through {
             stream.with_state(|state| {
                 state.usage = state.usage.without(cut.usage);
@@ -292,7 +295,8 @@ impl Writer {
             };
             let is_too_old = age_limit.is_some_and(|age| now.since(oldest.time) >= age);
             if !is_over && !is_too_old {
-                // While the clock is doubted, its time may have passed.
+                // While the wall clock is doubted, `age_limit` is longer than `max_age`, so `due` may have passed
+                // already.
                 let due = ages.max_age.map(|age| oldest.time.after(age));
                 return Ok(due.map(|due| if due > now { due } else { now.after(AGAIN_AFTER) }));
             }
@@ -340,7 +344,9 @@ impl Writer {
         let storage = |err| PurgeError::Stream(stream.storage_error(err));
         let mut rows = Ranges::default();
         let purged = self.count(stream, &purge, &mut rows).map_err(storage)?;
-        // Work groups remove one message after the other. The files also show how far the topics were captured.
+        // A purge of single messages does not delete the files when it empties the stream. Work groups remove one
+        // message after the other, so that would happen all the time, and the files also show how far the topics were
+        // captured.
         let is_single = purge.from.is_some();
         let dirty = match erase {
             Erase::Now => stream.moment().dirty_after(&purge, rows),
@@ -407,7 +413,8 @@ impl Writer {
             if purge.through >= last {
                 return Ok(all);
             }
-            // Those that stay are perhaps more, but they are not read for each purge of the oldest.
+            // The purged messages are read and counted. Counting those that stay instead would read them again for each
+            // purge of the oldest messages.
             let removed = stream.with_state(|state| state.removed.through());
             let (mut oldest, mut through) = (Oldest::default(), removed);
             while let Some(first) = oldest.first(&stream.log, through)?
@@ -447,7 +454,8 @@ impl Writer {
 impl Moment<'_> {
     /// The numbers at which files may have a payload of a purge. The index has its rows at the numbers `rows`.
     fn dirty_after(&self, purge: &Purge, mut rows: Ranges) -> Ranges {
-        // Number 0 is in no file, and still asks for a round.
+        // No file has the number 0. It keeps the result from being empty, so that the purge always begins a round of
+        // erasure.
         rows.insert(0, 0);
         if purge.pattern.is_none() || self.settings.max_messages_per_topic.is_some() || self.ages.has_own {
             rows.insert(purge.from.unwrap_or(1), purge.through);
@@ -506,7 +514,7 @@ impl Oldest {
             if !self.ready.is_empty() {
                 return Ok(self.ready.front());
             }
-            // After a purge, it would read everything that is removed.
+            // A scan that a purge has overtaken is replaced, or it would read through all the removed messages.
             let scan = self.scan.take().filter(|scan| scan.next_number() > removed);
             let scan = self
                 .scan

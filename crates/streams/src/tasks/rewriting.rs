@@ -122,7 +122,8 @@ impl Stream {
             (fill, state.removed.has_many(state.usage.messages))
         });
         let forget_at = self.forget_if_due(now);
-        // The home of a released version has erased nothing.
+        // Earlier releases have purged messages without erasing their payloads. A pass over all files makes up for
+        // that.
         let has_old_purges = fill.has_removed && self.with_state(|state| state.has_old_purges);
         let forgets = has_many && forget_at.is_none() && self.may_forget();
         let mut schedule = self.rewriting.schedule.lock();

@@ -91,7 +91,7 @@ impl Router {
         home: &NodeId,
         read: &ReadStream,
     ) -> Result<Page, StreamError> {
-        // A home of an earlier release does not look at it.
+        // The lineage is also checked here, because a home of an earlier release ignores it.
         if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
             let name = name.clone();
             return Err(StreamError::OtherLineage { name, agreed: 0 });
@@ -155,7 +155,8 @@ impl Router {
             match answer {
                 Ok(answer) => return Ok((answer, home.clone())),
                 Err(_) if self.directory.is_stopping() => return Err(StreamError::Stopping),
-                // A node refuses questions until its streams are there, and while one moves.
+                // The question is repeated for a while: a node refuses questions until its streams are there after a
+                // start, and while the stream moves.
                 Err(_) if lost_at.get_or_insert_with(Instant::now).elapsed() < patience() => self.pause(id, home).await,
                 Err(NoAnswer::Refused) if self.node.lacks(home, Feature::StreamCopies) => return Err(outdated(home)),
                 Err(_) => {

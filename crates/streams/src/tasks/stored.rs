@@ -141,7 +141,8 @@ impl StoredStream {
     /// Opens the files to read them from a number on, and reads what is removed.
     fn open(&self, from: u64) -> io::Result<(StreamCheck, Removed)> {
         let (id, mut removed) = (self.id.to_string(), Removed::default());
-        // After the files are listed: a purge is stored before its files are deleted.
+        // The purges are read after the files are listed. A running node stores a purge before it deletes files, so
+        // files that are missing for a purge are not taken for damage.
         let first = || {
             let understand = |record: &[u8]| Some(serde_json::from_slice::<StoredPurge>(record).ok()?.purge);
             let folder = StateFolder::purges(&self.streams);

@@ -249,7 +249,7 @@ impl Stream {
         self.freeze();
         let this = self.clone();
         let write = move || {
-            // The stream may have ended meanwhile.
+            // `Interrupted` means that the stream has ended meanwhile, which needs no warning.
             if let Err(err) = this.write_frozen()
                 && err.kind() != io::ErrorKind::Interrupted
             {
@@ -274,7 +274,7 @@ impl Stream {
 
     /// Writes all rows of the index that are in memory.
     pub(super) fn write_index(&self) -> io::Result<()> {
-        // Earlier rows may still be frozen.
+        // Rows that were frozen earlier are written first: until then, `freeze` does nothing.
         self.topics.write()?;
         self.freeze();
         self.topics.write()

@@ -111,7 +111,8 @@ impl Watches {
                 watched.matches = Some((watched.matches.map_or(number, |(first, _)| first), number));
             };
             match Topic::is_of_mesh(topic) {
-                // Wildcards select these topics in a read, but not in the matcher.
+                // In a read, wildcards also select the mesh's own topics, but in the matcher they do not. So a message
+                // on such a topic counts as a match for every watch.
                 true => table.by_id.values_mut().for_each(add),
                 false => table.ids.for_each_match(topic, |id| {
                     table.by_id.get_mut(id).into_iter().for_each(&mut add);
@@ -226,7 +227,8 @@ impl Watched {
         self.needs.is_some_and(|Needs { oldest_job, next }| {
             let may_remove_job = oldest_job.is_some_and(|oldest| oldest <= purge.through)
                 && purge.from.is_none_or(|from| from <= self.last_match());
-            // Unless the group stores that it has passed these messages, they count as lost to it after a crash.
+            // A purge of the oldest messages that reaches the group's position wakes the group, so that it stores that
+            // it has passed them. Otherwise they would count as lost to it after a crash.
             let overtakes = purge.pattern.is_none() && purge.from.is_none() && next <= purge.through;
             may_remove_job || overtakes
         })

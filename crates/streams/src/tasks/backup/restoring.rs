@@ -107,7 +107,8 @@ impl Streams {
     #[doc(hidden)]
     pub async fn restore_part(&self, part: &BackupPart) -> Result<(), RestoreError> {
         let restored = self.0.restore_part(part).await;
-        // A part that is out of order may be of another restore than the one that is under way.
+        // Any error ends the restore, except a part that is out of order: that part may belong to another restore of
+        // the same stream, and must not end the restore that is under way.
         if !matches!(restored, Ok(()) | Err(RestoreError::OutOfOrder { .. })) {
             let (home, id) = (self.0.clone(), part.head.stream.id);
             on_disk(&*self.0.node.disk, move || {
@@ -167,7 +168,8 @@ impl Home {
     async fn check_restore(&self, part: &BackupPart) -> Result<(), RestoreError> {
         let (stream, settings) = (&part.head.stream, &part.settings);
         let found = match self.directory.find(&stream.name).await {
-            // Also learns the last term of the stream, if it is deleted.
+            // The stream may exist under another name, so the members are also asked for its id. If it is deleted, this
+            // node learns its last term that way, and the restored stream begins in a later term.
             Err(StreamError::Unknown { .. }) => self.directory.latest(stream.id).await.ok(),
             found => Some(found?),
         };
@@ -258,7 +260,7 @@ impl Home {
                 return Err(exists());
             }
             let mut settings = part.settings.clone();
-            // Otherwise it would capture all that the nodes retain once more.
+            // With `captures_from`, the restored stream would once more capture all messages that the nodes retain.
             settings.additions.captures_from = None;
             let term = saved.term.max(deleted.as_ref().map_or(0, |deleted| deleted.term)) + 1;
             let definition = Definition {
@@ -274,7 +276,7 @@ impl Home {
             // After an error of the disk, the definition may be there at the next start.
             let may_be_stored = matches!(stored, Err(RestoreError::Set(SetStreamError::Stream(_))));
             if stored.is_err() && !may_be_stored {
-                // Otherwise the next restore of the stream deletes them.
+                // If the files cannot be deleted now, the next restore of the stream deletes them.
                 let _ = self.holdings().remove_files(id);
             }
             stored

@@ -51,7 +51,8 @@ impl Homed {
     ) -> Result<(Head, Vec<u8>), StreamError> {
         let stream = self.open_own(id).await?;
         let term = stream.copying.definition.borrow().term;
-        // Before the messages: a group must not count as done what the backup lacks.
+        // The progress of the work groups is taken before the messages are read, so that no group counts a message as
+        // done that the backup lacks.
         let progress = self.group_states(id, term);
         on_disk(&*self.node.disk, move || stream.save_part(after, progress)).await
     }
@@ -66,9 +67,10 @@ impl Stream {
     ) -> Result<(Head, Vec<u8>), StreamError> {
         let (moment, count, mut purges, after) = self.moment_with_purges(after);
         let (through, erasures) = (moment.removed.through(), moment.removed.erasures);
-        // Limits remove messages without a purge.
+        // Limits remove the oldest messages without a purge, so the backup gets a purge that stands for them.
         purges.push(Purge::all_through(through));
-        // The disk may have lost the end of the log.
+        // If the disk has lost the end of the log, purges may reach beyond the last message. A part with such a purge
+        // would be invalid.
         purges
             .iter_mut()
             .for_each(|purge| purge.through = purge.through.min(moment.last));
@@ -89,11 +91,13 @@ impl Stream {
             }
             self.node.hurry_keeper();
         } else if next <= moment.last && groups.is_empty() && is_removed(next, next) {
-            // Removed messages at the end are damaged. A pass covers their numbers.
+            // The scan cannot go on, because the end of the files is damaged where the messages are removed anyway. A
+            // pass writes intact groups that cover these numbers.
             self.rewriting.schedule.lock().want();
             self.node.hurry_keeper();
         }
-        // A pass that has begun since may have taken messages that only later messages or purges remove.
+        // A pass that has begun after `moment` may have dropped messages because of later messages or purges. This part
+        // has neither of these, so another part has to follow.
         let is_complete = next > moment.last && !moment.is_overtaken();
         let mut stream = self.copying.definition.borrow().clone();
         stream.settings = Some((*moment.settings).clone());
@@ -131,7 +135,8 @@ impl Stream {
                         && after.purges <= state.purges
                         && after.round >= state.removed.erasures.forgotten
                 });
-                // A removal copies the purges while a moment has them.
+                // While a moment shares `removed`, any removal replaces it with a copy. So the same pointer means that
+                // nothing was removed since `moment` was taken. Otherwise the loop takes a new moment.
                 Arc::ptr_eq(&state.removed, &moment.removed)
                     .then(|| (state.purges_since(after.map(|after| after.purges)), after))
             });

@@ -43,8 +43,8 @@ impl Stream {
             }
         }
         let node = &self.node;
-        // Until the subscription is live, the patterns before a change, and its time: earlier messages on new topics are
-        // not wanted.
+        // After a change of the patterns, this holds the former patterns and the time of the change, until the new
+        // subscription is live. Messages that were published on the added topics before that time are not captured.
         let mut earlier: Option<(Vec<Pattern>, Timestamp)> = None;
         loop {
             tracing::debug!(stream = %self.name(), ?from, "a stream reads its topics");
@@ -160,7 +160,8 @@ impl Stream {
     async fn add_captured(self: &Arc<Self>, messages: &[Envelope]) -> bool {
         let settings = self.settings();
         let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
-        // First, because it needs no headers, and these are all messages of most streams.
+        // Whether this bridge has itself published a message is checked first: that needs no headers, and in most
+        // streams it is true of all messages.
         let is_own =
             |message: &Envelope| message.source() == self.node.broker.source() && self.bridge.has_published(message);
         for message in messages
@@ -180,7 +181,8 @@ impl Stream {
         let in_time = others.filter(|message| from.is_none_or(|from| message.timestamp() >= from));
         let published = in_time.map(|message| {
             let mut append = captured(message);
-            // Retained messages come within seconds, even if there were days between two with the same key.
+            // Messages that the nodes have retained arrive within seconds, even if days lay between two with the same
+            // idempotency key. Old messages lose their key, or the second would be dropped as a duplicate.
             append
                 .key
                 .take_if(|_| from.is_some() && created_at.since(message.timestamp()) > KEY_WINDOW);
@@ -198,7 +200,8 @@ impl Stream {
         };
         let (source, is_own_name) = (message.source(), name == self.name());
         if source == self.node.broker.source() && is_own_name {
-            // The stream may have moved away, and back.
+            // The stream may have moved away and back. Then this node has published the message when it was the home
+            // before.
             let stream = self.copying.definition.borrow();
             let mut earlier = stream.earlier_homes.iter();
             return earlier.any(|(node, last)| *node == source.node && number <= *last);
@@ -335,7 +338,7 @@ fn captured(message: &Envelope) -> Append {
         }
         draft.headers = headers;
     }
-    // There is space for it now.
+    // The header fits: other headers were left out above if necessary.
     draft.headers.push(ORIGIN, &id).unwrap_or_default();
     Append {
         key,

@@ -84,7 +84,8 @@ impl Moment<'_> {
         let previous = known.iter().rfind(|listing| listing.through == read.after);
         let used_up = previous.map_or(0, |listing| listing.rows.len()).max(read.max);
         let wanted = used_up.saturating_mul(GROWTH).min(MAX_ROWS / 2).max(read.max);
-        // The index gets the rows of damaged messages once these are mended.
+        // While the index lacks the rows of damaged messages, the listing is not kept: it would still lack them after
+        // they are mended.
         let is_complete = self.stream.with_state(|state| state.blind.is_empty());
         let found = self.newest_of_topics(read, wanted)?;
         let listing = Arc::new(Listing {

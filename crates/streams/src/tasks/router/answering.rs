@@ -168,7 +168,8 @@ impl Router {
                         Err(err) => reply::<Part>(Err(err)),
                     },
                     CopyQuestion::IsWhole(IsWhole(id)) => {
-                        // A released version asks, which would take the stream over without its voters.
+                        // For a stream with voters, only an earlier release asks this. It is told that the copy is not
+                        // whole, or it would take the stream over without an election.
                         let has_voters = this.directory.by_id(id).is_some_and(|known| !known.voters.is_empty());
                         let is_whole = this.homed.holdings.has_whole_copy(id).await;
                         reply::<IsWhole>(is_whole.map(|is_whole| is_whole && !has_voters))
@@ -222,7 +223,8 @@ impl Router {
             };
             waiting.push(match self.check(&name, &settings, &mut append) {
                 Ok(bytes) => {
-                    // Its sender has space for it. To wait for space here, too, could block two nodes for good.
+                    // The append already counts against the limit of waiting appends at the node that has sent it. If
+                    // it waited for space here too, two nodes that forward to each other could deadlock.
                     let (waiting, answered) = Waiting::new(append, bytes, None);
                     requests.push(waiting);
                     Ok(answered)

@@ -102,7 +102,8 @@ impl Router {
             Some(open) => open.try_ask(Request::Append(waiting)),
             None => Some(Request::Append(waiting)),
         };
-        // Also while the stream moves away from this node.
+        // The append is forwarded if the home is another node, and also if the stream is ending here, because it may be
+        // moving to another node.
         if let Some(Request::Append(waiting)) = refused {
             self.forward(stream, waiting);
         }
@@ -112,7 +113,8 @@ impl Router {
     /// The request for an append of this task.
     fn waiting(&self, append: Append, bytes: usize, space: OwnedSemaphorePermit) -> (Waiting, Answered) {
         let (mut waiting, answered) = Waiting::new(append, bytes, Some(space));
-        // Without a real disk, no other thread answers.
+        // With a disk that never blocks, no other thread serves the queue, so answers need not be passed between
+        // threads.
         if self.node.disk.may_block() {
             waiting.runtime = runtime_with_one_thread();
         }
@@ -136,7 +138,8 @@ impl Router {
     ) -> Result<(usize, Option<CheckError>), AppendError> {
         let bytes = self.check(name, settings, append)?;
         match append.is_of_process {
-            // A type for all topics may have the name of a step. It must not halt the process.
+            // The records of a process are not checked. An event type for all topics may happen to have the name of a
+            // step, and must not halt the process.
             true => Ok((bytes, None)),
             false => Ok((bytes, self.check_types(settings.instance, append)?)),
         }
@@ -155,7 +158,7 @@ impl Router {
         }
         let max_payload = match (&settings.process, append.is_of_process) {
             (None, _) => self.node.max_payload_bytes(settings.instance),
-            // Another node may have accepted the payload.
+            // The payload in a record of a process may have been accepted by a node with a higher limit.
             (Some(_), true) => MAX_PAYLOAD_BYTES,
             (Some(_), false) => return Err(self.directory.belongs_to_process(name).into()),
         };
@@ -178,7 +181,8 @@ impl Router {
                 draft.headers.replace(IDEMPOTENCY_KEY, key)?;
             }
             if let Some(age) = append.max_age {
-                // It needs its space now. The writer gives it the exact time.
+                // The header is set now so that it counts in the check of the size below. The writer replaces its value
+                // with the exact time.
                 let end = self.node.broker.timestamp().after(age);
                 draft.headers.replace(EXPIRES_AT, &end.to_string())?;
             }

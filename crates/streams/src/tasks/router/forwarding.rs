@@ -35,7 +35,8 @@ enum Unanswered {
 impl Router {
     /// Queues an append for the home of its stream. The first one starts the task that sends the queue.
     pub(super) fn forward(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
-        // Of a request that was sent before, the home would not know a new key.
+        // A request that was sent before without an idempotency key gets none now. The home would not know the new key,
+        // and would append the messages a second time.
         if waiting.append.first_sent.is_none() {
             waiting.append.key.get_or_insert_with(|| self.next_key());
         }
@@ -160,7 +161,8 @@ impl Router {
                         false => Ok(outcomes),
                     };
                 }
-                // Some appends were stored before the home stopped.
+                // The home is stopping, so all appends are sent again. It may have stored those that have another
+                // outcome than `Stopping`.
                 Ok(outcomes) => {
                     may_have_arrived |= outcomes
                         .iter()

@@ -48,7 +48,8 @@ impl Router {
             let (home, is_known) = match known {
                 Some(home) => (home, true),
                 None => {
-                    // This node may be its home, and have lost its disk.
+                    // The members are asked once before the stream is created: it may exist although this node does not
+                    // know it, for example if this node is its home and has lost its disk.
                     if !std::mem::replace(&mut has_asked, true) {
                         let found = self.directory.find(name).await;
                         began = Instant::now();
@@ -185,7 +186,8 @@ impl Router {
         if !stream.has_elections() {
             return Ok(stream);
         }
-        // Its voters have elected a home, or are about to.
+        // A stream with elections is not taken over: its voters have elected a new home, or are about to. That home is
+        // asked to hand the stream over to this node.
         let moved = self
             .ask_home(&stream.home, HandOver(id, self.node.own().clone()))
             .await?;
@@ -202,7 +204,7 @@ impl Router {
         };
         match opened.await {
             Err(MoveError::Stream(StreamError::NoMajority(_) | StreamError::CopiesAway { .. })) => {}
-            // It may have returned without its files.
+            // The former home is running, but may have returned without its files. Only then does this node go on.
             Err(MoveError::HomeIsRunning { home }) => match self.ask_home(&home, FiguresOf(id)).await? {
                 Err(Refused::CopiesAway(..) | Refused::Lost) => {}
                 _ => return Err(MoveError::HomeIsRunning { home }),

@@ -77,7 +77,8 @@ impl Router {
     async fn ask_for_news(self: Arc<Self>, home: NodeId) {
         let mut lost_at: Option<Instant> = None;
         loop {
-            // Before the list is made: what is followed after that must not be missed.
+            // This waits from before the list of streams is made, so that no stream is missed that a reader begins to
+            // follow in between.
             let more = self.newly_followed.notified();
             let Some(known) = self.still_followed(&home) else {
                 return;
@@ -219,7 +220,8 @@ impl Router {
     fn news_since(&self, known: &BTreeMap<StreamId, u64>) -> Changes {
         let present = known.iter().map(|(id, last)| {
             let stored = self.homed.opened(*id).map(|stream| *stream.stored.borrow());
-            // A stream that is not open yet has news once it is. A home that stops is away, and its streams go on.
+            // A stream that is not open yet counts as unchanged until it is open. While this node stops, no stream is
+            // reported as gone: readers are to find the home away, and go on later.
             let is_gone =
                 self.directory.home_of(*id).as_ref() != Some(self.node.own()) && !self.directory.is_stopping();
             (*id, stored.map_or(*last, |stored| stored.last), is_gone)
