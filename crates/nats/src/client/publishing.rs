@@ -8,16 +8,18 @@ use bellwether::event_types::Ahead;
 use bellwether::publishing::{Attempt, PublishedOnce, Wakeups};
 use bellwether::status::NotStored;
 use bellwether::streams::UNCHECKED;
-use bellwether::{Instance, MessageId, PublishError};
+use bellwether::{Draft, Instance, MessageId, PublishError};
 use bellwether_access::LimitExceeded;
 use bellwether_delivery::{check_json_depth, check_not_of_process};
 use bellwether_message::copy::is_of_processes;
 
+use super::input::LastChecked;
 use super::jetstream::has_condition;
 use super::traces::Trace;
 use super::{Client, Hold, Outcome, Storing};
 use crate::fault::{Fault, Quoted};
 use crate::jetstream::error::ApiError;
+use crate::jetstream::home::publishing::Target;
 use crate::jetstream::view::View;
 use crate::jetstream::view::publishing::expected_last;
 use crate::operation::Publish;
@@ -33,6 +35,17 @@ const TOGETHER: usize = 64;
 const TOGETHER_BYTES: usize = 60 * 1024;
 /// Largest payload of such a message in bytes. Larger ones are published one by one, and signed outside of the lock.
 const TOGETHER_PAYLOAD_BYTES: usize = 32 * 1024;
+
+/// How the node treats a message that it may have published before.
+#[derive(Clone, Copy)]
+enum Repetition {
+    /// A message with a known idempotency key is not published again.
+    Dropped,
+    /// The message is published, and streams recognise it.
+    LeftToStreams,
+    /// As `Dropped`; and it is refused if the node has published on its topic after this seq.
+    After(u64),
+}
 
 impl Client {
     pub(super) fn on_publish(&mut self, message: &Publish<'_>) -> Result<Outcome, Fault> {
@@ -88,7 +101,7 @@ impl Client {
 
     /// Publishes a message, for the view that answers its publisher, if any.
     fn publish(&mut self, message: &Publish<'_>, view: Option<&Arc<View>>) -> Result<Outcome, Fault> {
-        // It is about this message, so the next one must not find it.
+        // The result of a check is for this message only, so the next message must not find it.
         let last_checked = self.last_checked.take();
         let expected = match view.map(|view| expected_last(message, view)) {
             Some(Err(err)) => return Ok(self.refuse_publisher(message, view, &err)),
@@ -132,33 +145,79 @@ impl Client {
         {
             return Ok(Outcome::Retry(pause));
         }
-        let mut newest_seen = None;
-        // One that was published before is a duplicate, whatever has followed it.
-        if let (Some(view), Some(expected)) = (view, expected)
-            && !self.drafts.is_published(&self.server.node, instance)
-        {
-            match last_checked {
-                None => return Ok(Outcome::Retry(self.check_last(view, expected))),
-                Some(Ok(seen)) => newest_seen = Some(seen),
-                Some(Err(err)) => return Ok(self.refuse_publisher(message, Some(view), &err)),
-            }
+        match (view, target) {
+            (Some(view), _) => self.publish_to_view(
+                message,
+                instance,
+                view,
+                expected.map(|expected| (expected, last_checked)),
+            ),
+            (None, Some(target)) if is_appended => self.publish_to_stream(message, &target),
+            (None, target) => self.publish_plainly(message, instance, target.as_deref()),
         }
-        if is_appended {
-            if !self.jetstream().may_call() {
-                return Ok(Outcome::Retry(Hold::Calls));
-            }
-            if let Some(waiting) = self.wait_for_batches().or_else(|| self.wait_for_captured()) {
-                return Ok(Outcome::Retry(Hold::Until(waiting)));
-            }
+    }
+
+    /// Appends a prepared message to the stream that has its subject.
+    fn publish_to_stream(&mut self, message: &Publish<'_>, target: &Arc<Target>) -> Result<Outcome, Fault> {
+        if !self.jetstream().may_call() {
+            return Ok(Outcome::Retry(Hold::Calls));
         }
+        if let Some(waiting) = self.wait_for_batches().or_else(|| self.wait_for_captured()) {
+            return Ok(Outcome::Retry(Hold::Until(waiting)));
+        }
+        Ok(match self.check_limits(message)? {
+            Some(pause) => Outcome::Retry(pause),
+            None => self.append(message, target),
+        })
+    }
+
+    /// Publishes a prepared message, and has a view answer its publisher. `condition` is what the publisher expects of the
+    /// last message, with the result of its check if that has run.
+    fn publish_to_view(
+        &mut self,
+        message: &Publish<'_>,
+        instance: Instance,
+        view: &Arc<View>,
+        condition: Option<(u64, Option<LastChecked>)>,
+    ) -> Result<Outcome, Fault> {
+        // A message that was published before is a duplicate, whatever has followed it.
+        let newest_seen = match condition.filter(|_| !self.drafts.is_published(&self.server.node, instance)) {
+            None => None,
+            Some((expected, None)) => return Ok(Outcome::Retry(self.check_last(view, expected))),
+            Some((_, Some(Ok(seen)))) => Some(seen),
+            Some((_, Some(Err(err)))) => return Ok(self.refuse_publisher(message, Some(view), &err)),
+        };
         if let Some(pause) = self.check_limits(message)? {
             return Ok(Outcome::Retry(pause));
         }
-        if let Some(target) = target.as_ref().filter(|_| is_appended) {
-            return Ok(self.append(message, target));
+        let repetition = newest_seen.map_or_else(|| self.repetition(None), Repetition::After);
+        let refusal = match (self.publish_draft(instance, message, None, repetition), message.reply) {
+            (Ok(PublishedOnce { id, is_duplicate }), Some(reply)) => {
+                self.answer_publisher(view, reply, id, is_duplicate);
+                return Ok(self.acknowledge());
+            }
+            (Ok(published), None) => return Ok(self.acknowledge_published(published.id)),
+            // The reason is in the answer of the stream: after an error, many libraries end the connection.
+            (Err(err @ (PublishError::Excluded { .. } | PublishError::Storage(_))), Some(_)) => {
+                ApiError::unavailable(err.to_string())
+            }
+            (Err(PublishError::Overtaken), _) => ApiError::wrong_last("another message was published just now"),
+            (Err(err), _) => return self.on_not_published(message, &err),
+        };
+        Ok(self.refuse_publisher(message, Some(view), &refusal))
+    }
+
+    /// Publishes a prepared message that no stream answers. `target` is the stream that captures it, if any.
+    fn publish_plainly(
+        &mut self,
+        message: &Publish<'_>,
+        instance: Instance,
+        target: Option<&Target>,
+    ) -> Result<Outcome, Fault> {
+        if let Some(pause) = self.check_limits(message)? {
+            return Ok(Outcome::Retry(pause));
         }
         if let Some(reply) = message.reply
-            && view.is_none()
             && self.options.no_responders
             && !self.server.node.is_wanted(instance, self.drafts.topic().as_str())
         {
@@ -166,53 +225,61 @@ impl Client {
             self.send_no_responders(message.subject, reply);
             return Ok(self.acknowledge());
         }
-        let (mut draft, mut marked) = (self.drafts.complete(message.payload), None);
         // A node that has just started may not know the stream yet. Its home would add the message without the condition.
-        if view.is_none() && has_condition(message) {
-            let marked = marked.insert(draft.clone());
+        let mut marked = has_condition(message).then(|| self.drafts.complete(message.payload).clone());
+        if let Some(marked) = &mut marked {
             let pushed = marked.headers.push(UNCHECKED, "true");
             pushed.map_err(|err| Fault::not_published(message.subject, &err.to_string()))?;
-            draft = marked;
         }
+        match self.publish_draft(instance, message, marked.as_ref(), self.repetition(target)) {
+            Ok(PublishedOnce { id, .. }) => {
+                if let Some(target) = target {
+                    self.note_uncaptured(target, &id);
+                }
+                Ok(self.acknowledge_published(id))
+            }
+            Err(err) => self.on_not_published(message, &err),
+        }
+    }
+
+    /// The node takes a message for a duplicate for two minutes. That is left to streams if they may have a shorter window.
+    fn repetition(&self, target: Option<&Target>) -> Repetition {
+        if self.server.naming == Naming::Own || target.is_some_and(|target| target.has_short_window) {
+            Repetition::LeftToStreams
+        } else {
+            Repetition::Dropped
+        }
+    }
+
+    /// Publishes the prepared draft with the payload of a message, or `instead` of it.
+    fn publish_draft(
+        &mut self,
+        instance: Instance,
+        message: &Publish<'_>,
+        instead: Option<&Draft>,
+        repetition: Repetition,
+    ) -> Result<PublishedOnce, PublishError> {
         let node = &self.server.node;
+        let draft = instead.unwrap_or_else(|| self.drafts.complete(message.payload));
         let change = node.change_by(instance, draft);
-        // The node would take a message for a duplicate for two minutes.
-        let is_left_to_streams =
-            self.server.naming == Naming::Own || target.as_ref().is_some_and(|target| target.has_short_window);
-        let published = match newest_seen {
-            Some(seen) => node.publish_after(instance, draft, seen),
-            None if is_left_to_streams => node.publish_always(instance, draft),
-            None => node.publish_once(instance, draft, Attempt::default()),
-        };
-        if let Some(change) = change
-            && published.as_ref().is_ok_and(|published| !published.is_duplicate)
-            && let Some(session) = &self.session
-        {
-            node.audit(session.caller().name(), *change);
-        }
-        let PublishedOnce { id, is_duplicate } = match published {
-            Ok(published) => published,
-            // The reason is in the answer of the stream: after an error, many libraries end the connection.
-            Err(err @ (PublishError::Excluded { .. } | PublishError::Storage(_))) if wants_answer => {
-                return Ok(self.refuse_publisher(message, view, &ApiError::unavailable(err.to_string())));
+        let published = match repetition {
+            Repetition::After(seen) => node.publish_after(instance, draft, seen),
+            Repetition::LeftToStreams => node.publish_always(instance, draft),
+            Repetition::Dropped => node.publish_once(instance, draft, Attempt::default()),
+        }?;
+        if !published.is_duplicate {
+            if let Some((change, session)) = change.zip(self.session.as_ref()) {
+                node.audit(session.caller().name(), *change);
             }
-            Err(PublishError::Overtaken) => {
-                let err = ApiError::wrong_last("another message was published just now");
-                return Ok(self.refuse_publisher(message, view, &err));
+            if !self.options.echo {
+                self.own_messages.record(instance, published.id.seq);
             }
-            Err(err) => return fault_of(message.subject, &err).map_or_else(|| Ok(self.acknowledge()), Err),
-        };
-        if !self.options.echo && !is_duplicate {
-            self.own_messages.record(instance, id.seq);
         }
-        if let (Some(view), Some(reply)) = (view, message.reply) {
-            self.answer_publisher(view, reply, id, is_duplicate);
-            return Ok(self.acknowledge());
-        }
-        if let Some(target) = target {
-            self.note_uncaptured(&target, &id);
-        }
-        Ok(self.acknowledge_published(id))
+        Ok(published)
+    }
+
+    fn on_not_published(&mut self, message: &Publish<'_>, err: &PublishError) -> Result<Outcome, Fault> {
+        fault_of(message.subject, err).map_or_else(|| Ok(self.acknowledge()), Err)
     }
 
     /// Publishes the messages at the beginning of `input` that are like the previous message: on the same subject, and
