@@ -19,7 +19,7 @@ use super::stub::is_stub;
 use super::writer::{AwaitingCopies, Writer};
 use crate::requests::{message_id, request_key};
 use crate::rules::replication::Event;
-use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, MessageIds, Purge, StreamName, Usage};
+use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, MessageIds, Purge, Removed, StreamName, Usage};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
@@ -59,7 +59,8 @@ impl Homed {
             .as_mut()
             .filter(|then| then.last > last && !then.is_incomplete)
         {
-            // Otherwise it would count again once other messages have got these numbers.
+            // The snapshot counts messages that the log has lost. If it stayed on disk, it would look valid again once other
+            // messages have got their numbers.
             *then = then.unknown_after();
             StoredPurge::write(&mut journal, (*then, removed.erasures), |_| removed.purges().collect())?;
         }
@@ -68,29 +69,7 @@ impl Homed {
         node.disk.create_folder(&folder)?;
         let topics = StreamTopics::open(node.disk.clone(), folder)?;
 
-        let written = topics.written();
-        let written = written.filter(|(first, to, _)| *first <= removed.through() + 1 && *to <= last);
-        let indexed = written.and_then(|(_, _, state)| serde_json::from_slice::<Snapshot>(&state).ok());
-        let newest = after_purge.filter(|then| indexed.is_none_or(|indexed| then.purges > indexed.purges));
-        // What the end of the log had may be lost, with messages that count there.
-        let mut known = newest
-            .or(indexed)
-            .filter(|known| known.last <= last || known.is_incomplete)
-            .unwrap_or_default();
-        let is_incomplete = known.is_incomplete || indexed.is_some_and(|indexed| indexed.is_incomplete);
-        if is_incomplete {
-            (known.last, known.usage) = (0, Usage::default());
-        }
-        let rows_until = match indexed {
-            Some(indexed) if known != Snapshot::default() && !is_incomplete => indexed.last,
-            _ => {
-                if is_planted(Planted::PurgeUndoneByIndex) {
-                    removed = Default::default();
-                }
-                topics.clear(removed.through() + 1)?;
-                removed.through()
-            }
-        };
+        let (known, rows_until) = choose_snapshot(&topics, after_purge, &mut removed, last)?;
         removed.add(Purge::all_through(known.removed));
         if let Some(first) = log.first_in_files().filter(|first| *first > removed.through() + 1) {
             // The oldest file is missing.
@@ -124,7 +103,8 @@ impl Homed {
             state.settings.max_messages_per_topic.is_some()
         });
         if (has_gaps || (rows_until < known.last && rewrites.through > known.last)) && has_limit {
-            // A message that is counted may have been replaced, although it or its successor is in no file.
+            // The count may include a message that was replaced, if a rewrite has taken that message or its successor out of
+            // the files. So the messages are counted again.
             let usage = stream.moment().count_all()?;
             stream.with_state(|state| state.usage = usage);
         }
@@ -138,6 +118,40 @@ impl Homed {
         stream.writer.lock().awaiting_copies = stream.await_copies().then_some(AwaitingCopies::Other);
         Ok(stream)
     }
+}
+
+/// Chooses the snapshot from which a stream goes on: that of its index, or the later one of its last purge. Clears an index
+/// that does not fit the log, which ends at `last`. Also returns the number up to which the index has rows.
+fn choose_snapshot(
+    topics: &StreamTopics,
+    after_purge: Option<Snapshot>,
+    removed: &mut Removed,
+    last: u64,
+) -> io::Result<(Snapshot, u64)> {
+    let written = topics.written();
+    let written = written.filter(|(first, to, _)| *first <= removed.through() + 1 && *to <= last);
+    let indexed = written.and_then(|(_, _, state)| serde_json::from_slice::<Snapshot>(&state).ok());
+    let newest = after_purge.filter(|then| indexed.is_none_or(|indexed| then.purges > indexed.purges));
+    // A snapshot beyond the end of the log counts messages that the disk has lost, so it cannot be used.
+    let mut known = newest
+        .or(indexed)
+        .filter(|known| known.last <= last || known.is_incomplete)
+        .unwrap_or_default();
+    let is_incomplete = known.is_incomplete || indexed.is_some_and(|indexed| indexed.is_incomplete);
+    if is_incomplete {
+        (known.last, known.usage) = (0, Usage::default());
+    }
+    let rows_until = match indexed {
+        Some(indexed) if known != Snapshot::default() && !is_incomplete => indexed.last,
+        _ => {
+            if is_planted(Planted::PurgeUndoneByIndex) {
+                *removed = Removed::default();
+            }
+            topics.clear(removed.through() + 1)?;
+            removed.through()
+        }
+    };
+    Ok((known, rows_until))
 }
 
 impl Stream {
@@ -198,7 +212,8 @@ fn recent_keys(
     if let Some((from, true)) = in_window {
         tracing::warn!(%stream, from, "the `duplicate_window` of a stream has over 1 GiB: duplicates of earlier messages are stored again");
     }
-    // The messages of an append follow each other and have its key. Its first topic is one of these.
+    // The messages of an append follow each other and have its key. A key counts for the topic of the append's first
+    // message, which the log does not mark, so it is added for each of their topics.
     let (mut key, mut appends) = (None::<String>, BTreeMap::<String, Appended>::new());
     let mut scan = in_window.or(recent).map(|(from, _)| StreamScan::new(log.clone(), from));
     while let Some(scan) = &mut scan
