@@ -91,7 +91,7 @@ impl FeedCopy {
             frames,
         });
         let groups: Vec<_> = groups.collect();
-        let written = self.writer.append_all(&groups, retention.file_bytes());
+        let written = self.writer.append_all(&groups, retention.file_bytes(), drop);
         if !is_planted(Planted::CopyErrorIgnored) {
             written?;
         }

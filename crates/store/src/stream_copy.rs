@@ -92,7 +92,7 @@ impl StreamScan {
     }
 
     /// Like [`copy_next`](Self::copy_next), but only if the next group is the newest one, and still
-    /// [in memory](crate::StreamWriter::append_for_copies). Returns whether it was. Never blocks.
+    /// [in memory](crate::StreamWriter::append). Returns whether it was. Never blocks.
     pub fn copy_newest(&mut self, copied: &mut Vec<u8>, last: u64) -> bool {
         let is_whole = self.next_number() > self.splits_through;
         let Some(newest) = is_whole.then(|| self.take_newest(last)).flatten() else {
@@ -306,7 +306,7 @@ impl StreamCopy {
             let groups: Vec<Group<'_>> = groups.iter().map(Copied::group).collect();
             let written = self
                 .writer
-                .append_all(&groups, next_file_at(max_bytes, self.log.bytes()));
+                .append_all(&groups, next_file_at(max_bytes, self.log.bytes()), drop);
             written.map_err(io::Error::other)?;
             self.set_last(last.last);
         }

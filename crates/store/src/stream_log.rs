@@ -496,34 +496,13 @@ impl StreamWriter {
     /// be signed with the same key, and have the latest time `latest`. `max_bytes` is the limit of the stream, so that
     /// files are small enough to delete one by one. Returns the places of the messages.
     ///
-    /// # Errors
-    /// [`WriteError`]. The messages may or may not survive, but only if nothing else is written in their place before
-    /// the next start.
-    pub fn append(
-        &mut self,
-        batches: &[Batch],
-        latest: Timestamp,
-        max_bytes: Option<u64>,
-    ) -> Result<Vec<BodyPlace>, WriteError> {
-        self.write(batches, latest, max_bytes, None)
-    }
-
-    /// Like [`append`](Self::append), for a stream with copies. Unless the messages begin a file, they
-    /// [can be copied](StreamScan::copy_next) before their sync, and `on_written` is called from then on.
+    /// With `on_written`, the messages [can be copied](StreamScan::copy_next) before their sync, unless they begin a file. It is
+    /// called from then on.
     ///
     /// # Errors
-    /// As [`append`](Self::append). If a copy has got the messages, nothing else may be written in this epoch.
-    pub fn append_for_copies(
-        &mut self,
-        batches: &[Batch],
-        latest: Timestamp,
-        max_bytes: Option<u64>,
-        mut on_written: impl FnMut(),
-    ) -> Result<Vec<BodyPlace>, WriteError> {
-        self.write(batches, latest, max_bytes, Some(&mut on_written))
-    }
-
-    fn write(
+    /// [`WriteError`]. The messages may or may not survive, but only if nothing else is written in their place before
+    /// the next start. If a copy has got them, nothing else may be written in this epoch.
+    pub fn append(
         &mut self,
         batches: &[Batch],
         latest: Timestamp,
@@ -544,17 +523,18 @@ impl StreamWriter {
         };
         let (newest, file_bytes) = (&self.log.1.newest, next_file_at(max_bytes, self.log.bytes()));
         *newest.lock() = None;
-        self.writer.append_with_notice(&group, file_bytes, |place| {
-            let Some(on_written) = on_written else { return };
-            *newest.lock() = Some(Arc::new(NewestGroup {
-                header: group.stream.clone(),
-                first: group.first,
-                last: group.last,
-                frames: frames.clone(),
-                place,
-            }));
-            on_written();
-        })?;
+        self.writer
+            .append_all(std::slice::from_ref(&group), file_bytes, |place| {
+                let Some(on_written) = on_written else { return };
+                *newest.lock() = Some(Arc::new(NewestGroup {
+                    header: group.stream.clone(),
+                    first: group.first,
+                    last: group.last,
+                    frames: frames.clone(),
+                    place,
+                }));
+                on_written();
+            })?;
         self.log.set_last(group.last);
         let mut at = self.writer.position() - frames.iter().map(|frames| frames.len() as u64).sum::<u64>();
         let mut places = Vec::new();

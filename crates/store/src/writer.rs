@@ -90,36 +90,30 @@ impl FeedWriter {
     /// [`WriteError`]. The group may or may not survive. Unless the error [is final](WriteError::is_final), it can be
     /// written again.
     pub fn append(&mut self, group: &Group<'_>, file_bytes: u64) -> Result<(), WriteError> {
-        self.append_all(std::slice::from_ref(group), file_bytes)
-    }
-
-    /// Like [`append`](Self::append), and calls `on_written` between the write and the sync. It is not called for the first
-    /// group of a file: until that is synced, readers do not know the file.
-    pub(crate) fn append_with_notice(
-        &mut self,
-        group: &Group<'_>,
-        file_bytes: u64,
-        on_written: impl FnOnce(Unsynced),
-    ) -> Result<(), WriteError> {
-        match self.file_for(group, file_bytes)? {
-            Some(file) => self.write(file, std::slice::from_ref(group), on_written),
-            None => self.append(group, file_bytes),
-        }
+        self.append_all(std::slice::from_ref(group), file_bytes, drop)
     }
 
     /// Like [`append`](Self::append), for consecutive groups with the same header, which are synced together. The first
     /// group of a file is synced alone: by that, a file that was [only begun](crate::segment_reader::is_only_begun) is
     /// told from one whose header was damaged later.
-    pub(crate) fn append_all(&mut self, groups: &[Group<'_>], file_bytes: u64) -> Result<(), WriteError> {
+    ///
+    /// `on_written` is called between the write and the sync, unless the groups begin a file: until that is synced, readers do
+    /// not know it.
+    pub(crate) fn append_all(
+        &mut self,
+        groups: &[Group<'_>],
+        file_bytes: u64,
+        on_written: impl FnOnce(Unsynced),
+    ) -> Result<(), WriteError> {
         let Some((first, rest)) = groups.split_first() else {
             return Ok(());
         };
         if let Some(file) = self.file_for(first, file_bytes)? {
-            return self.write(file, groups, drop);
+            return self.write(file, groups, on_written);
         }
         let file = self.create(first)?;
         self.write(file, std::slice::from_ref(first), drop)?;
-        self.append_all(rest, u64::MAX)
+        self.append_all(rest, u64::MAX, drop)
     }
 
     /// Takes the present file, unless a group has to begin the next one. Empties the buffer.

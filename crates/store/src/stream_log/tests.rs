@@ -42,17 +42,17 @@ impl Open {
     /// Appends messages together, each with its number as payload, repeated `size` times.
     fn append(&mut self, messages: u64, size: usize) {
         let batches = self.seal(messages, size);
-        let places = self.writer.append(&batches, Timestamp::from_millis(1), Some(1));
+        let places = self.writer.append(&batches, Timestamp::from_millis(1), Some(1), None);
         let rows = places.unwrap().into_iter().zip(self.last + 1..);
         self.rows.extend(rows.map(|(place, number)| place.row(number, 1)));
         self.last += messages;
     }
 
     /// Appends one message for copies. Returns whether it was synced.
-    fn append_for_copies(&mut self, on_written: impl FnMut()) -> bool {
+    fn append_for_copies(&mut self, mut on_written: impl FnMut()) -> bool {
         let (batches, time) = (self.seal(1, 1), Timestamp::from_millis(1));
         self.last += 1;
-        self.writer.append_for_copies(&batches, time, None, on_written).is_ok()
+        self.writer.append(&batches, time, None, Some(&mut on_written)).is_ok()
     }
 
     fn seal(&self, messages: u64, size: usize) -> Vec<Batch> {

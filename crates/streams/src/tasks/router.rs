@@ -6,13 +6,12 @@ mod forwarding;
 mod managing;
 mod news;
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Feature, NoAnswer, Raw};
+use bellwether_mesh::{BoxFuture, Feature, NoAnswer, Raw};
 use bellwether_message::{Envelope, Instance, NodeId};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
@@ -208,11 +207,7 @@ impl Router {
     /// Sends a question once, and waits as long as the link is up.
     ///
     /// Boxed, because an answer may have to ask, too.
-    fn send<'a>(
-        self: &'a Arc<Self>,
-        node: &'a NodeId,
-        question: &'a Raw,
-    ) -> Pin<Box<dyn Future<Output = Result<Raw, NoAnswer>> + Send + 'a>> {
+    fn send<'a>(self: &'a Arc<Self>, node: &'a NodeId, question: &'a Raw) -> BoxFuture<'a, Result<Raw, NoAnswer>> {
         Box::pin(async move {
             if node == self.node.own() {
                 return self.answer(question).await.ok_or(NoAnswer::Refused);

@@ -2,6 +2,7 @@
 
 mod admission;
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -428,25 +429,26 @@ impl Writer {
             tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be written; appending fails");
             return Err(StorageProblem::Unwritable);
         }
-        let (copying, last, mut is_sent) = (&stream.copying, batch.numbering.last(), false);
-        // Voters get the batch before the sync here, and sync it at the same time. If this node then loses it, the next
-        // election keeps or cuts it.
-        let send = || {
-            is_sent = copying.has_elections();
-            if is_sent {
-                copying.on(Event::Written(last));
+        let (copying, is_reported) = (&stream.copying, Cell::new(false));
+        let report_once = || {
+            if !is_reported.replace(true) {
+                copying.on(Event::Written(batch.numbering.last()));
             }
         };
-        let written = copying.watch_write(|| match copying.is_awaited() {
-            true => self
-                .log
-                .append_for_copies(&batch.sealed, batch.time, settings.max_bytes, send),
-            false => self.log.append(&batch.sealed, batch.time, settings.max_bytes),
+        // Voters get the batch before the sync here, and sync it at the same time. If this node then loses it, the next
+        // election keeps or cuts it.
+        let mut before_sync = || {
+            if copying.has_elections() {
+                report_once();
+            }
+        };
+        let before_sync = copying.is_awaited().then_some(&mut before_sync as &mut dyn FnMut());
+        let written = copying.watch_write(|| {
+            self.log
+                .append(&batch.sealed, batch.time, settings.max_bytes, before_sync)
         });
-        let places = written.map_err(|err| self.on_error(stream, &err, is_sent))?;
-        if !is_sent {
-            copying.on(Event::Written(last));
-        }
+        let places = written.map_err(|err| self.on_error(stream, &err, is_reported.get()))?;
+        report_once();
         Ok(places)
     }
 

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::on_disk;
+use bellwether_mesh::{BoxFuture, on_disk};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, StreamLog, StreamScan};
 use bytes::Bytes;
@@ -518,7 +517,7 @@ impl Holdings {
         stream: Definition,
         (log, removed): (StreamLog, Arc<Removed>),
         last: u64,
-    ) -> Pin<Box<dyn Future<Output = Result<(), StreamError>> + Send>> {
+    ) -> BoxFuture<'static, Result<(), StreamError>> {
         Box::pin(async move {
             let (mut scan, mut branch, mut saved) = (StreamScan::new(log, last + 1), None, 0);
             loop {
