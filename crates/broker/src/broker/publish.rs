@@ -10,6 +10,7 @@ use bellwether_message::{
     Absorbed, BatchBuilder, Draft, DraftError, Envelope, Instance, MessageId, SealError, Timestamp,
 };
 
+use super::publish_many::Wakeups;
 use super::state::{State, list_if_filling};
 use super::{Broker, Exchange, NotPublished, StorageProblem};
 use crate::counters::DropReason;
@@ -17,7 +18,6 @@ use crate::delivery::Delivery;
 use crate::gates::Scope;
 use crate::pattern_group::PatternGroup;
 use crate::queue_group::{self, Chosen, QueueGroup};
-use crate::signal::Signal;
 
 /// Why a message was not published. No seq was used for it.
 #[derive(Debug, thiserror::Error)]
@@ -122,8 +122,9 @@ impl Exchange {
             let absorbed = sealer.absorb(&draft.payload);
             (sealer, absorbed)
         });
-        let mut wake = Vec::new();
-        let (seq, has_left, raised) = {
+        // Dropped after the lock.
+        let mut wakeups = Wakeups::default();
+        let (seq, has_left) = {
             let mut locked = self.lock();
             let state = &mut *locked;
             state.check_open()?;
@@ -141,21 +142,14 @@ impl Exchange {
                 .publish(signed, draft, (now, time), &state.settings)
                 .map_err(|source: SealError| PublishError::Seal { source })?;
             self.counters.published.add_locked(1);
-            let has_left = self.deliver_own(state, draft.topic.as_str(), (seq, None), &mut wake);
-            (seq, has_left, state.raise_signals())
+            let has_left = self.deliver_own(state, draft.topic.as_str(), (seq, None), &mut wakeups.wakers);
+            wakeups.raised = state.raise_signals();
+            (seq, has_left)
         };
-        self.notify_readers(has_left, wake, &raised);
-        Ok(seq)
-    }
-
-    /// Notifies the readers of new messages, once the lock is released. `has_left`: whether a subscription has left its
-    /// queue group.
-    pub(super) fn notify_readers(&self, has_left: bool, wake: Vec<Waker>, raised: &[Arc<Signal>]) {
         if has_left {
             self.interest.announce();
         }
-        wake.into_iter().for_each(Waker::wake);
-        raised.iter().for_each(|signal| signal.notify());
+        Ok(seq)
     }
 
     /// Adds a message of this node to the buffers of the matching subscriptions, and chooses its receiver in each queue

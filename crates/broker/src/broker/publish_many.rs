@@ -18,8 +18,8 @@ use crate::signal::Signal;
 /// contends for the lock of the next part, and sends small packets.
 #[derive(Debug, Default)]
 pub struct Wakeups {
-    wakers: Vec<Waker>,
-    raised: Vec<Arc<Signal>>,
+    pub(super) wakers: Vec<Waker>,
+    pub(super) raised: Vec<Arc<Signal>>,
 }
 
 impl Drop for Wakeups {
