@@ -218,7 +218,17 @@ fn in_a_shell(typed: &Path) -> String {
 
 /// Forwards the deliveries of a subscription until it ends or the receiver is gone.
 async fn forward(mut subscription: Subscription, node: usize, sender: mpsc::Sender<(usize, Delivery)>) {
-    while let Some(Ok(delivery)) = subscription.next().await {
+    while let Some(delivery) = subscription.next().await {
+        let delivery = match delivery {
+            Ok(delivery) => delivery,
+            Err(err) => {
+                return print_stderr(format_args!(
+                    "{}: the subscription has ended: {}",
+                    NAMES[node],
+                    bellwether_text::with_causes(err)
+                ));
+            }
+        };
         if sender.send((node, delivery)).await.is_err() {
             return;
         }
