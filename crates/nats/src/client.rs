@@ -162,7 +162,7 @@ impl Client {
         self.output.front()
     }
 
-    /// The [next bytes](Self::output), and those that follow.
+    /// The chunks of output that the next write sends to the client, in order.
     pub(crate) fn output_parts(&self) -> [&[u8]; WRITTEN_CHUNKS] {
         self.output.parts()
     }

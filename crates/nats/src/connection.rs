@@ -114,9 +114,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.client.poll_input(context, &mut self.input).is_pending() {
             return Ok(self.input.len() < before);
         }
-        // Back to the beginning of the buffer, so that small requests use the same memory again and again.
-        if self.input.is_empty() && self.input.try_reclaim(READ_BYTES) && self.input.capacity() > MAX_KEPT_BYTES {
-            self.input = BytesMut::with_capacity(READ_BYTES);
+        if self.input.is_empty() {
+            // Back to the beginning of the buffer, so that small requests use the same memory again and again.
+            let is_reclaimed = self.input.try_reclaim(READ_BYTES);
+            if is_reclaimed && self.input.capacity() > MAX_KEPT_BYTES {
+                self.input = BytesMut::with_capacity(READ_BYTES);
+            }
         }
         let wanted = if self.has_more_input {
             BUSY_READ_BYTES

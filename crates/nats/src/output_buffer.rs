@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 /// A chunk of this size takes no further message.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Chunks that one system call writes: as many as a client gets in one round.
+/// Maximum number of chunks that one system call writes. The deliveries of one turn of a client fit into them.
 pub(crate) const WRITTEN_CHUNKS: usize = 5;
 /// Capacity of the second and further chunks, which are likely to be filled: a chunk and one more message.
 const CHUNK_CAPACITY: usize = CHUNK_BYTES + 4 * 1024;
@@ -51,7 +51,7 @@ impl OutputBuffer {
         chunk.get(self.written..).unwrap_or_default()
     }
 
-    /// The [front](Self::front) and the chunks behind it. Those that are not there are empty.
+    /// The unwritten rest of the first chunk, and the chunks after it. If there are fewer, empty slices fill the array.
     pub(crate) fn parts(&self) -> [&[u8]; WRITTEN_CHUNKS] {
         std::array::from_fn(|nth| match nth {
             0 => self.front(),
