@@ -7,10 +7,29 @@
 // Input from other processes must never make this one panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
+mod api;
+mod backup;
+mod context;
+mod copies;
+mod directory;
+mod elections;
+mod log;
+mod questions;
 mod requests;
+mod router;
 mod rules;
-mod tasks;
+mod serving;
 
+pub use self::api::{
+    BucketValues, Examination, GroupStates, Home, JobRemoval, KeyCondition, KeyError, KeyOutcome, KnownAlerts,
+    ProblemAlert, ProblemWatch, Removals, StoredFindings, StoredStream, StreamFeed, StreamItem, StreamPart,
+    StreamReader, Streams, Views, is_of_stream,
+};
+pub use self::backup::{BackupCursor, BackupPart, RestoreError};
+pub use self::context::{Host, NodeParts};
+pub use self::copies::{Holdings, WorkGroups};
+pub use self::directory::Directory;
+pub use self::log::{StreamWatch, is_stub, origin_of};
 pub use self::requests::*;
 pub use self::rules::*;
-pub use self::tasks::*;
+pub use self::serving::Homed;

@@ -3,12 +3,12 @@
 use std::io;
 use std::time::Duration;
 
-use crate::rules::{Definition, DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
 use bellwether_broker::StorageProblem;
 use bellwether_message::{DraftError, HeaderError, MAX_PAYLOAD_BYTES, NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
-use super::MAX_APPENDED;
+use super::append::MAX_APPENDED;
+use crate::rules::{Definition, DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
 
 /// Why a stream cannot be used.
 #[derive(Debug, thiserror::Error)]

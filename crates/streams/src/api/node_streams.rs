@@ -1,0 +1,128 @@
+//! The parts with which a node keeps streams, and how they are joined.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bellwether_lock::Mutex;
+use bellwether_message::Draft;
+use bellwether_store::states::StateFolder;
+
+use super::adopting::Views;
+use crate::backup::Restores;
+use crate::context::{Host, NodeContext, NodeParts};
+use crate::copies::Holdings;
+use crate::directory::Directory;
+use crate::requests::{Append, AppendError, StreamError};
+use crate::router::Router;
+use crate::rules::{Expect, StreamName};
+use crate::serving::Homed;
+
+/// The streams of a node. Without any, it has no thread or file.
+///
+/// Each part uses only the parts above it. The exception: a copy with messages that its home lacks saves them in a stream
+/// of this node.
+#[derive(Debug)]
+pub struct Home {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) directory: Arc<Directory>,
+    holdings: Arc<Holdings>,
+    pub(crate) homed: Arc<Homed>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) restores: Restores,
+    /// The listener for NATS clients, if there is one.
+    pub(crate) views: Mutex<Option<Weak<dyn Views>>>,
+}
+
+impl Home {
+    /// Reads which streams there are.
+    pub fn new(parts: NodeParts<'_>) -> Arc<Self> {
+        let folder = StateFolder::streams(parts.data_dir, &parts.broker.source().node);
+        let node = Arc::new(NodeContext::new(parts, folder.path.clone()));
+        let directory = Arc::new(Directory::open(&node, folder));
+        let homed = Arc::new_cyclic(|homed| Homed::new(&directory, Holdings::open(&directory, homed.clone())));
+        Arc::new(Self {
+            restores: Restores::open(&node),
+            node,
+            directory,
+            holdings: homed.holdings.clone(),
+            router: Arc::new(Router::new(&homed)),
+            homed,
+            views: Mutex::default(),
+        })
+    }
+
+    /// Opens the streams of this node, and exchanges with other nodes which streams there are.
+    pub fn start(&self) {
+        // A crash may have come before a stream had its new name.
+        self.directory.learn([]);
+        if let Some(mesh) = &self.node.mesh {
+            self.router.answer_nodes(mesh);
+            self.router.answer_about_copies(mesh);
+            let sharing = self.directory.clone().share(mesh.clone());
+            self.node.supervisor.spawn_forever("definitions of streams", sharing);
+            let succeeding = self.homed.clone().succeed_lost_homes();
+            self.node.supervisor.spawn_forever("elections of streams", succeeding);
+            if !mesh.has_joined() && self.directory.list().is_empty() {
+                let asking = self.directory.clone().ask_what_is_kept_here(mesh.clone());
+                self.node.supervisor.spawn("streams of an empty node", asking);
+            }
+        }
+        let following = self.homed.clone().follow_definitions();
+        self.node.supervisor.spawn_forever("homes of streams", following);
+    }
+
+    /// Before a stop: waits for copies that are being filled, and hands streams with elections to other voters. Returns the
+    /// streams of this node whose copies are incomplete.
+    pub async fn hand_over_all(&self, within: Duration) -> Vec<StreamName> {
+        self.homed.hand_over_all(within).await
+    }
+
+    /// A stream whose files this node is still getting since its start, as long as that makes progress.
+    pub fn filling(&self) -> Option<StreamName> {
+        self.homed.filling()
+    }
+
+    /// Refuses further requests, and ends all streams once the earlier requests are served.
+    pub async fn stop(&self) {
+        self.homed.stop().await;
+    }
+
+    /// Which streams there are.
+    pub fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
+    /// The streams whose home is this node.
+    pub fn homed(&self) -> &Arc<Homed> {
+        &self.homed
+    }
+
+    /// The copies that this node keeps.
+    pub fn holdings(&self) -> &Holdings {
+        &self.holdings
+    }
+
+    /// The event types and the alerts of the node.
+    pub fn host(&self) -> &dyn Host {
+        self.node.host()
+    }
+
+    /// Appends for a process, if the log still ends with the number `last`.
+    pub async fn append_to_log(
+        self: &Arc<Self>,
+        name: &StreamName,
+        drafts: Vec<Draft>,
+        last: u64,
+    ) -> Result<(), AppendError> {
+        let mut drafts = drafts.into_iter();
+        let Some(first) = drafts.next() else { return Ok(()) };
+        let mut append = drafts.fold(Append::new(first, Expect::Any), |all, next| all.and(next, Expect::Any));
+        (append.expect_last, append.is_of_process) = (Some(last), true);
+        self.router.append(name, append).await.map(drop)
+    }
+
+    /// Deletes a log, which [`Streams::delete`](super::Streams::delete) refuses.
+    pub async fn delete_log(self: &Arc<Self>, name: &StreamName) -> Result<(), StreamError> {
+        self.router.delete(name).await.map(drop)
+    }
+}

@@ -1,0 +1,361 @@
+//! What all parts of the streams use of their node: its disk, its tasks, and the other members.
+
+mod space;
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use std::{fmt, io};
+
+use bellwether_broker::Broker;
+use bellwether_catalogue::event_type::CheckError;
+use bellwether_mesh::{Feature, Member, Mesh, NoAnswer, Supervisor, living};
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Draft, Instance, NodeId};
+use bellwether_store::{Disk, ListedDisk};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use self::space::Space;
+use crate::log::Listings;
+use crate::questions::{Asks, Question, STREAM, frame, unframe};
+use crate::requests::{StreamError, TooFewCopies};
+use crate::rules::election::is_majority;
+use crate::rules::{COPIES_FOR_FAILOVER, Definition, StreamId, StreamName};
+use crate::serving::HOME_BYTES;
+
+/// Longest wait for a node that only has to look something up.
+const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
+/// Longest wait for the first join of this node, before it says what it knows of a stream.
+pub(crate) const JOINED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Number of passes over all files of a stream that run at once, and of passes that only erase.
+const PASSES: usize = 2;
+
+/// What streams need of the parts of a node that are built on them, or beside them.
+pub trait Host: fmt::Debug + Send + Sync {
+    /// Gives a message the present version of its event type, if it names none.
+    fn name_version(&self, instance: Instance, draft: &mut Draft);
+
+    /// Checks a message against its event type.
+    ///
+    /// # Errors
+    /// [`CheckError`]
+    fn check(&self, instance: Instance, draft: &Draft) -> Result<(), CheckError>;
+
+    /// Tells operators of a stream that they have to look at.
+    fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str);
+
+    /// Ends such an alert, if it is open.
+    fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str);
+}
+
+/// The parts of a node with which its streams run.
+#[derive(Debug)]
+pub struct NodeParts<'a> {
+    /// Name of the cluster.
+    pub cluster: &'a str,
+    /// The disk with the data directory.
+    pub disk: Arc<dyn Disk>,
+    /// The data directory.
+    pub data_dir: &'a Path,
+    /// Publishes what is appended, and has what is captured.
+    pub broker: &'a Broker,
+    /// `None` for a node that is alone.
+    pub mesh: Option<&'a Mesh>,
+    /// Runs the tasks.
+    pub supervisor: &'a Supervisor,
+    /// Event types and alerts.
+    pub host: Box<dyn Host>,
+}
+
+/// What streams use of their node.
+#[derive(Debug)]
+pub(crate) struct NodeContext {
+    pub(crate) cluster: String,
+    pub(crate) broker: Broker,
+    pub(crate) mesh: Option<Mesh>,
+    pub(crate) supervisor: Supervisor,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) folder: PathBuf,
+    pub(crate) listings: Listings,
+    host: Box<dyn Host>,
+    started: Instant,
+    /// Notified when the keeper has something to do.
+    has_work: Notify,
+    /// Notified when a request waits for the keeper.
+    is_needed: Notify,
+    /// Notified when a stream has another last message, or is deleted.
+    pub(crate) stored: watch::Sender<()>,
+    /// Size in bytes of the files that [count](Definition::share_of) at this node, a moment ago.
+    stream_bytes: AtomicU64,
+    pub(crate) space: Space,
+    /// For whole passes, and for erasures, which must not wait behind those.
+    passes: [Semaphore; 2],
+}
+
+impl NodeContext {
+    pub(crate) fn new(parts: NodeParts<'_>, folder: PathBuf) -> Self {
+        Self {
+            cluster: parts.cluster.to_owned(),
+            broker: parts.broker.clone(),
+            mesh: parts.mesh.cloned(),
+            supervisor: parts.supervisor.clone(),
+            space: Space::new(parts.disk.clone(), folder.clone()),
+            disk: Arc::new(ListedDisk::new(parts.disk)),
+            folder,
+            listings: Listings::default(),
+            host: parts.host,
+            started: Instant::now(),
+            has_work: Notify::new(),
+            is_needed: Notify::new(),
+            stored: watch::Sender::new(()),
+            stream_bytes: AtomicU64::new(0),
+            passes: [PASSES; 2].map(Semaphore::new),
+        }
+    }
+
+    /// The event types and the alerts of the node.
+    pub(crate) fn host(&self) -> &dyn Host {
+        &*self.host
+    }
+
+    /// The folder with the log of a stream.
+    pub(crate) fn folder_of(&self, stream: StreamId) -> PathBuf {
+        self.folder.join(stream.to_string())
+    }
+
+    /// Deletes a folder with its files, if there is one. May block.
+    pub(crate) fn remove_folder(&self, folder: &Path) -> io::Result<()> {
+        let files = match self.disk.list(folder) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
+            files => files?,
+        };
+        for (name, _) in &files {
+            self.disk.remove(&folder.join(name))?;
+        }
+        self.disk.sync_folder(folder)?;
+        self.disk.remove_folder(folder)
+    }
+
+    /// Time since the node started.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Called when something was appended or purged.
+    pub(crate) fn on_stored(&self) {
+        self.has_work.notify_one();
+        self.stored.send_replace(());
+    }
+
+    /// Has the keeper look at the files within a second: some were left open, or may have to be rewritten or mended.
+    pub(crate) fn wake_keeper(&self) {
+        self.has_work.notify_one();
+    }
+
+    /// Has the keeper look at the files now, because a request waits for that.
+    pub(crate) fn hurry_keeper(&self) {
+        self.is_needed.notify_one();
+        self.has_work.notify_one();
+    }
+
+    /// Waits for [`hurry_keeper`](Self::hurry_keeper).
+    pub(crate) async fn is_needed_at_once(&self) {
+        self.is_needed.notified().await;
+    }
+
+    /// Waits until few enough passes run. The result has to be kept during the pass.
+    pub(crate) async fn permit_to_rewrite(&self, is_whole: bool) -> Option<SemaphorePermit<'_>> {
+        let [whole, erasing] = &self.passes;
+        if is_whole { whole } else { erasing }.acquire().await.ok()
+    }
+
+    /// This node and all others.
+    pub(crate) fn members(&self) -> Vec<Member> {
+        self.mesh.as_ref().map(Mesh::members).unwrap_or_default()
+    }
+
+    /// Waits until something was appended, purged or read since the last call.
+    pub(crate) async fn has_work(&self) {
+        self.has_work.notified().await;
+    }
+
+    /// Whether the files of all streams have as many bytes as they may.
+    pub(crate) fn is_full(&self) -> bool {
+        self.stream_bytes() >= HOME_BYTES
+    }
+
+    /// Bytes by which the streams can still grow.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let allowed = HOME_BYTES.saturating_sub(self.stream_bytes());
+        allowed.min(self.space.known_room())
+    }
+
+    pub(crate) fn stream_bytes(&self) -> u64 {
+        self.stream_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_stream_bytes(&self, bytes: u64) {
+        self.stream_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// This node.
+    pub(crate) fn own(&self) -> &NodeId {
+        &self.broker.source().node
+    }
+
+    pub(crate) fn max_payload_bytes(&self, instance: Instance) -> usize {
+        self.broker.max_payload_bytes(instance)
+    }
+
+    /// Completes `work` even if the caller goes away.
+    pub(crate) async fn complete<T: Send + 'static, E: From<StreamError> + Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, E>> + Send + 'static,
+    ) -> Result<T, E> {
+        let (answer, answered) = oneshot::channel();
+        self.supervisor
+            .spawn("files of a stream", async move { drop(answer.send(work.await)) });
+        answered.await.unwrap_or_else(|_| Err(StreamError::Stopping.into()))
+    }
+
+    /// Whether a node is known to run a release without a feature.
+    pub(crate) fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
+        let features = self.mesh.as_ref().and_then(|mesh| mesh.features(node));
+        features.is_some_and(|features| !features.has(feature))
+    }
+
+    /// The other members that can keep a copy of a stream, in the order in which they are asked to.
+    pub(crate) fn candidates(&self, stream: StreamId) -> Vec<NodeId> {
+        let Some(mesh) = &self.mesh else {
+            return Vec::new();
+        };
+        let mut ranked = mesh.ranked_in_zone(&stream.to_string());
+        ranked.retain(|node| node != self.own() && is_able(mesh, node));
+        ranked
+    }
+
+    /// Whether this node may become a voter of streams.
+    pub(crate) fn may_vote(&self) -> bool {
+        self.mesh
+            .as_ref()
+            .is_some_and(|mesh| mesh.own_features().has(Feature::StreamVotes))
+    }
+
+    /// The [candidates](Self::candidates) that may become voters.
+    pub(crate) fn voting_candidates(&self, stream: StreamId) -> Vec<NodeId> {
+        let mut candidates = self.candidates(stream);
+        candidates.retain(|node| self.has(node, Feature::StreamVotes));
+        candidates
+    }
+
+    /// Two copies if that gives a new stream failover, and otherwise none.
+    pub(crate) fn default_copies(&self) -> usize {
+        match self.may_vote() && self.voting_candidates(StreamId(0)).len() >= COPIES_FOR_FAILOVER {
+            true => COPIES_FOR_FAILOVER,
+            false => 0,
+        }
+    }
+
+    /// Whether a node is known to have a feature.
+    pub(crate) fn has(&self, node: &NodeId, feature: Feature) -> bool {
+        let features = self.mesh.as_ref().and_then(|mesh| mesh.features(node));
+        features.is_some_and(|features| features.has(feature))
+    }
+
+    /// This node, and the members that are not down.
+    pub(crate) fn running(&self) -> BTreeSet<NodeId> {
+        let living = living(self.members()).into_iter().map(|(node, _)| node);
+        living.chain([self.own().clone()]).collect()
+    }
+
+    /// Fails unless most voters of a stream are running.
+    pub(crate) fn check_voters(&self, stream: &Definition) -> Result<(), StreamError> {
+        let running = self.running();
+        if is_majority(stream, |voter| running.contains(&voter.node)) {
+            return Ok(());
+        }
+        let voters = stream.voters.iter().map(|voter| voter.node.clone());
+        let missing = voters.filter(|node| !running.contains(node)).collect();
+        Err(TooFewCopies::of_voters(stream, missing).into())
+    }
+
+    /// Whether a node is a running member, of any zone, whose version can be given a stream.
+    pub(crate) fn can_be_home(&self, node: &NodeId) -> bool {
+        self.mesh
+            .as_ref()
+            .is_some_and(|mesh| living(mesh.members()).iter().any(|(member, _)| member == node) && is_able(mesh, node))
+    }
+
+    /// Asks another node for something that it knows, without a second attempt.
+    pub(crate) async fn ask_once<Q: Asks<Question>>(&self, node: &NodeId, question: Q) -> Result<Q::Answer, NoAnswer> {
+        let mesh = self.mesh.as_ref().ok_or(NoAnswer::NotLinked)?;
+        let answer = mesh
+            .ask(&STREAM.within(LOOK_UP_WITHIN), node, &frame(&question.into(), &[]))
+            .await?;
+        Ok(unframe(&answer.0).ok_or(NoAnswer::Refused)?.0)
+    }
+
+    /// Asks all other members. `None` stands for one that does not answer.
+    pub(crate) fn ask_others<Q: Asks<Question> + Clone + Send + 'static>(
+        self: &Arc<Self>,
+        question: Q,
+    ) -> JoinSet<Option<Q::Answer>> {
+        let members = living(self.members()).into_iter();
+        let mut asked = JoinSet::new();
+        for (node, _) in members.filter(|(node, _)| node != self.own()) {
+            let (this, question) = (self.clone(), question.clone());
+            asked.spawn(async move { this.ask_once(&node, question).await.ok() });
+        }
+        asked
+    }
+
+    /// Waits for the first join of this node. Returns false if that takes longer.
+    pub(crate) async fn joined(&self, within: Duration) -> bool {
+        match &self.mesh {
+            Some(mesh) => timeout(within, mesh.joined()).await.is_ok(),
+            None => true,
+        }
+    }
+
+    pub(crate) fn has_joined(&self) -> bool {
+        self.mesh.as_ref().is_none_or(Mesh::has_joined) || is_planted(Planted::CreatedBeforeJoin)
+    }
+
+    /// Waits for a first join that is under way. A node that has been alone for a while fails at once.
+    pub(crate) async fn await_join(&self) -> Result<(), StreamError> {
+        let has_joined = self.joined(JOINED_WITHIN.saturating_sub(self.uptime())).await
+            || (self.members().len() > 1 && self.joined(JOINED_WITHIN).await);
+        match has_joined {
+            true => Ok(()),
+            false => Err(StreamError::NotJoined {
+                node: self.own().clone(),
+            }),
+        }
+    }
+}
+
+/// Whether the version of a node has copies of streams. One without a link may be of any version.
+fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
+    mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies))
+}
+
+/// The id of a new stream.
+pub(crate) fn new_id(name: &StreamName) -> StreamId {
+    StreamId(random(name.as_str()))
+}
+
+/// The id of a new copy of a stream. It is never 0.
+pub(crate) fn new_copy(stream: StreamId) -> u64 {
+    random(stream.0) | 1
+}
+
+/// A random number from the standard library.
+pub(crate) fn random(of: impl Hash) -> u64 {
+    RandomState::new().hash_one(of)
+}

@@ -1,0 +1,140 @@
+//! The space on the disk that streams leave to others, and some that they keep for the day when others have taken all.
+//!
+//! Appends are refused while less than the *reserve* is free. So a stream never takes the last space from `audit` and
+//! `alerts`, and its files can always be rewritten. If something else fills the disk, the *spare* file is deleted: purges,
+//! expiry and finished jobs have to write a little before they free anything.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bellwether_lock::Mutex;
+use bellwether_store::{Disk, DiskSpace};
+
+use super::random;
+
+/// The reserve is an eighth of the disk, up to this size in bytes.
+const MAX_RESERVE: u64 = 256 * 1024 * 1024;
+/// Name of the spare file, in the folder of the streams.
+const SPARE: &str = "spare";
+/// Smallest size of the spare file in bytes, and the size of its steps. With less free space, the disk counts as full.
+const SPARE_STEP: u64 = 256 * 1024;
+/// The spare file grows to a sixteenth of the streams, up to the size of one of their files.
+const MAX_SPARE: u64 = 32 * 1024 * 1024;
+
+/// The disk with the streams of a node. Methods that ask the disk may block.
+#[derive(Debug)]
+pub(crate) struct Space {
+    disk: Arc<dyn Disk>,
+    folder: PathBuf,
+    /// What the disk had at the last look.
+    known: Mutex<Option<DiskSpace>>,
+    /// Size of the spare file in bytes. `None` before the first look.
+    spare: Mutex<Option<u64>>,
+    is_short: AtomicBool,
+    /// Size in bytes of the last append that was refused.
+    refused: AtomicU64,
+}
+
+/// Bytes that can be written without taking the reserve, or half of it.
+fn room_in(space: DiskSpace, takes_half: bool) -> u64 {
+    let reserve = MAX_RESERVE.min(space.capacity / 8);
+    space.free.saturating_sub(reserve >> u8::from(takes_half))
+}
+
+impl Space {
+    pub(crate) fn new(disk: Arc<dyn Disk>, folder: PathBuf) -> Self {
+        Self {
+            disk,
+            folder,
+            known: Mutex::default(),
+            spare: Mutex::default(),
+            is_short: AtomicBool::new(false),
+            refused: AtomicU64::new(0),
+        }
+    }
+
+    /// Asks the disk.
+    fn look(&self) -> Option<DiskSpace> {
+        let space = self.disk.space(&self.folder);
+        *self.known.lock() = space;
+        let is_short = space.is_some_and(|space| room_in(space, false) < MAX_RESERVE.min(space.capacity / 8));
+        self.is_short.store(is_short, Ordering::Relaxed);
+        space
+    }
+
+    /// Asks the disk how many bytes may be appended, and how many by appends that remove a value or by a copy.
+    pub(crate) fn room(&self) -> (u64, u64) {
+        let room = |space| (room_in(space, false), room_in(space, true));
+        self.look().map_or((u64::MAX, u64::MAX), room)
+    }
+
+    /// Bytes that could be appended at the last look. 0 while the last append that was refused would not fit.
+    pub(crate) fn known_room(&self) -> u64 {
+        let room = self.known.lock().map_or(u64::MAX, |space| room_in(space, false));
+        match room > self.refused.load(Ordering::Relaxed) {
+            true => room,
+            false => 0,
+        }
+    }
+
+    /// Notes that an append of this size was refused, because there was less room.
+    pub(crate) fn on_refused(&self, bytes: u64) {
+        self.refused.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether less than twice the reserve was free at the last look.
+    pub(crate) fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed)
+    }
+
+    /// Deletes the spare file if the disk is nearly full. Returns whether it [is short](Self::is_short).
+    pub(crate) fn make_room(&self) -> bool {
+        if self.look().is_some_and(|space| room_in(space, true) == 0) {
+            self.give_up_spare();
+        }
+        self.is_short()
+    }
+
+    /// Deletes the spare file if a write has failed for a full disk. Returns whether to write again.
+    pub(crate) fn make_room_after(&self, err: &io::Error) -> bool {
+        matches!(err.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) && self.give_up_spare()
+    }
+
+    /// Deletes the spare file. Returns whether there was one.
+    fn give_up_spare(&self) -> bool {
+        let mut spare = self.spare.lock();
+        spare.replace(0) != Some(0) && self.disk.remove(&self.folder.join(SPARE)).is_ok()
+    }
+
+    /// Gives the spare file its size for streams with this number of bytes, or deletes it if the disk is full.
+    pub(crate) fn keep_spare(&self, stream_bytes: u64) -> io::Result<()> {
+        let Some(space) = self.look() else { return Ok(()) };
+        if space.free < SPARE_STEP {
+            self.give_up_spare();
+            return Ok(());
+        }
+        let wanted = (stream_bytes / 16).next_power_of_two().clamp(SPARE_STEP, MAX_SPARE);
+        let (wanted, mut spare) = (wanted.min(space.capacity / 16), self.spare.lock());
+        let listed = || {
+            let mut files = self.disk.list(&self.folder)?.into_iter();
+            io::Result::Ok(files.find(|(name, _)| name == SPARE).map_or(0, |(_, bytes)| bytes))
+        };
+        let has = spare.map_or_else(listed, Ok)?;
+        *spare = Some(has);
+        if (wanted..=4 * wanted).contains(&has) || room_in(space, false) < wanted {
+            return Ok(());
+        }
+        *spare = Some(wanted);
+        let file = self.disk.create(&self.folder.join(SPARE))?;
+        // Not zeros, which some file systems store in no space.
+        let mut state = random(wanted) | 1;
+        let mut next = || {
+            state = state.wrapping_mul(0x2545_f491_4f6c_dd1d).wrapping_add(1);
+            state.to_be_bytes()
+        };
+        let piece: Vec<u8> = (0..SPARE_STEP / 8).flat_map(|_| next()).collect();
+        (0..wanted.div_ceil(SPARE_STEP)).try_for_each(|nth| file.write_at(&piece, nth * SPARE_STEP))
+    }
+}

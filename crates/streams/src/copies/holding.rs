@@ -1,0 +1,603 @@
+//! A node that keeps copies of streams: what it does for their homes, and how it gets rid of a copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bellwether_lock::Mutex;
+use bellwether_mesh::{BoxFuture, on_disk};
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, StreamLog, StreamScan};
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::files::{CopyState, Held, has_folder};
+use super::mending::Mending;
+use super::{Compare, CopyError, CopyUpdate, Polled, Surveyed};
+use crate::api::GroupStates;
+use crate::context::{NodeContext, new_copy, new_id, random};
+use crate::directory::Directory;
+use crate::log::{Stream, TOPICS, is_stub};
+use crate::requests::StreamError;
+use crate::rules::election::Standing;
+use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
+use crate::serving::{Fills, Homed, storage};
+
+/// Pause between two attempts to mend damaged copies.
+const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
+
+/// The streams of which a node has files that it has not opened as their home.
+#[derive(Debug)]
+pub struct Holdings {
+    pub(crate) node: Arc<NodeContext>,
+    directory: Arc<Directory>,
+    homed: Weak<Homed>,
+    /// An entry stays until its stream is deleted, so that there is one lock for its files.
+    slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
+    with_files: Mutex<BTreeSet<StreamId>>,
+    served: Arc<ServedStreams>,
+    pub(crate) fills: Mutex<Fills>,
+    /// Notified when there are files of one more stream.
+    pub(crate) added: Notify,
+    /// When damaged copies may be mended again. `None` while that is done.
+    mend_at: Mutex<Option<Duration>>,
+}
+
+/// The streams whose files are open for the home. Each is there from before its first file is opened.
+type ServedStreams = Mutex<BTreeMap<StreamId, Weak<Stream>>>;
+
+/// Until it is dropped, no session begins with the files of a stream, so this node does not vote either.
+#[derive(Debug)]
+pub(crate) struct Served(Arc<ServedStreams>, StreamId);
+
+impl Served {
+    /// Names the stream that has the files, so that it can be ended.
+    pub(crate) fn by(&self, stream: &Arc<Stream>) {
+        self.0.lock().insert(self.1, Arc::downgrade(stream));
+    }
+}
+
+impl Drop for Served {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
+}
+
+/// What the keeper has found of the copies that are open.
+#[derive(Debug, Default)]
+pub(crate) struct Tidied {
+    /// Size of the files of each one, in bytes.
+    pub(crate) bytes: Vec<(StreamId, u64)>,
+    pub(crate) has_open_files: bool,
+    pub(crate) damaged: Vec<StreamId>,
+}
+
+/// Locked by a thread that may wait for the disk.
+#[derive(Debug, Default)]
+struct Slot {
+    /// `None` before the first use, and after an error.
+    held: Option<Held>,
+    /// The present session, and the definition with which it has begun.
+    session: Option<(u64, Definition)>,
+    /// Whether messages are being saved that the home does not have. No session begins meanwhile.
+    is_branching: bool,
+}
+
+impl Holdings {
+    /// Looks of which streams there are files.
+    pub(crate) fn open(directory: &Arc<Directory>, homed: Weak<Homed>) -> Self {
+        let node = directory.node.clone();
+        let folders = node.disk.list_folders(&node.folder).unwrap_or_default();
+        Self {
+            node,
+            directory: directory.clone(),
+            homed,
+            slots: Mutex::default(),
+            with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
+            served: Arc::default(),
+            fills: Mutex::default(),
+            added: Notify::new(),
+            mend_at: Mutex::new(Some(Duration::ZERO)),
+        }
+    }
+
+    /// Notes that there are files of a stream.
+    pub(crate) fn add(&self, id: StreamId) {
+        if self.with_files.lock().insert(id) {
+            self.added.notify_one();
+        }
+    }
+
+    pub(crate) fn all(&self) -> Vec<StreamId> {
+        self.with_files.lock().iter().copied().collect()
+    }
+
+    /// Closes the files of a copy, and ends its session. Runs `then` before anything can open them again. May block.
+    pub(crate) fn close<T>(&self, id: StreamId, then: impl FnOnce() -> T) -> T {
+        let slot = self.slot(id);
+        let mut slot = slot.lock();
+        (slot.held, slot.session) = (None, None);
+        then()
+    }
+
+    /// Gives the files of a stream to its home, which is this node. Also returns the id of their copy, if the stream has
+    /// voters. Fails if this node has voted in a later term.
+    pub(crate) async fn begin_serving(self: &Arc<Self>, stream: &Definition) -> Result<(Served, u64), StreamError> {
+        let (this, known) = (self.clone(), stream.clone());
+        let begin = move || {
+            let (id, term) = (known.id, known.term);
+            this.close(id, || {
+                let standing = match (known.has_elections(), known.voters.is_empty()) {
+                    (true, _) => CopyState::read(&this.node, id)?.1.unwrap_or_default().standing,
+                    (false, true) => Standing::default(),
+                    (false, false) => CopyState::change(&this.node, id, |state| {
+                        let copy = Some(state.standing.copy).filter(|copy| *copy != 0);
+                        (state.standing.copy, state.standing.copied_in) = (copy.unwrap_or_else(|| new_copy(id)), term);
+                        (state.home_in, state.is_whole) = (Some(term), true);
+                        state.standing
+                    })?,
+                };
+                let may_serve = !known.has_elections() || (standing.promised, standing.copied_in) == (term, term);
+                Ok(may_serve.then(|| {
+                    this.served.lock().insert(id, Weak::new());
+                    (Served(this.served.clone(), id), standing.copy)
+                }))
+            })
+        };
+        let begun = on_disk(&*self.node.disk, begin).await;
+        let begun = begun.map_err(|source| storage(stream, source))?;
+        begun.ok_or_else(|| self.directory.gone(stream.id, &stream.name))
+    }
+
+    /// The stream that has its files open at this node, if one has. It is not there yet while they are opened.
+    pub(crate) fn served(&self, id: StreamId) -> Option<Weak<Stream>> {
+        self.served.lock().get(&id).cloned()
+    }
+
+    /// Forgets a deleted stream.
+    pub(crate) fn forget(&self, id: StreamId) {
+        self.slots.lock().remove(&id);
+        self.with_files.lock().remove(&id);
+    }
+
+    fn slot(&self, id: StreamId) -> Arc<Mutex<Slot>> {
+        self.slots.lock().entry(id).or_default().clone()
+    }
+
+    /// The log of a copy that is open. May block.
+    pub(crate) fn open_log(&self, id: StreamId) -> Option<(StreamLog, LogOutline)> {
+        let slot = self.slots.lock().get(&id)?.clone();
+        slot.lock().held.as_ref().map(|held| (held.log(), held.outline()))
+    }
+
+    /// Closes the files of idle copies. May block.
+    pub(crate) fn tidy(&self) -> Tidied {
+        let (slots, mut tidied) = (self.slots.lock().clone(), Tidied::default());
+        for (id, slot) in slots {
+            if let Some(held) = &mut slot.lock().held {
+                let log = held.log();
+                tidied.bytes.push((id, log.bytes()));
+                tidied.has_open_files |= held.rest();
+                let is_damaged = !held.removed.others_among(log.damaged()).is_empty();
+                tidied.damaged.extend(is_damaged.then_some(id));
+            }
+        }
+        tidied
+    }
+
+    /// Begins to mend copies that are damaged. Returns when to look again, at the latest.
+    pub(crate) fn mend_if_due(self: &Arc<Self>, damaged: Vec<StreamId>) -> Option<Duration> {
+        let mut mend_at = self.mend_at.lock();
+        if damaged.is_empty() || mend_at.take_if(|at| *at <= self.node.uptime()).is_none() {
+            return mend_at.filter(|_| !damaged.is_empty());
+        }
+        let this = self.clone();
+        self.node.supervisor.spawn("damage in copies", async move {
+            for id in damaged {
+                this.mend(id).await;
+            }
+            *this.mend_at.lock() = Some(this.node.uptime() + MENDED_AGAIN_AFTER);
+            this.node.wake_keeper();
+        });
+        None
+    }
+
+    async fn mend(self: &Arc<Self>, id: StreamId) -> Option<bool> {
+        let (slot, stream) = (self.slot(id), self.directory.by_id(id)?);
+        let mut sources = [vec![stream.home], stream.holders].concat();
+        sources.retain(|node| node != self.node.own());
+        let open = slot.clone();
+        let found = on_disk(&*self.node.disk, move || {
+            let slot = open.lock();
+            let held = slot.held.as_ref()?;
+            let mending = Mending {
+                id,
+                name: stream.name,
+                log: held.log(),
+                outline: held.outline(),
+                removed: held.removed.clone(),
+            };
+            Some((mending, slot.session.as_ref()?.0))
+        });
+        let (mending, session) = found.await?;
+        let seal = move || {
+            let slot = &mut *slot.lock();
+            // A later session may have cut the copy.
+            let is_same = slot.session.as_ref().is_some_and(|(present, _)| *present == session);
+            let held = slot.held.as_mut().filter(|_| is_same);
+            held.ok_or(io::ErrorKind::Interrupted)?.seal()
+        };
+        Some(mending.fetch_from(&self.directory, &sources, seal).await)
+    }
+
+    /// Answers the home of a stream that begins a session.
+    pub(crate) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+        self.homed.upgrade().inspect(Homed::start_keeper);
+        self.accept_definition(&stream).await?;
+        let own = self.node.own().clone();
+        self.begin_session_if(stream, move |held, stream, _| match held.standing() {
+            standing if standing.may_follow(&own, stream) => Ok(()),
+            standing => Err(CopyError::Promised(standing.promised)),
+        })
+        .await
+    }
+
+    /// Stores a definition, also that of a deleted stream.
+    pub(crate) async fn keep_definition(self: &Arc<Self>, stream: Definition) -> Result<(), CopyError> {
+        self.directory.learn([stream.clone()]);
+        let this = self.clone();
+        Ok(on_disk(&*self.node.disk, move || this.directory.store_all(vec![stream])).await?)
+    }
+
+    /// What this node has of a stream. Changes nothing, and ends no session.
+    pub(crate) async fn look_at(self: &Arc<Self>, id: StreamId) -> Result<Polled, CopyError> {
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(id);
+            let mut slot = slot.lock();
+            let serves = this.served(id).is_some();
+            if !serves && slot.held.is_none() && has_folder(&this.node, id)? {
+                slot.held = Some(Held::open(&this.node, id)?);
+            }
+            let polled = slot.held.as_ref().map(|held| Polled {
+                standing: held.standing(),
+                last: held.end(),
+                is_whole: held.is_whole(),
+                ..Polled::default()
+            });
+            Ok(Polled {
+                serves,
+                ..polled.unwrap_or_default()
+            })
+        })
+        .await
+    }
+
+    /// Stores a definition of the home. From then on, also after a restart, no earlier home gets an answer.
+    async fn accept_definition(self: &Arc<Self>, stream: &Definition) -> Result<(), CopyError> {
+        self.directory.learn([stream.clone()]);
+        let known = self.present_term(stream)?;
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || this.directory.store_all(vec![known])).await?;
+        Ok(())
+    }
+
+    /// The definition that this node knows, if it is of the same term.
+    fn present_term(&self, stream: &Definition) -> Result<Definition, CopyError> {
+        let known = self
+            .directory
+            .by_id(stream.id)
+            .ok_or_else(|| CopyError::failed("unknown stream"))?;
+        match known.has_term_of(stream) && known.settings.is_some() {
+            true => Ok(known),
+            false => Err(CopyError::Outdated(Box::new(known))),
+        }
+    }
+
+    /// Begins a session with the copy on this node, for the home in `stream`.
+    pub(crate) async fn begin_session(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
+        self.begin_session_if(stream, |_, _, _| Ok(())).await
+    }
+
+    /// Begins a session unless `admit` fails, which gets the copy, `stream`, and the definition that this node knows.
+    pub(crate) async fn begin_session_if(
+        self: &Arc<Self>,
+        stream: Definition,
+        admit: impl FnOnce(&mut Held, &Definition, &Definition) -> Result<(), CopyError> + Send + 'static,
+    ) -> Result<Surveyed, CopyError> {
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(stream.id);
+            let mut slot = slot.lock();
+            let known = this.present_term(&stream)?;
+            let is_open = || {
+                this.homed
+                    .upgrade()
+                    .is_some_and(|homed| homed.has_files_open(stream.id))
+            };
+            // While this node opens the stream as its home, it may be restoring the files, so another home gets no
+            // session. That is not needed with elections: a candidate uses its files only within a session.
+            let is_restored = stream.home != *this.node.own() && !stream.has_elections() && is_open();
+            if slot.is_branching || is_restored || this.served(stream.id).is_some() {
+                return Err(CopyError::failed(
+                    "the node is still busy with its own files of the stream",
+                ));
+            }
+            this.add(stream.id);
+            let mut held = match slot.held.take() {
+                Some(held) => held,
+                None => {
+                    this.node.space.make_room();
+                    Held::open(&this.node, stream.id)?
+                }
+            };
+            match admit(&mut held, &stream, &known) {
+                Ok(()) => {}
+                // The disk may have failed, so `held` is dropped, and the next session opens the files again.
+                Err(err @ CopyError::Failed(_)) => {
+                    slot.session = None;
+                    return Err(err);
+                }
+                Err(err) => {
+                    slot.held = Some(held);
+                    return Err(err);
+                }
+            }
+            let surveyed = Surveyed {
+                standing: held.standing(),
+                session: random(stream.id.0),
+                log: held.outline(),
+                is_whole: held.is_whole(),
+                rewritten: held.rewritten(),
+            };
+            (slot.held, slot.session) = (Some(held), Some((surveyed.session, stream)));
+            Ok(surveyed)
+        })
+        .await
+    }
+
+    /// Uses the copy of a stream on a thread that may wait for the disk, unless the session is over. An error ends it.
+    pub(crate) async fn in_session<T: Send + 'static>(
+        self: &Arc<Self>,
+        (id, session): (StreamId, u64),
+        work: impl FnOnce(&mut Held, &mut bool, &Definition) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, CopyError> {
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(id);
+            let slot = &mut *slot.lock();
+            let begun = slot.session.as_ref().filter(|(present, _)| *present == session);
+            let Some(((_, stream), held)) = begun.zip(slot.held.as_mut()) else {
+                return Err(CopyError::failed("the session is over"));
+            };
+            let done = work(held, &mut slot.is_branching, &this.present_term(stream)?);
+            Ok(done.inspect_err(|_| (slot.held, slot.session) = (None, None))?)
+        })
+        .await
+    }
+
+    /// Changes the copy of a stream. Messages that it loses by that are saved first. Returns its last number.
+    pub(crate) async fn update_copy(
+        self: &Arc<Self>,
+        id: StreamId,
+        session: u64,
+        mut update: CopyUpdate,
+        batches: Bytes,
+    ) -> Result<u64, CopyError> {
+        if let Some(stream) = update.definition.take() {
+            self.accept_definition(&stream).await?;
+        }
+        if let Some(last) = update.cut {
+            self.branch_after(id, session, last).await?;
+        }
+        let (is_whole, own) = (update.is_whole, self.node.own().clone());
+        let applied = self.in_session((id, session), move |held, _, stream| {
+            // The session may have begun with a definition in which this node was no voter, so that its vote did not matter.
+            if update.copied_in.is_some() && !held.standing().may_follow(&own, stream) {
+                return Ok(Err(CopyError::Promised(held.standing().promised)));
+            }
+            let (max_bytes, before) = (
+                stream.settings.as_ref().and_then(|settings| settings.max_bytes),
+                held.last(),
+            );
+            held.apply(update, batches, max_bytes)?;
+            Ok(Ok((held.last(), held.last() > before, held.standing().copy)))
+        });
+        let (last, has_grown, copy) = applied.await??;
+        self.fills
+            .lock()
+            .on_update(id, is_whole.then_some(copy), has_grown, self.node.uptime());
+        Ok(last)
+    }
+
+    pub(crate) async fn has_whole_copy(&self, id: StreamId) -> Result<bool, CopyError> {
+        let node = self.node.clone();
+        Ok(on_disk(&*self.node.disk, move || CopyState::is_whole(&node, id)).await?)
+    }
+
+    pub(crate) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<CopyUpdate, CopyError> {
+        self.in_session((id, session), |held, _, _| Ok(held.state())).await
+    }
+
+    pub(crate) async fn read_copy(
+        self: &Arc<Self>,
+        id: StreamId,
+        session: u64,
+        from: u64,
+    ) -> Result<(bool, Vec<u8>), CopyError> {
+        self.in_session((id, session), move |held, _, _| held.read(from)).await
+    }
+
+    /// The progress of the work groups of a stream, as it came from the previous home. May block.
+    pub fn copied_groups(&self, id: StreamId) -> GroupStates {
+        match CopyState::read(&self.node, id) {
+            Ok((_, state)) => state.unwrap_or_default().groups,
+            Err(err) => {
+                tracing::error!(%err, "cannot read what the work groups of a stream have done: its messages are worked on again");
+                GroupStates::new()
+            }
+        }
+    }
+
+    /// Deletes the copy of a stream that does not list this node, unless its home is filling it. Returns whether it is gone.
+    pub(crate) async fn give_up_copy(self: &Arc<Self>, stream: Definition) -> Result<bool, CopyError> {
+        let (id, home) = (stream.id, stream.home.clone());
+        let compare = |log| Compare(id, self.node.own().clone(), log);
+        // The home is first asked without a session: beginning one would end the session in which the home may be
+        // filling this copy.
+        let ((_, is_needed), _) = self
+            .directory
+            .ask_about_copy(&home, compare(Default::default()), &[])
+            .await?;
+        if is_needed {
+            return Ok(false);
+        }
+        let Surveyed { session, log, .. } = self.begin_session(stream).await?;
+        let ((agreed, is_needed), _) = self.directory.ask_about_copy(&home, compare(log), &[]).await?;
+        if is_needed {
+            return Ok(false);
+        }
+        self.branch_after(id, session, agreed).await?;
+        self.in_session((id, session), |held, _, _| held.empty()).await?;
+        let this = self.clone();
+        on_disk(&*self.node.disk, move || {
+            let slot = this.slot(id);
+            let mut slot = slot.lock();
+            // If the session is no longer the one begun above, the home has begun to fill the copy again.
+            let is_unused = slot.session.take_if(|(present, _)| *present == session).is_some();
+            if is_unused {
+                slot.held = None;
+                this.remove_files(id)?;
+                this.with_files.lock().remove(&id);
+            }
+            Ok(is_unused)
+        })
+        .await
+    }
+
+    /// Saves the messages of a copy after the number `last` in a stream of their own, and removes them from the copy.
+    async fn branch_after(self: &Arc<Self>, id: StreamId, session: u64, last: u64) -> Result<(), CopyError> {
+        let this = self.clone();
+        let branching = async move {
+            let found = this.in_session((id, session), move |held, is_branching, stream| {
+                if held.last() > last && !*is_branching && held.is_unanswered_after(last, stream)? {
+                    let messages = held.last() - last;
+                    tracing::info!(stream = %stream.name, messages, "messages that were never answered are dropped after an election");
+                    held.cut(last)?;
+                }
+                let has_more = held.last() > last;
+                let begins = has_more && !std::mem::replace(is_branching, true);
+                Ok(begins.then(|| (stream.clone(), held.log(), held.removed.clone())))
+            });
+            let Some((stream, log, removed)) = found.await? else {
+                return Ok(());
+            };
+            let saved = this.clone().save_branch(stream, (log, removed), last).await;
+            let slot = this.slot(id);
+            on_disk(&*this.node.disk, move || {
+                let slot = &mut *slot.lock();
+                slot.is_branching = false;
+                saved.map_err(|err| CopyError::failed(bellwether_text::with_causes(&err)))?;
+                let cut = slot.held.as_mut().map_or(Ok(()), |held| held.cut(last));
+                Ok(cut.inspect_err(|_| (slot.held, slot.session) = (None, None))?)
+            })
+            .await
+        };
+        // Runs to its end even if the caller goes away. If the messages were saved but not cut off the copy, the next
+        // session would save them again.
+        let completed = self.node.complete(async { Ok::<_, StreamError>(branching.await) });
+        completed.await.map_err(CopyError::failed)?
+    }
+
+    /// Boxed, because it opens a stream, and may be called while another one is opened.
+    fn save_branch(
+        self: Arc<Self>,
+        stream: Definition,
+        (log, removed): (StreamLog, Arc<Removed>),
+        last: u64,
+    ) -> BoxFuture<'static, Result<(), StreamError>> {
+        Box::pin(async move {
+            let (mut scan, mut branch, mut saved) = (StreamScan::new(log, last + 1), None, 0);
+            loop {
+                let part;
+                (scan, part) = on_disk(&*self.node.disk, move || {
+                    let part = scan.next_part();
+                    (scan, part)
+                })
+                .await;
+                let name = stream.name.clone();
+                let Some(part) = part.map_err(|source| StreamError::Storage { name, source })? else {
+                    break;
+                };
+                let mut messages: Vec<_> = part.messages.into_iter().map(|(message, _)| message).collect();
+                messages.retain(|message| !is_stub(message) && !removed.has(message.topic(), message.seq()));
+                if messages.is_empty() {
+                    continue;
+                }
+                let branch = match &branch {
+                    Some(branch) => branch,
+                    None => {
+                        let homed = self.homed.upgrade().ok_or(StreamError::Stopping)?;
+                        branch.insert(homed.open(&self.create_branch(&stream).await?).await?)
+                    }
+                };
+                if !branch.add_from_other_stream(&messages).await {
+                    return Err(branch.gone());
+                }
+                saved += messages.len();
+            }
+            if let Some(branch) = branch {
+                let (name, branch) = (&stream.name, branch.name());
+                tracing::error!(stream = %name, %branch, messages = saved, "the stream has gone on without messages that this node has: they are in a stream of their own");
+                let message = format!(
+                    "{saved} messages of the stream {name} that its new home lacked are in {branch}; their senders may have appended them again"
+                );
+                self.node.host().raise_alert("stream_branched", &branch, &message);
+            }
+            Ok(())
+        })
+    }
+
+    async fn create_branch(self: &Arc<Self>, stream: &Definition) -> Result<Definition, StreamError> {
+        let refused = |words: String| StreamError::Refused {
+            home: self.node.own().clone(),
+            words,
+        };
+        let name = self
+            .directory
+            .with_table(|table| table.definitions.free_name(&stream.name, self.node.own()));
+        let (name, settings) = name
+            .zip(stream.settings.as_ref())
+            .ok_or_else(|| self.directory.gone(stream.id, &stream.name))?;
+        let (id, now) = (new_id(&name), self.node.broker.timestamp());
+        let settings = StreamSettings::new(settings.instance, settings.patterns.clone());
+        let branch = Definition {
+            is_branch: true,
+            ..Definition::new(name, id, self.node.own().clone(), now).changed(Some(settings))
+        };
+        match self.directory.store(branch.clone()).await {
+            Ok(true) => Ok(branch),
+            Ok(false) => Err(refused(format!("`{}` was created at the same time", branch.name))),
+            Err(err) => Err(refused(err.to_string())),
+        }
+    }
+
+    /// Notes that the files of a stream are those of its home in a term. May block.
+    pub(crate) fn mark_as_home(&self, id: StreamId, term: u64) -> io::Result<()> {
+        CopyState::change(&self.node, id, |state| {
+            (state.home_in, state.is_whole) = (Some(term), true);
+        })
+    }
+
+    /// Deletes the files of a stream, if there are any. Its folder goes last: it shows that something is left.
+    pub(crate) fn remove_files(&self, id: StreamId) -> io::Result<()> {
+        for states in StateFolder::of_streams(&self.node.folder) {
+            let (journal, _) = Journal::open_if_there(self.node.disk.clone(), states, &id.to_string(), |_| Some(()))?;
+            journal.delete()?;
+        }
+        let folder = self.node.folder_of(id);
+        self.node.remove_folder(&folder.join(TOPICS))?;
+        self.node.remove_folder(&folder)
+    }
+}

@@ -1,0 +1,437 @@
+//! The home of a stream sends it to a holder, in one session after the other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_mesh::{Feature, Member, MemberState, Mesh, on_disk};
+use bellwether_message::planted::{Planted, is_planted};
+use bellwether_message::{Epoch, NodeId};
+use bellwether_store::StreamScan;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::indexing::is_worth_indexing;
+use super::rewriting::Orders;
+use super::{CopyError, CopyUpdate, Rewrite, SENT_BYTES, Survey, Update};
+use crate::context::new_copy;
+use crate::log::{Issued, Progress, Stream};
+use crate::questions::RETRY_AFTER;
+use crate::rules::replication::{Event, Sender};
+use crate::rules::{Cut, LogOutline, StreamId, Written};
+use crate::serving::Homed;
+
+/// The progress of the bridge and of work groups is sent this long after it has changed. What they do meanwhile is done
+/// again after the loss of the home.
+const PROGRESS_AFTER: Duration = Duration::from_secs(1);
+/// With elections, the work groups that have changed are sent after this time, or at once for a confirmation.
+const GROUPS_AFTER: Duration = Duration::from_millis(50);
+/// A sender closes its file when it has had nothing to send for this long.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
+/// Longest pause before a holder that has failed is tried again. Any change of the members ends it.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
+impl Homed {
+    /// Sends a stream to a node until the guard is dropped.
+    pub(crate) fn spawn_sender(self: &Arc<Self>, stream: &Arc<Stream>, sender: Sender) -> DropGuard {
+        let (token, sending) = (CancellationToken::new(), self.clone().send_to(stream.clone(), sender));
+        let guard = token.clone().drop_guard();
+        self.node.supervisor.spawn("copy of a stream", async move {
+            token.run_until_cancelled(sending).await;
+        });
+        guard
+    }
+
+    async fn send_to(self: Arc<Self>, stream: Arc<Stream>, sender: Sender) {
+        // Sending waits until the bridge has its positions in the feeds. Without them, the next home would not know
+        // from where to capture the topics.
+        if !stream.bridge.progress().has_position() && !stream.copying.has_elections() {
+            stream.bridge.live().await;
+        }
+        let (mut pause, mut members) = (RETRY_AFTER, self.node.mesh.as_ref().map(Mesh::watch_members));
+        loop {
+            let to = &sender.to;
+            let err = tokio::select! {
+                biased;
+                // The session ends as soon as the holder stops or restarts. Its link seems to be up for some seconds
+                // more, and it may return with an empty disk.
+                () = ends_or_starts(&mut members, to) => CopyError::failed("the node has stopped"),
+                Err(err) = self.send_session(&stream, &sender) => err,
+            };
+            if matches!(err, CopyError::Promised(_)) {
+                self.reopen(&stream);
+            }
+            if !stream.copying.with_rule(|rule, now| rule.is_away(to, now)) {
+                tracing::info!(stream = %stream.name(), node = %to, %err, "a stream cannot be copied to a node at present");
+                pause = RETRY_AFTER;
+            }
+            stream.copying.on(Event::Away(sender.clone()));
+            pause = tokio::select! {
+                () = sleep(pause) => MAX_PAUSE.min(pause * 2),
+                () = changed(&mut members) => RETRY_AFTER,
+            };
+        }
+    }
+
+    /// Sends whatever changes, until that fails.
+    async fn send_session(
+        self: &Arc<Self>,
+        stream: &Arc<Stream>,
+        sender: &Sender,
+    ) -> Result<std::convert::Infallible, CopyError> {
+        let (copying, to) = (&stream.copying, &sender.to);
+        let mut written = copying.written.subscribe();
+        let mut progressed = copying.progressed.subscribe();
+        let (mut rounds, mut confirmed) = (copying.round.subscribe(), 0);
+        let mut session = Session::begin(self, stream, to).await?;
+        if session.copy != 0 {
+            copying.on(Event::Surveyed(sender.clone(), session.copy));
+        }
+        let (mut progress_at, mut issued) = (Some(Instant::now()), stream.rewriting.order.subscribe());
+        let (mut groups_at, mut changed_groups) = (None, copying.changed_groups.subscribe());
+        loop {
+            session.are_groups_due = groups_at.take_if(|at| *at <= Instant::now()).is_some();
+            let with_progress = progress_at.take_if(|at| *at <= Instant::now()).is_some();
+            // The round is read before the update is made: an update confirms a round only if it has all that was
+            // written before that round.
+            let round = *rounds.borrow_and_update();
+            let has = session.send_next(with_progress, None).await?;
+            copying.on(Event::Acked(sender.clone(), has));
+            if has.is_some() && std::mem::replace(&mut confirmed, round) != round {
+                copying.on(Event::Confirmed(sender.clone(), round));
+            }
+            let mut idle_at = Some(Instant::now() + IDLE_AFTER);
+            while let Some(has) = has {
+                let order = issued.borrow_and_update().clone();
+                let order = order.filter(|issued| issued.order.horizon.last <= has.last);
+                let ask_at = session.pass_on(order).await?;
+                let last_change = changed_groups.borrow_and_update().last();
+                groups_at = match session.groups.is_some_and(|sent| sent < last_change) {
+                    true => groups_at.or_else(|| Some(Instant::now() + GROUPS_AFTER)),
+                    false => None,
+                };
+                if !has.covers(*written.borrow_and_update()) || *rounds.borrow_and_update() > round {
+                    break;
+                }
+                tokio::select! {
+                    _ = written.changed() => {}
+                    _ = rounds.changed() => {}
+                    _ = issued.changed() => {}
+                    _ = progressed.changed(), if progress_at.is_none() => {
+                        progress_at = Some(Instant::now() + PROGRESS_AFTER);
+                    }
+                    () = at(progress_at) => break,
+                    _ = changed_groups.changed(), if groups_at.is_none() && session.groups.is_some() => {}
+                    () = at(groups_at) => break,
+                    () = at(ask_at) => {}
+                    () = at(idle_at) => {
+                        session.scan.iter_mut().for_each(StreamScan::close);
+                        idle_at = None;
+                    }
+                }
+            }
+            if progress_at.is_none() && progressed.has_changed().unwrap_or_default() {
+                progressed.mark_unchanged();
+                progress_at = Some(Instant::now() + PROGRESS_AFTER);
+            }
+        }
+    }
+
+    /// Answers a node that has files of a stream and is not listed.
+    pub(crate) fn on_compare(&self, id: StreamId, node: &NodeId, log: &LogOutline) -> Result<(u64, bool), CopyError> {
+        let stream = self.opened(id).filter(|stream| !stream.is_ending());
+        let stream = stream.ok_or_else(|| CopyError::failed("the stream is not open at its home"))?;
+        let is_needed = stream.copying.with_rule(|rule, _| rule.needs_copy_of(node));
+        Ok((stream.outline().agreed_with(log), is_needed))
+    }
+}
+
+/// A session of the home with one holder.
+pub(crate) struct Session<'a> {
+    homed: &'a Arc<Homed>,
+    stream: &'a Arc<Stream>,
+    to: &'a NodeId,
+    number: u64,
+    /// `None` while it is read.
+    scan: Option<StreamScan>,
+    /// What the holder keeps of its log, until that is sent.
+    cut: Option<Cut>,
+    /// The id of the copy; 0 for a stream without voters.
+    copy: u64,
+    /// Whether the copy is yet to get that id.
+    is_new_copy: bool,
+    /// What was sent last: the number of the definition's change, the number of purges, the progress of the bridge.
+    change: u64,
+    purges: Option<u64>,
+    progress: Option<Progress>,
+    /// The same for the round of forgotten purges.
+    forgotten: u64,
+    /// The last number in the snapshot that was sent last, and the bytes that were sent since.
+    counted: (u64, u64),
+    /// The last change of the work groups that was sent; `None` before all were, and without elections.
+    groups: Option<u64>,
+    are_groups_due: bool,
+    /// `None` for a holder of a released version, which rewrites nothing.
+    orders: Option<Orders>,
+}
+
+impl<'a> Session<'a> {
+    pub(crate) async fn begin(
+        homed: &'a Arc<Homed>,
+        stream: &'a Arc<Stream>,
+        to: &'a NodeId,
+    ) -> Result<Self, CopyError> {
+        let definition = stream.copying.definition.borrow().clone();
+        let (change, is_listed) = (definition.change, definition.holders.contains(to));
+        let (term, has_voters, has_elections) = (
+            definition.term,
+            !definition.voters.is_empty(),
+            definition.has_elections(),
+        );
+        if has_voters && homed.node.lacks(to, Feature::StreamElections) {
+            return Err(CopyError::failed(
+                "it runs an earlier release, which knows no voters: update it",
+            ));
+        }
+        let (surveyed, _) = homed
+            .directory
+            .ask_about_copy(to, Survey(Box::new(definition)), &[])
+            .await?;
+        // What limits have removed is stored before the holder hears of it. Otherwise, after a crash, the copy would
+        // know of removals that the home does not. An error is ignored: at worst, the home then has to restore the
+        // stream.
+        let noting = stream.clone();
+        let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
+        let (removed, erasures) = stream.with_state(|state| (state.removed.through(), state.removed.erasures));
+        let rewrites = !homed.node.lacks(to, Feature::StreamRewrites);
+        if !rewrites && erasures.forgotten > 0 {
+            return Err(CopyError::failed(
+                "it runs an earlier release, which would keep purged messages: update it",
+            ));
+        }
+        // If the copy last caught up in an earlier term, an election has decided against any messages that only it has.
+        // They are cut off, and do not mean that the home has lost something.
+        let is_of_term = !has_elections || surveyed.standing.copied_in >= term;
+        let Some(mut cut) = Cut::of_copy(
+            &surveyed.log,
+            is_listed && surveyed.is_whole && is_of_term,
+            &stream.outline(),
+            removed,
+        ) else {
+            homed.reopen(stream);
+            return Err(CopyError::failed("it has more than the home"));
+        };
+        cut.empties |= !surveyed.fits(cut, stream.outline().last, erasures);
+        stream.rewriting.erased.lock().remove(to);
+        let (own, has) = (stream.log.rewrites(), surveyed.rewritten);
+        let is_behind = has.is_unfinished || has.erased < own.erased || has.through < own.through;
+        if rewrites && is_behind && !surveyed.log.epochs.is_empty() && stream.rewriting.order.borrow().is_none() {
+            // The holder has missed orders from before the stream was opened, and there is no order to pass on yet. A
+            // new pass issues one.
+            stream.rewriting.schedule.lock().want();
+            homed.node.wake_keeper();
+        }
+        let is_new_copy = has_voters && (cut.empties || surveyed.standing.copy == 0);
+        Ok(Self {
+            copy: if is_new_copy {
+                new_copy(stream.id)
+            } else {
+                surveyed.standing.copy
+            },
+            is_new_copy,
+            homed,
+            stream,
+            to,
+            number: surveyed.session,
+            scan: Some(StreamScan::new(
+                stream.log.clone(),
+                if cut.empties { 1 } else { cut.last + 1 },
+            )),
+            cut: Some(cut),
+            change,
+            purges: None,
+            progress: None,
+            forgotten: 0,
+            counted: (0, 0),
+            groups: None,
+            are_groups_due: false,
+            orders: rewrites.then(Orders::default),
+        })
+    }
+
+    /// Passes the last order on, or asks whether the holder has completed one. Returns when to do that again.
+    async fn pass_on(&mut self, latest: Option<Arc<Issued>>) -> Result<Option<Instant>, CopyError> {
+        let behind = self.orders.as_mut().zip(latest);
+        let Some((orders, latest)) = behind.filter(|(orders, latest)| orders.is_behind(latest)) else {
+            return Ok(None);
+        };
+        if orders.next_at.is_some_and(|at| Instant::now() < at) {
+            return Ok(orders.next_at);
+        }
+        let (directory, id, order) = (&self.homed.directory, self.stream.id, orders.to_send(&latest));
+        if order.is_some() {
+            // The holder first gets the progress of the bridge, because the pass removes the ids of captured messages
+            // that this progress covers.
+            let update = CopyUpdate {
+                progress: Some(self.progress.insert(self.stream.bridge.progress()).clone()),
+                ..CopyUpdate::default()
+            };
+            directory
+                .ask_about_copy(self.to, Update(id, self.number, Box::new(update)), &[])
+                .await?;
+        }
+        let (has, _) = directory
+            .ask_about_copy(self.to, Rewrite(id, self.number, order), &[])
+            .await?;
+        orders.on_answer(&latest, has);
+        self.stream.rewriting.erased.lock().insert(self.to.clone(), has.erased);
+        Ok(orders.next_at)
+    }
+
+    /// Sends the next update. Returns what the holder has then; `None` if more follows. Once it has everything, it is the
+    /// home in the term `home_in`.
+    pub(crate) async fn send_next(
+        &mut self,
+        with_progress: bool,
+        home_in: Option<u64>,
+    ) -> Result<Option<Written>, CopyError> {
+        let stream = self.stream;
+        let last = stream.copying.written.borrow().last;
+        let mut scan = self
+            .scan
+            .take()
+            .ok_or_else(|| CopyError::failed("the session is over"))?;
+        // `erased` is read before the files are, so the batches are erased at least up to that round.
+        let (from, erased) = (scan.next_number(), stream.log.rewrites().erased);
+        if self.orders.is_none() {
+            scan.split_through(stream.with_state(|state| state.rewritten));
+        }
+        let mut batches = Vec::new();
+        let mut is_whole = Ok(true);
+        // A holder that keeps up gets the newest batch from memory, which needs no thread for the disk.
+        scan.copy_newest(&mut batches, last);
+        if scan.next_number() <= last {
+            (scan, batches, is_whole) = on_disk(&*stream.node.disk, move || {
+                let is_whole = scan.copy_next(&mut batches, SENT_BYTES, last);
+                (scan, batches, is_whole)
+            })
+            .await;
+        }
+        let is_whole = is_whole?;
+        let holes = stream.holes();
+        let mut holes = holes.within(from, scan.next_number() - 1);
+        if let Some(hole) = holes.find(|hole| !stream.damage.is_lost(*hole)) {
+            // The home's files lack these messages, so the copy would lack them, too. The keeper has to mend them
+            // first.
+            stream.node.hurry_keeper();
+            return Err(CopyError::failed(bellwether_text::with_causes(stream.damaged(hole))));
+        }
+        let ((purges, count), erasures, rewritten, snapshot) = stream.with_state(|state| {
+            let known = self
+                .purges
+                .filter(|_| state.removed.erasures.forgotten == self.forgotten);
+            (
+                state.purges_since(known),
+                state.removed.erasures,
+                state.rewritten,
+                state.snapshot(),
+            )
+        });
+        self.counted.1 += batches.len() as u64;
+        let has_changed = self.purges != Some(count) || self.forgotten != erasures.forgotten;
+        let has_grown = is_worth_indexing(snapshot.last.saturating_sub(self.counted.0), self.counted.1);
+        let snapshot = (has_changed || has_grown).then_some(snapshot);
+        self.counted = snapshot.map_or(self.counted, |sent| (sent.last, 0));
+        let rewritten = (from <= rewritten).then_some(rewritten);
+        let progress = stream.bridge.progress();
+        // The ids of captured messages show how far the bridge has read the topics, but purges and rewriting remove
+        // them. So an update with either also carries the bridge's positions, if these have changed.
+        let is_needed =
+            |sent: &Progress| (!purges.is_empty() || rewritten.is_some()) && !sent.has_position_of(&progress);
+        let is_due = self
+            .progress
+            .as_ref()
+            .is_none_or(|sent| is_needed(sent) || with_progress && *sent != progress);
+        let definition = {
+            let present = stream.copying.definition.borrow();
+            (std::mem::replace(&mut self.change, present.change) != present.change).then(|| present.clone())
+        };
+        let term = stream.copying.definition.borrow().term;
+        let has_term = (is_whole || is_planted(Planted::TermBeforeMessages)) && !is_planted(Planted::CountsBeforeTerm);
+        let has_elections = stream.copying.has_elections();
+        let mut update = CopyUpdate {
+            definition,
+            cut: self.cut.map(|cut| cut.last),
+            erased: self.cut.map(|_| erased),
+            empties: self.cut.take().is_some_and(|cut| cut.empties),
+            first: stream.log.first_in_files().unwrap_or(u64::MAX),
+            purges,
+            snapshot,
+            erasures,
+            rewritten,
+            progress: is_due.then(|| self.progress.insert(progress).clone()),
+            groups: (with_progress && !has_elections)
+                .then(|| self.homed.group_states(stream.id, term))
+                .flatten(),
+            is_whole,
+            home_in: home_in.filter(|_| is_whole),
+            copy: std::mem::take(&mut self.is_new_copy).then_some(self.copy),
+            copied_in: (self.copy != 0 && has_term).then_some(term),
+            ..CopyUpdate::default()
+        };
+        let sent = (self.groups.take(), self.are_groups_due || with_progress);
+        if has_elections {
+            self.groups = Some(self.homed.add_groups(stream, sent, &mut update).await?);
+        }
+        let question = Update(stream.id, self.number, Box::new(update));
+        self.homed.directory.ask_about_copy(self.to, question, &batches).await?;
+        (self.scan, self.purges, self.forgotten) = (Some(scan), Some(count), erasures.forgotten);
+        Ok(is_whole.then_some(Written {
+            last,
+            purges: count,
+            change: self.change,
+        }))
+    }
+}
+
+impl Stream {
+    pub(crate) fn outline(&self) -> LogOutline {
+        LogOutline {
+            last: self.copying.written.borrow().last,
+            epochs: self.log.epochs(),
+        }
+    }
+}
+
+/// Waits until a time; forever without one.
+pub(crate) async fn at(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Waits for a change of the members; forever without a mesh.
+pub(crate) async fn changed(members: &mut Option<watch::Receiver<Vec<Member>>>) {
+    if let Some(members) = members
+        && members.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}
+
+/// Waits until a node is down, or runs in another epoch.
+async fn ends_or_starts(members: &mut Option<watch::Receiver<Vec<Member>>>, node: &NodeId) {
+    let epoch = epoch_of(members, node);
+    while epoch_of(members, node) == epoch {
+        changed(members).await;
+    }
+}
+
+/// The epoch of a node, unless it is down.
+fn epoch_of(members: &mut Option<watch::Receiver<Vec<Member>>>, node: &NodeId) -> Option<Epoch> {
+    let members = members.as_mut()?.borrow_and_update();
+    let member = members.iter().find(|member| member.node == *node)?;
+    (member.state != MemberState::Down).then_some(member.epoch)
+}

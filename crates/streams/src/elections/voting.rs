@@ -1,0 +1,127 @@
+//! What a voter does for a candidate.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_mesh::{Member, MemberState};
+use bellwether_message::NodeId;
+use bellwether_message::planted::{Planted, is_planted};
+use tokio::time::{Instant, sleep};
+
+use crate::copies::{CopyError, Polled, Voted};
+use crate::rules::election::Objection;
+use crate::rules::{Definition, StreamId};
+use crate::serving::Homed;
+
+/// Longest wait until a stream has ended here. Its last write waits up to a second for copies.
+const ENDED_WITHIN: Duration = Duration::from_secs(3);
+/// Pause between two looks whether it has.
+const LOOK_AFTER: Duration = Duration::from_millis(5);
+
+impl Homed {
+    /// The homes that this node is linked with, and whose state is one of these.
+    pub(crate) fn reached(&self, states: &[MemberState]) -> BTreeSet<NodeId> {
+        let in_zone = self
+            .node
+            .mesh
+            .as_ref()
+            .map(|mesh| mesh.ranked_in_zone(""))
+            .unwrap_or_default();
+        // Gossip may come through other nodes, but a stream needs direct links in both directions. Members in other
+        // zones have no such links, so only their state counts.
+        let is_linked = |member: &Member| (member.inbound && member.outbound) || !in_zone.contains(&member.node);
+        let members = self.node.members().into_iter();
+        let reached = members.filter(|member| states.contains(&member.state) && is_linked(member));
+        reached.map(|member| member.node).collect()
+    }
+
+    /// Fails unless the definition of a candidate is the latest one that this node knows, or has learned by it.
+    pub(crate) fn check_definition(&self, stream: &Definition) -> Result<Definition, CopyError> {
+        self.directory.learn([stream.clone()]);
+        let known = self.directory.by_id(stream.id);
+        let known = known.ok_or_else(|| CopyError::failed("unknown stream"))?;
+        match known.replaces(stream) && !is_planted(Planted::EarlierDefinitionGetsVote) {
+            true => Err(CopyError::Outdated(Box::new(known))),
+            false => Ok(known),
+        }
+    }
+
+    /// Tells a node that is about to stand what this one has. It agrees unless it has a home, or waits for another candidate.
+    pub(crate) async fn on_poll(self: &Arc<Self>, stream: Definition, candidate: &NodeId) -> Result<Polled, CopyError> {
+        self.check_definition(&stream)?;
+        let polled = self.holdings.look_at(stream.id).await?;
+        let has_home = *candidate != stream.home
+            && self
+                .reached(&[MemberState::Own, MemberState::Alive])
+                .contains(&stream.home);
+        let awaited = self.elections.awaited(stream.id, self.node.uptime());
+        Ok(Polled {
+            agrees: !polled.serves && !has_home && awaited.is_none_or(|awaited| awaited == *candidate),
+            is_leaving: self.elections.is_leaving(),
+            ..polled
+        })
+    }
+
+    /// Votes for a candidate, which may be this node.
+    pub(crate) async fn vote(
+        self: &Arc<Self>,
+        stream: Definition,
+        candidate: &NodeId,
+        term: u64,
+    ) -> Result<Voted, CopyError> {
+        let (id, own) = (stream.id, self.node.own().clone());
+        // A home does not stop for a candidate that it refuses.
+        let known = self.check_definition(&stream)?;
+        if term <= known.term {
+            return Err(CopyError::Promised(known.term));
+        }
+        if *candidate != own {
+            self.elections.give_way(id, candidate, self.node.uptime());
+        }
+        self.step_down(id).await?;
+        self.start_keeper();
+        let groups = (known.home == own).then(|| self.group_states(id, known.term)).flatten();
+        let has_own_groups = groups.is_some();
+        let this = self.clone();
+        let voting = self.holdings.begin_session_if(stream, move |held, stream, known| {
+            // After a crash, the work groups of this node may have read their progress from before the last election,
+            // so it is joined with the progress that is stored with the copy.
+            let groups = groups.map(|own| this.join_groups(vec![held.groups(), own]));
+            match held.standing().check_vote(&own, known, stream, term) {
+                Ok(()) => Ok(held.promise(term, groups)?),
+                Err(Objection::LaterDefinition) => Err(CopyError::Outdated(Box::new(known.clone()))),
+                Err(Objection::Promised(term)) => Err(CopyError::Promised(term)),
+                Err(Objection::NoVoter) => Err(CopyError::failed("its copy was begun again, and is no voter")),
+            }
+        });
+        let surveyed = voting
+            .await
+            .inspect_err(|_| self.elections.stop_giving_way(id, candidate))?;
+        let state = self.holdings.state_of_copy(id, surveyed.session).await?;
+        Ok(Voted {
+            surveyed,
+            state,
+            has_own_groups,
+        })
+    }
+
+    /// Ends a stream if this node serves it, and waits until its files are closed.
+    pub(crate) async fn step_down(self: &Arc<Self>, id: StreamId) -> Result<(), CopyError> {
+        let began = Instant::now();
+        loop {
+            match self.holdings.served(id) {
+                // Also waits until the work groups are read from disk, or their progress would be missing from a vote.
+                None if self.knows_groups() => return Ok(()),
+                _ if began.elapsed() > ENDED_WITHIN => {
+                    return Err(CopyError::failed("the node still serves the stream"));
+                }
+                served => served
+                    .and_then(|stream| stream.upgrade())
+                    .iter()
+                    .for_each(|stream| self.reopen(stream)),
+            }
+            sleep(LOOK_AFTER).await;
+        }
+    }
+}

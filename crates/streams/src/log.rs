@@ -1,0 +1,35 @@
+//! One open stream on this disk: writes, reads, removes and rewrites it.
+
+mod bridge;
+mod changing;
+mod confirming;
+mod copying;
+mod damage;
+mod expiry;
+mod moment;
+mod opening;
+mod pass;
+mod queue;
+mod reading;
+mod removing;
+mod rewriting;
+mod stream;
+mod stub;
+mod watches;
+mod writer;
+
+pub use self::bridge::origin_of;
+pub(crate) use self::bridge::{PAUSE, Phase, Progress, StoredPosition};
+pub(crate) use self::copying::Copying;
+pub(crate) use self::moment::Moment;
+pub(crate) use self::opening::{TOPICS, has_row};
+pub(crate) use self::pass::Pass;
+pub(crate) use self::queue::{Answered, Erase, Request, Waiting};
+pub(crate) use self::reading::{Found, Listings, version_of};
+pub(crate) use self::removing::{Snapshot, StoredPurge};
+pub(crate) use self::rewriting::{Issued, compact_rows};
+pub(crate) use self::stream::{MAX_UNWRITTEN, State, Stored, Stream, WRITTEN_ROWS};
+pub use self::stub::is_stub;
+pub(crate) use self::stub::stub_of;
+pub use self::watches::StreamWatch;
+pub(crate) use self::watches::{Needs, Watches};

@@ -1,0 +1,233 @@
+//! Messages that the disk of the home has damaged: how they are fetched from a copy, and what is refused meanwhile.
+//!
+//! A *hole* is a range of numbers that the files cannot give and that nobody has removed. If the index was written before
+//! the damage, it knows the topics there. Otherwise the hole is *blind*: it may have the newest message of any topic.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_lock::Mutex;
+use bellwether_mesh::on_disk;
+use tokio::sync::{oneshot, watch};
+
+use super::moment::Moment;
+use super::queue::Request;
+use super::stream::Stream;
+use super::writer::Writer;
+use crate::context::random;
+use crate::copies::Mending;
+use crate::requests::{PurgeError, StreamError};
+use crate::rules::{Protected, Purge, Ranges};
+use crate::serving::Homed;
+
+/// Holes count as lost when holders have not answered for this long. They are still asked for.
+const LOST_AFTER: Duration = Duration::from_secs(60);
+/// Pause between two attempts while a holder does not answer, and once the holes count as lost.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+
+/// What the home knows of the holes of a stream.
+#[derive(Debug, Default)]
+pub(crate) struct Damage {
+    state: Mutex<Attempts>,
+    /// Notified after each attempt to mend them.
+    pub(crate) attempted: watch::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+struct Attempts {
+    /// No copy has given these numbers.
+    lost: Ranges,
+    /// When the first of the other holes was met.
+    since: Option<Duration>,
+    next_at: Duration,
+    is_running: bool,
+}
+
+impl Damage {
+    /// Whether these numbers count as lost, so that nobody waits for a copy.
+    pub(crate) fn is_lost(&self, (first, last): (u64, u64)) -> bool {
+        self.state.lock().lost.next_missing(first) > last
+    }
+}
+
+impl Stream {
+    /// The holes that were met.
+    pub(crate) fn holes(&self) -> Ranges {
+        match self.log.damaged() {
+            damaged if damaged.is_empty() => Ranges::default(),
+            damaged => self.with_state(|state| state.removed.others_among(damaged)),
+        }
+    }
+
+    /// Number of the messages that count as lost.
+    pub(crate) fn lost_messages(&self) -> u64 {
+        let holes = self.holes();
+        let attempts = self.damage.state.lock();
+        holes.iter().map(|(first, last)| attempts.lost.count(first, last)).sum()
+    }
+
+    /// Why something is refused that needs these damaged messages.
+    pub(crate) fn damaged(&self, (first, last): (u64, u64)) -> StreamError {
+        let remedy = match self.damage.is_lost((first, last)) {
+            true => format!(
+                "no copy has given them; restore a backup, or accept the loss: `bellwether streams purge {} --damaged`",
+                self.name()
+            ),
+            false => "they are being fetched from a copy; try again".to_owned(),
+        };
+        let words = format!("the messages with the numbers {first} to {last} are damaged on its disk: {remedy}");
+        self.storage_error(io::Error::new(io::ErrorKind::InvalidData, words))
+    }
+
+    /// Removes the damaged messages for good. Returns their number.
+    pub(crate) async fn purge_damaged(self: &Arc<Self>) -> Result<u64, PurgeError> {
+        if self.with_state(|state| state.protections.is_sealed) {
+            return Err(self.refusal(Protected::Sealed).into());
+        }
+        let (answer, answered) = oneshot::channel();
+        self.ask(Request::PurgeDamaged(answer));
+        answered.await.unwrap_or_else(|_| Err(self.gone().into()))
+    }
+}
+
+impl Moment<'_> {
+    /// The first hole that may have a message of a topic, for a condition on that topic.
+    pub(crate) fn hole_on(&self, holes: &Ranges, topic: &str) -> io::Result<Option<(u64, u64)>> {
+        for (first, last) in holes.iter().filter(|(_, last)| *last > self.removed.through_of(topic)) {
+            let is_blind = self.stream.with_state(|state| state.blind.overlaps(first, last));
+            let may_have_it = match is_blind {
+                true => self.last_row(topic)?.is_none_or(|row| row.number <= last),
+                false => match self.stream.topics.newest_before(topic, last + 1)? {
+                    Some(row) => row.number >= first && self.has(topic, row.number, row.version)?,
+                    None => false,
+                },
+            };
+            if may_have_it {
+                return Ok(Some((first, last)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Writer {
+    /// Removes the messages that count as lost, and has their bytes erased. Returns their number.
+    pub(crate) fn purge_damaged(stream: &Arc<Stream>) -> Result<u64, PurgeError> {
+        let holes = stream.holes();
+        if let Some(hole) = holes.iter().find(|hole| !stream.damage.is_lost(*hole)) {
+            return Err(stream.damaged(hole).into());
+        }
+        let storage = |err| PurgeError::Stream(stream.storage_error(err));
+        let mut after = stream.moment();
+        Arc::make_mut(&mut after.removed).extend(holes.iter().map(Purge::between));
+        let purged = after.usage.without(after.count_all().map_err(storage)?);
+        let purges = holes.iter().map(Purge::between).collect();
+        stream.erase(purges, purged, holes.clone()).map_err(storage)?;
+        stream.node.on_stored();
+        Ok(holes.count(1, u64::MAX))
+    }
+
+    /// Counts the messages again, after limits or purges have passed over damaged ones.
+    pub(crate) fn count_again(stream: &Stream) {
+        match stream.moment().count_all() {
+            Ok(usage) => stream.with_state(|state| state.usage = usage),
+            Err(err) => tracing::warn!(stream = %stream.name(), %err, "the messages of a stream cannot be counted"),
+        }
+    }
+}
+
+impl Homed {
+    /// Begins to mend what is damaged in a stream. Returns when to look again, at the latest.
+    pub(crate) fn mend_if_due(self: &Arc<Self>, stream: &Arc<Stream>) -> Option<Duration> {
+        if stream.topics.is_damaged() && !stream.is_ending() {
+            tracing::warn!(stream = %stream.name(), "the index of a stream is damaged, and is made again");
+            self.reopen(stream);
+        }
+        let (damaged, holes): (Ranges, _) = (stream.log.damaged().into_iter().collect(), stream.holes());
+        let removed = damaged.iter().flat_map(|(first, last)| holes.missing(first, last));
+        let removed = removed.map(|(first, last)| stream.log.forget_damaged(first, last));
+        if removed.count() > 0 {
+            stream.ask(Request::CountAgain);
+        }
+        let (now, mut attempts) = (self.node.uptime(), stream.damage.state.lock());
+        if holes.is_empty() && !attempts.is_running {
+            *attempts = Attempts::default();
+        }
+        if holes.is_empty() || attempts.is_running {
+            return None;
+        }
+        let is_new = holes
+            .iter()
+            .any(|(first, last)| attempts.lost.next_missing(first) <= last);
+        if is_new && attempts.since.is_none() {
+            (attempts.since, attempts.next_at) = (Some(now), now);
+        }
+        if now < attempts.next_at {
+            return Some(attempts.next_at);
+        }
+        attempts.is_running = true;
+        let mending = self.clone().mend(stream.clone());
+        self.node.supervisor.spawn("damage in a stream", mending);
+        None
+    }
+
+    async fn mend(self: Arc<Self>, stream: Arc<Stream>) {
+        let before = stream.holes();
+        let have_answered = self.fetch_holes(&stream).await;
+        let (now, holes) = (self.node.uptime(), stream.holes());
+        let blind = stream.with_state(|state| state.blind.clone());
+        let blind_before: u64 = before.iter().map(|(first, last)| blind.count(first, last)).sum();
+        if holes.iter().map(|(first, last)| blind.count(first, last)).sum::<u64>() < blind_before {
+            // Messages were fetched that the index has no rows for. Opening the stream again adds these rows.
+            self.reopen(&stream);
+        }
+        let mut attempts = stream.damage.state.lock();
+        let is_over = attempts
+            .since
+            .take_if(|since| have_answered || now >= *since + LOST_AFTER)
+            .is_some();
+        let left = before.iter().flat_map(|(first, last)| holes.within(first, last));
+        for (first, last) in left.filter(|_| is_over) {
+            if attempts.lost.next_missing(first) <= last {
+                tracing::error!(stream = %stream.name(), first, last, "messages of a stream are damaged, and no copy has given them");
+            }
+            attempts.lost.insert(first, last);
+        }
+        attempts.next_at = now + if attempts.since.is_some() { PAUSES.0 } else { PAUSES.1 };
+        attempts.is_running = false;
+        drop(attempts);
+        stream.damage.attempted.send_replace(());
+        self.node.wake_keeper();
+    }
+
+    /// Fetches the holes of a stream from its holders. Returns whether all of these have said what they have.
+    pub(crate) async fn fetch_holes(&self, stream: &Arc<Stream>) -> bool {
+        let mut sources = stream.copying.definition.borrow().holders.clone();
+        sources.retain(|node| node != self.node.own());
+        let this = stream.clone();
+        let mending = Mending {
+            id: stream.id,
+            name: stream.name(),
+            log: stream.log.clone(),
+            outline: stream.outline(),
+            removed: stream.moment().removed,
+        };
+        let seal = move || Ok(this.writer.lock().log.seal(random(this.id.0)));
+        mending.fetch_from(&self.directory, &sources, seal).await
+    }
+
+    /// Mends a stream that is not served yet. Returns whether it has to be opened again, so that its index is complete.
+    pub(crate) async fn mend_opened(self: &Arc<Self>, stream: &Arc<Stream>) -> bool {
+        let before = stream.holes();
+        if !before.is_empty() {
+            self.fetch_holes(stream).await;
+        }
+        if stream.holes() == before {
+            return false;
+        }
+        let stream = stream.clone();
+        on_disk(&*self.node.disk, move || stream.end_files()).await;
+        true
+    }
+}

@@ -1,0 +1,427 @@
+//! One stream that this node keeps: what its readers share with the thread that appends.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use bellwether_lock::Mutex;
+use bellwether_message::{Batch, Epoch, Timestamp};
+use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::bridge::Bridge;
+use super::copying::Copying;
+use super::damage::Damage;
+use super::queue::Queue;
+use super::reading::Bookmarks;
+use super::removing::Snapshot;
+use super::rewriting::Rewriting;
+use super::watches::Watches;
+use super::writer::Writer;
+use crate::context::NodeContext;
+use crate::copies::Served;
+use crate::directory::Directory;
+use crate::requests::{StreamError, StreamFigures, TooFewCopies};
+use crate::rules::{
+    Ages, Definition, Lineage, Protections, Purge, Ranges, Removed, StreamId, StreamName, StreamSettings, Usage,
+};
+
+/// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
+pub(crate) const WRITTEN_ROWS: usize = 65_536;
+/// Maximum number of rows that may be in memory while others are being written. Then appending waits for that.
+pub(crate) const MAX_UNWRITTEN: usize = 262_144;
+/// Size in bytes of the newest messages that are kept in memory for readers, until the stream is idle.
+const TAIL_BYTES: usize = 256 * 1024;
+
+/// A stream.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    pub(crate) id: StreamId,
+    /// What readers get with their pages.
+    pub(crate) lineage: Lineage,
+    /// The epochs of the log when it was opened, and the present one, each with its first number.
+    pub(crate) epochs: Vec<(Epoch, u64)>,
+    pub(crate) log: StreamLog,
+    pub(crate) topics: StreamTopics,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) node: Arc<NodeContext>,
+    /// The purges on disk. `None` once the stream has ended.
+    pub(crate) journal: Mutex<Option<Journal>>,
+    state: Mutex<State>,
+    pub(crate) queue: Mutex<Queue>,
+    /// Locked by the thread that serves the queue.
+    pub(crate) writer: Mutex<Writer>,
+    pub(crate) stored: watch::Sender<Stored>,
+    /// The readers that wait for some topics only, and the work groups.
+    pub(crate) watches: Watches,
+    /// When the next message expires.
+    pub(crate) next_expiry: watch::Sender<Option<Timestamp>>,
+    pub(crate) bridge: Bridge,
+    pub(crate) copying: Arc<Copying>,
+    pub(crate) bookmarks: Mutex<Bookmarks>,
+    pub(crate) rewriting: Rewriting,
+    pub(crate) damage: Damage,
+    /// Set by the writer: the idempotency keys of the messages from this number on still count.
+    pub(crate) keys_from: AtomicU64,
+    /// Keeps the files from being opened as a copy, until the stream has ended.
+    pub(crate) served: Mutex<Option<Served>>,
+    /// Whether its tasks are started.
+    pub(crate) is_started: AtomicBool,
+    /// Uptime of the node when the stream was opened.
+    pub(crate) opened_at: Duration,
+}
+
+/// How far a stream is stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Stored {
+    /// Number of the last message that can be read.
+    pub(crate) last: u64,
+    /// Whether nothing will follow here, because the stream is deleted or has moved, or the node stops.
+    pub(crate) has_ended: bool,
+    /// Whether its home is another node that does not answer.
+    pub(crate) is_away: bool,
+}
+
+/// What changes with each message. Locked only briefly, never while a file is read.
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) settings: Arc<StreamSettings>,
+    /// Derived from the settings.
+    pub(crate) protections: Protections,
+    /// Derived from the settings.
+    pub(crate) ages: Ages,
+    /// Shared with the reads that are under way.
+    pub(crate) removed: Arc<Removed>,
+    pub(crate) usage: Usage,
+    /// Number of the last message.
+    pub(crate) last: u64,
+    /// `last` and `usage` before the messages that are being added to the index: readers see all of these or none.
+    pub(crate) before_batch: Option<(u64, Usage)>,
+    /// Files and rows of the index may be deleted up to this number.
+    pub(crate) deleted: u64,
+    /// Number of purges that were stored.
+    pub(crate) purges: u64,
+    /// The last ones of these, for the copies.
+    pub(crate) recent_purges: VecDeque<Purge>,
+    /// The number up to which everything is removed, as it was stored last.
+    pub(crate) noted: u64,
+    /// Files with these numbers may have payloads that have to be erased.
+    pub(crate) dirty: Ranges,
+    /// Whether messages were removed and none was ever erased: a released version may have purged them.
+    pub(crate) has_old_purges: bool,
+    /// Number of passes that have begun. A read during which it changes may lack messages.
+    pub(crate) passes: u64,
+    /// Files and index may lack what was removed or replaced up to this number.
+    pub(crate) rewritten: u64,
+    /// When a page of a listing was last read, which needs replaced messages for its next page.
+    pub(crate) listed_at: Option<Duration>,
+    /// Damaged messages that the index lacks.
+    pub(crate) blind: Ranges,
+    /// The newest messages.
+    pub(crate) tail: VecDeque<Batch>,
+    pub(crate) tail_bytes: usize,
+}
+
+impl Stream {
+    pub(crate) fn new(
+        definition: &Definition,
+        (log, topics): (StreamLog, StreamTopics),
+        directory: &Arc<Directory>,
+        (journal, bridge): (Journal, Bridge),
+        state: State,
+        writer: Writer,
+        (epoch, first): (Epoch, u64),
+    ) -> Self {
+        let mut epochs = log.epochs();
+        epochs.push((epoch, first));
+        let stored = Stored {
+            last: state.last,
+            ..Stored::default()
+        };
+        let lineage = Lineage {
+            stream: definition.id,
+            epoch,
+        };
+        Self {
+            id: definition.id,
+            lineage,
+            epochs,
+            log,
+            topics,
+            directory: directory.clone(),
+            node: directory.node.clone(),
+            journal: Mutex::new(Some(journal)),
+            state: Mutex::new(state),
+            queue: Mutex::default(),
+            writer: Mutex::new(writer),
+            stored: watch::Sender::new(stored),
+            watches: Watches::after(first - 1, Some(lineage)),
+            next_expiry: watch::Sender::new(None),
+            bridge,
+            copying: Arc::new(Copying::new(definition.clone())),
+            bookmarks: Mutex::default(),
+            rewriting: Rewriting::default(),
+            damage: Damage::default(),
+            keys_from: AtomicU64::new(0),
+            served: Mutex::default(),
+            is_started: AtomicBool::new(false),
+            opened_at: directory.node.uptime(),
+        }
+    }
+
+    /// Changes if an older stream of the same name is found.
+    pub(crate) fn name(&self) -> StreamName {
+        self.copying.definition.borrow().name.clone()
+    }
+
+    /// Waits until no other thread changes the files of the stream, and allows no further change: the next start may open
+    /// them.
+    pub(crate) fn end_files(&self) {
+        self.topics.end();
+        self.log.close_files();
+        *self.journal.lock() = None;
+    }
+
+    /// Reads or changes the state.
+    pub(crate) fn with_state<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        change(&mut self.state.lock())
+    }
+
+    pub(crate) fn settings(&self) -> Arc<StreamSettings> {
+        self.with_state(|state| state.settings.clone())
+    }
+
+    pub(crate) fn figures(&self) -> StreamFigures {
+        let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.with_rule(|rule, _| rule.missing()));
+        let current_voters = self.copying.with_rule(|rule, _| {
+            let voters = rule.definition().voters.iter().rev();
+            let is_current = voters.map(|voter| rule.current_holders().any(|node| *node == voter.node));
+            is_current.fold(0, |bits, is_current| bits << 1 | u8::from(is_current))
+        });
+        let moment = self.moment();
+        StreamFigures {
+            current_voters,
+            messages: moment.usage.messages,
+            bytes: moment.usage.bytes,
+            first: moment.removed.through() + 1,
+            last: moment.last,
+            file_bytes,
+            home_file_bytes: Some(self.node.stream_bytes()),
+            missing_copies,
+            damaged_messages: self.lost_messages(),
+            free_bytes: Some(self.node.free_bytes()),
+        }
+    }
+
+    /// Adds a stored message, with its row of the index.
+    pub(crate) fn add(&self, topic: &str, row: Row) -> io::Result<()> {
+        let limit = self.settings().max_messages_per_topic.unwrap_or(u64::MAX);
+        let replaced = match row.version.checked_sub(limit).filter(|version| *version > 0) {
+            Some(version) => self.topics.find_version(topic, version, limit)?,
+            None => None,
+        };
+        self.with_state(|state| {
+            if let Some(replaced) = replaced.filter(|replaced| !state.removed.has(topic, replaced.number)) {
+                state.usage.remove(replaced.bytes.into());
+            }
+            self.topics.add(topic, row);
+            if !state.removed.has(topic, row.number) {
+                state.usage.add(row.bytes.into());
+            }
+            state.last = row.number;
+        });
+        Ok(())
+    }
+
+    /// Writes new rows of the index once there are many, on another thread. If that falls behind, waits for it.
+    ///
+    /// # Errors
+    /// The index cannot be written, and there are too many rows in memory.
+    pub(crate) fn write_rows(self: &Arc<Self>) -> io::Result<()> {
+        let (rows, is_writing) = self.topics.unwritten();
+        if rows >= MAX_UNWRITTEN {
+            self.topics.write()?;
+        } else if rows < WRITTEN_ROWS || is_writing {
+            return Ok(());
+        }
+        self.freeze();
+        let this = self.clone();
+        let write = move || {
+            // `Interrupted` means that the stream has ended meanwhile, which needs no warning.
+            if let Err(err) = this.write_frozen()
+                && err.kind() != io::ErrorKind::Interrupted
+            {
+                tracing::warn!(stream = %this.name(), %err, "the index of a stream cannot be written, and stays in memory");
+            }
+        };
+        match self.node.disk.may_block() {
+            true => drop(spawn_blocking(write)),
+            false => write(),
+        }
+        Ok(())
+    }
+
+    /// Passes the new rows to the next write of the index.
+    fn freeze(&self) {
+        self.with_state(|state| {
+            // Numbers can always be encoded.
+            let snapshot = serde_json::to_vec(&state.snapshot()).unwrap_or_default();
+            self.topics.freeze(state.last, snapshot)
+        });
+    }
+
+    /// Writes all rows of the index that are in memory.
+    pub(crate) fn write_index(&self) -> io::Result<()> {
+        // Rows that were frozen earlier are written first: until then, `freeze` does nothing.
+        self.topics.write()?;
+        self.freeze();
+        self.topics.write()
+    }
+
+    pub(crate) fn write_frozen(&self) -> io::Result<()> {
+        self.topics.write()?;
+        let removed = self.with_state(|state| state.note_deleted(state.removed.through()));
+        self.topics.merge(removed)
+    }
+
+    /// Removes what exceeds a limit.
+    pub(crate) fn apply_limits(self: &Arc<Self>) {
+        self.writer.lock().apply_limits(self);
+    }
+
+    /// Why the stream has dropped a request.
+    pub(crate) fn gone(&self) -> StreamError {
+        self.directory.gone(self.id, &self.name())
+    }
+
+    pub(crate) fn too_few_copies(&self, may_be_stored: bool) -> TooFewCopies {
+        self.copying.with_rule(|rule, now| {
+            let definition = rule.definition();
+            match rule.missing_voters(now) {
+                Some(missing) => TooFewCopies {
+                    may_be_stored,
+                    ..TooFewCopies::of_voters(definition, missing)
+                },
+                None => TooFewCopies {
+                    name: definition.name.clone(),
+                    current: rule.complete(),
+                    needed: definition.copies().div_ceil(2).max(1),
+                    may_be_stored,
+                    missing: Vec::new(),
+                    left: None,
+                },
+            }
+        })
+    }
+
+    /// A request is refused for this reason. It is sent as text, which nodes of all releases read.
+    pub(crate) fn refusal(&self, why: impl ToString) -> StreamError {
+        StreamError::Refused {
+            home: self.node.broker.source().node.clone(),
+            words: why.to_string(),
+        }
+    }
+
+    pub(crate) fn storage_error(&self, source: io::Error) -> StreamError {
+        // The index may be damaged, or the disk full.
+        self.node.wake_keeper();
+        StreamError::Storage {
+            name: self.name(),
+            source,
+        }
+    }
+}
+
+impl State {
+    /// Continues from a known state.
+    pub(crate) fn new(name: &StreamName, settings: StreamSettings, removed: Removed, known: Snapshot) -> Self {
+        let protections = Protections::of(&settings);
+        Self {
+            protections,
+            ages: Ages::of(name, &settings, &protections),
+            settings: Arc::new(settings),
+            removed: Arc::new(removed),
+            before_batch: None,
+            deleted: 0,
+            usage: known.usage,
+            last: known.last,
+            purges: known.purges,
+            recent_purges: VecDeque::new(),
+            noted: known.removed,
+            dirty: Ranges::default(),
+            has_old_purges: false,
+            passes: 0,
+            rewritten: 0,
+            listed_at: None,
+            blind: Ranges::default(),
+            tail: VecDeque::new(),
+            tail_bytes: 0,
+        }
+    }
+
+    pub(crate) fn set_settings(&mut self, name: &StreamName, settings: StreamSettings) {
+        self.protections = Protections::of(&settings);
+        self.ages = Ages::of(name, &settings, &self.protections);
+        self.settings = Arc::new(settings);
+    }
+
+    /// The last number and the usage that readers see.
+    pub(crate) fn readable(&self) -> (u64, Usage) {
+        self.before_batch.unwrap_or((self.last, self.usage))
+    }
+
+    /// Removes messages for all reads that begin from now on.
+    pub(crate) fn remove(&mut self, purge: Purge) {
+        Arc::make_mut(&mut self.removed).add(purge);
+    }
+
+    /// Called before files or rows are deleted up to a number. Returns that number.
+    pub(crate) fn note_deleted(&mut self, through: u64) -> u64 {
+        self.deleted = self.deleted.max(through);
+        through
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            last: self.last,
+            removed: self.removed.through(),
+            purges: self.purges,
+            usage: self.usage,
+            is_incomplete: self.is_blind(),
+        }
+    }
+
+    /// Whether the index lacks messages that are not removed.
+    pub(crate) fn is_blind(&self) -> bool {
+        self.blind
+            .iter()
+            .any(|(first, last)| !self.removed.has_all(first, last))
+    }
+
+    /// Called before files or rows lose what was removed or replaced up to a number.
+    pub(crate) fn on_rewrite(&mut self, through: u64) {
+        (self.passes, self.rewritten) = (self.passes + 1, self.rewritten.max(through));
+    }
+
+    /// Keeps the newest messages for readers that follow.
+    pub(crate) fn keep(&mut self, batches: Vec<Batch>) {
+        for batch in batches {
+            self.tail_bytes += batch.piece().bytes;
+            self.tail.push_back(batch);
+        }
+        while self.tail_bytes > TAIL_BYTES
+            && let Some(oldest) = self.tail.pop_front()
+        {
+            self.tail_bytes -= oldest.piece().bytes;
+        }
+    }
+
+    /// Frees the memory of an idle stream.
+    pub(crate) fn drop_tail(&mut self) {
+        (self.tail, self.tail_bytes) = (VecDeque::new(), 0);
+        self.recent_purges = VecDeque::new();
+    }
+}

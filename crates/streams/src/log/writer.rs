@@ -1,0 +1,519 @@
+//! Serves the requests of a stream, one thread at a time, and appends to it.
+
+mod admission;
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{error, io};
+
+use bellwether_broker::StorageProblem;
+use bellwether_message::{Batch, BatchBuilder, Sealer, Timestamp, Topic};
+use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use self::admission::Admission;
+use super::queue::{Request, Waiting};
+use super::removing::Oldest;
+use super::rewriting::Sealed;
+use super::stream::Stream;
+use crate::requests::{AppendError, PurgeError, TooFewCopies};
+use crate::rules::replication::Event;
+use crate::rules::{
+    Appended, AppendedKeys, Expiring, Marker, MessageIds, Newest, Numbering, Ranges, SteadyClock, StreamSettings, Usage,
+};
+
+/// Pause between two warnings that the duplicate window of a stream is too long for its ids.
+const WARN_INTERVAL: Duration = Duration::from_hours(1);
+
+/// What the thread of a stream needs, beside the parts that it shares with readers.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    pub(crate) log: StreamWriter,
+    keys: AppendedKeys,
+    ids: MessageIds,
+    /// From then on, forgotten ids are logged again.
+    warns_at: Duration,
+    pub(crate) oldest: Oldest,
+    pub(crate) clock: AgeClock,
+    pub(crate) steady_clock: SteadyClock,
+    pub(crate) expiring: Expiring,
+    /// Topics that have become empty by age, and are to get a marker.
+    pub(crate) markers: Vec<(Topic, Marker)>,
+    /// What was written last, as long as too few copies have it.
+    pub(crate) awaiting_copies: Option<AwaitingCopies>,
+    /// Set after an error after which it is unknown what the disk has.
+    has_failed: bool,
+    /// Set once the definition of a deleted bucket has its last revision. Further appends are dropped.
+    pub(crate) is_deleted: bool,
+    sealer: Arc<Sealer>,
+}
+
+/// Something that is on the disk of the home, and waits for copies.
+#[derive(Debug)]
+pub(crate) enum AwaitingCopies {
+    /// Messages, with their places. Nobody can read them yet.
+    Messages(Box<WriteBatch>, Vec<BodyPlace>),
+    /// A purge, and the number of its messages.
+    Purge(oneshot::Sender<Result<u64, PurgeError>>, u64),
+    /// The state by which the files are to be rewritten.
+    Seal(oneshot::Sender<io::Result<Sealed>>, Box<Sealed>),
+    /// Anything that nobody waits for: the files as they were opened, or a purge that is overdue.
+    Other,
+}
+
+/// Messages that are stored together, and the answers that wait for that.
+#[derive(Debug)]
+pub(crate) struct WriteBatch {
+    numbering: Numbering,
+    time: Timestamp,
+    open: BatchBuilder,
+    sealed: Vec<Batch>,
+    placed: Vec<(Topic, Newest)>,
+    /// Time and number of the messages that expire.
+    expiring: Vec<(Timestamp, u64)>,
+    usage: Usage,
+    /// Idempotency key of the last message in this batch.
+    last_key: Option<Option<String>>,
+    /// Keys of the appends in this batch.
+    keys: HashMap<String, Appended>,
+    /// Their values of `Nats-Msg-Id`.
+    ids: HashMap<String, Appended>,
+    answers: Vec<Answering>,
+    /// Bytes that the disk can still take of any append.
+    room: u64,
+    /// Bytes that it can take of an append that removes a value, which may use a part of the reserve.
+    room_for_removals: u64,
+    holes: Ranges,
+}
+
+/// The answer to an append, until its batch is stored.
+#[derive(Debug)]
+struct Answering {
+    to: oneshot::Sender<Result<Appended, AppendError>>,
+    outcome: Result<Appended, AppendError>,
+    /// As in [`Waiting`].
+    is_refused: Option<Arc<AtomicBool>>,
+    /// As in [`Waiting`].
+    runtime: Option<Handle>,
+    _space: Option<OwnedSemaphorePermit>,
+}
+
+/// Answers that are sent when this is dropped, so also by a runtime that has ended.
+struct Answers(Vec<Answering>);
+
+impl Answers {
+    /// Sends the answers, each from the [runtime](Waiting::runtime) of its receiver.
+    fn send(mut self) {
+        // A runtime may not run for a long time, and all streams share the space.
+        self.0.iter_mut().for_each(|answer| answer._space = None);
+        while let Some(runtime) = self.0.iter().find_map(|answer| answer.runtime.clone()) {
+            let is_there = |answer: &mut Answering| answer.runtime.as_ref().is_some_and(|own| own.id() == runtime.id());
+            let there = Self(self.0.extract_if(.., is_there).collect());
+            runtime.spawn(async move { drop(there) });
+        }
+    }
+}
+
+impl Drop for Answers {
+    fn drop(&mut self) {
+        for answer in self.0.drain(..) {
+            drop(answer.to.send(answer.outcome));
+        }
+    }
+}
+
+impl Answering {
+    /// Answers with an error instead.
+    fn refuse(self, err: AppendError) {
+        if let Some(is_refused) = self.is_refused {
+            is_refused.store(true, Ordering::Relaxed);
+        }
+        drop(self.to.send(Err(err)));
+    }
+}
+
+impl Writer {
+    pub(crate) fn new(
+        log: StreamWriter,
+        (keys, ids): (AppendedKeys, MessageIds),
+        clock: AgeClock,
+        sealer: &Sealer,
+    ) -> Self {
+        Self {
+            sealer: Arc::new(sealer.for_source(log.source())),
+            log,
+            keys,
+            ids,
+            warns_at: Duration::ZERO,
+            oldest: Oldest::default(),
+            clock,
+            steady_clock: SteadyClock::default(),
+            expiring: Expiring::default(),
+            markers: Vec::new(),
+            awaiting_copies: None,
+            has_failed: false,
+            is_deleted: false,
+        }
+    }
+
+    /// Serves appends, or one other request.
+    pub(crate) fn serve(&mut self, stream: &Arc<Stream>, requests: Vec<Request>) {
+        let mut appends = Vec::new();
+        for request in requests {
+            match request {
+                Request::Append(waiting) => appends.push(waiting),
+                // Errors of `send` are dropped in all arms: a caller that has gone needs no answer.
+                Request::Purge(.., answer) | Request::PurgeDamaged(answer) if self.awaiting_copies.is_some() => {
+                    // The request may be a repetition of the purge that waits.
+                    let may_be_stored = !matches!(self.awaiting_copies, Some(AwaitingCopies::Messages(..)));
+                    drop(answer.send(Err(stream.too_few_copies(may_be_stored).into())));
+                }
+                Request::Purge(purge, erase, answer) => {
+                    let purged = self.purge(stream, purge, erase);
+                    self.answer_purge(stream, purged, answer);
+                }
+                Request::PurgeDamaged(answer) => {
+                    let purged = Self::purge_damaged(stream);
+                    self.answer_purge(stream, purged, answer);
+                }
+                Request::CountAgain => Self::count_again(stream),
+                Request::Seal { erases_all, answer } => self.seal(stream, erases_all, answer),
+                Request::Forget(erased) => self.forget(stream, &erased),
+                Request::Change(definition, answer) => drop(answer.send(self.change(stream, *definition))),
+                Request::Expire => {
+                    self.remove_expired(stream);
+                    self.apply_limits(stream);
+                }
+                Request::Commit => match self.awaiting_copies.take() {
+                    Some(AwaitingCopies::Messages(batch, places)) => self.finish(stream, *batch, Ok(places)),
+                    Some(AwaitingCopies::Purge(answer, purged)) => drop(answer.send(Ok(purged))),
+                    Some(AwaitingCopies::Seal(answer, sealed)) => drop(answer.send(Ok(*sealed))),
+                    _ => self.apply_limits(stream),
+                },
+                Request::Overdue => self.on_overdue(stream),
+                Request::Stop => {
+                    self.stop(stream);
+                    stream.close();
+                }
+            }
+        }
+        self.append(stream, appends);
+        if !stream.is_ending() {
+            self.append_markers(stream);
+        }
+    }
+
+    /// Answers a purge once enough copies have it.
+    fn answer_purge(
+        &mut self,
+        stream: &Stream,
+        purged: Result<u64, PurgeError>,
+        answer: oneshot::Sender<Result<u64, PurgeError>>,
+    ) {
+        match purged {
+            Ok(purged) if stream.await_copies() => self.awaiting_copies = Some(AwaitingCopies::Purge(answer, purged)),
+            purged => drop(answer.send(purged)),
+        }
+    }
+
+    /// Tells the keeper from which number on idempotency keys still count, and returns that.
+    pub(crate) fn note_keys(&mut self, stream: &Stream) -> u64 {
+        let now = stream.node.uptime();
+        let from = self.keys.needed_from(now).min(self.ids.needed_from(now));
+        // Without any key that counts, the next key will be that of a message after the last one.
+        let next = stream.with_state(|state| state.last) + 1;
+        stream.keys_from.store(from.min(next), Ordering::Relaxed);
+        from
+    }
+
+    /// Closes the files of a stream that is idle.
+    pub(crate) fn rest(&mut self, stream: &Stream) {
+        self.note_keys(stream);
+        self.log.close();
+        self.oldest.close();
+    }
+
+    /// Answers the callers that wait for copies. What they have written counts once enough copies have it.
+    fn on_overdue(&mut self, stream: &Arc<Stream>) {
+        let too_few = stream.too_few_copies(true);
+        match &mut self.awaiting_copies {
+            None => return,
+            Some(AwaitingCopies::Messages(batch, _)) => {
+                // Captured messages go on waiting, or they would be added twice.
+                for answer in batch.answers.extract_if(.., |answer| answer.is_refused.is_none()) {
+                    answer.refuse(too_few.clone().into());
+                }
+            }
+            Some(other) => {
+                if let AwaitingCopies::Purge(answer, _) = std::mem::replace(other, AwaitingCopies::Other) {
+                    drop(answer.send(Err(too_few.clone().into())));
+                }
+            }
+        }
+        if !stream.is_ending() {
+            let TooFewCopies { current, needed, .. } = too_few;
+            tracing::warn!(stream = %stream.name(), current, needed, "too few nodes keep a copy of a stream: appends are refused");
+        }
+    }
+
+    /// Writes what the next start would otherwise have to find out.
+    fn stop(&mut self, stream: &Arc<Stream>) {
+        self.awaiting_copies = None;
+        if stream.directory.home_of(stream.id).is_none() {
+            // The stream is deleted, so nothing has to be written for a next start.
+            return stream.end_files();
+        }
+        if let Err(err) = self.log.finish() {
+            let err = &err as &dyn error::Error;
+            tracing::warn!(stream = %stream.name(), err, "cannot mark the end of a stream");
+        }
+        let write = || {
+            match stream.topics.is_damaged() || stream.with_state(|state| state.is_blind()) {
+                true => stream.topics.clear(1)?,
+                false => stream.write_index()?,
+            }
+            stream.note_removed()
+        };
+        if let Err(err) = write() {
+            tracing::warn!(stream = %stream.name(), %err, "the index of a stream cannot be written: the next start makes it again");
+        }
+        stream.end_files();
+    }
+
+    /// Stores appends together, and answers them.
+    pub(crate) fn append(&mut self, stream: &Arc<Stream>, appends: Vec<Waiting>) {
+        if appends.is_empty() || self.is_deleted {
+            return;
+        }
+        if self.awaiting_copies.is_some() {
+            return self.refuse_all(stream, appends);
+        }
+        let settings = stream.settings();
+        self.renew_sealer(stream, &settings);
+        let now = stream.node.uptime();
+        let (last, usage, protections) = stream.with_state(|state| (state.last, state.usage, state.protections));
+        self.ids.set_window(protections.duplicate_window);
+        let (room, room_for_removals) = stream.node.space.room();
+        let mut batch = WriteBatch {
+            numbering: Numbering::after(last),
+            time: stream.node.broker.timestamp(),
+            open: BatchBuilder::new(self.sealer.source().clone()),
+            sealed: Vec::new(),
+            placed: Vec::with_capacity(appends.len()),
+            expiring: Vec::new(),
+            usage,
+            last_key: None,
+            keys: HashMap::new(),
+            ids: HashMap::new(),
+            answers: Vec::with_capacity(appends.len()),
+            room,
+            room_for_removals,
+            holes: stream.holes(),
+        };
+        for Waiting {
+            append,
+            bytes,
+            answer,
+            _space,
+            is_refused,
+            runtime,
+        } in appends
+        {
+            let accepted = match &is_refused {
+                // An earlier captured message was refused. This one must not overtake it, since the last message in the log
+                // shows how far a feed was captured.
+                Some(is_refused) if is_refused.load(Ordering::Relaxed) => {
+                    Err(AppendError::NotStored(StorageProblem::Behind))
+                }
+                _ => Admission {
+                    stream,
+                    settings: &settings,
+                    writer: self,
+                    batch: &mut batch,
+                    now,
+                }
+                .accept(append, bytes as u64),
+            };
+            if let (Some(is_refused), Err(_)) = (&is_refused, &accepted) {
+                is_refused.store(true, Ordering::Relaxed);
+            }
+            batch.answers.push(Answering {
+                to: answer,
+                outcome: accepted,
+                is_refused,
+                runtime,
+                _space,
+            });
+        }
+        batch.sealed.extend(batch.open.finish());
+        match self.write(stream, &settings, &batch) {
+            // With voters, even a batch of only refusals waits for a majority: another home may have been elected, and
+            // have appended what the conditions expect.
+            Ok(places) if (!places.is_empty() || stream.copying.has_elections()) && stream.await_copies() => {
+                self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(batch), places));
+            }
+            written => self.finish(stream, batch, written),
+        }
+    }
+
+    /// Refuses appends, because too few copies have got what was written last.
+    fn refuse_all(&mut self, stream: &Stream, appends: Vec<Waiting>) {
+        let (too_few, now) = (stream.too_few_copies(false), stream.node.uptime());
+        for waiting in appends {
+            // A request that is repeated may be among the messages that wait, also since before a restart.
+            let is_known = waiting.append.request_key().is_some_and(|key| {
+                let waits =
+                    matches!(&self.awaiting_copies, Some(AwaitingCopies::Messages(batch, _)) if batch.keys.contains_key(&key));
+                waits || matches!(self.keys.find(&key, None, now), Ok(Some(_)))
+            });
+            if let Some(is_refused) = waiting.is_refused {
+                is_refused.store(true, Ordering::Relaxed);
+            }
+            let refused = TooFewCopies {
+                may_be_stored: is_known || waiting.append.first_sent.is_some(),
+                ..too_few.clone()
+            };
+            drop(waiting.answer.send(Err(refused.into())));
+        }
+    }
+
+    /// Lets the messages of a batch be read once they are written, and answers its appends.
+    fn finish(&mut self, stream: &Arc<Stream>, batch: WriteBatch, written: Result<Vec<BodyPlace>, StorageProblem>) {
+        if let Err(problem) = written.and_then(|places| self.commit(stream, &batch, places)) {
+            // Refused appends get this error, too: their conditions may have failed only because of messages in this batch.
+            let answers = batch.answers.into_iter();
+            return answers.for_each(|answer| answer.refuse(AppendError::NotStored(problem)));
+        }
+        let now = stream.node.uptime();
+        for (key, appended) in &batch.keys {
+            self.keys.add(key, *appended, now);
+        }
+        self.add_ids(stream, batch.ids, now);
+        self.note_keys(stream);
+        // Limits apply before the answer, so that the caller never reads more than they allow.
+        self.apply_limits(stream);
+        Answers(batch.answers).send();
+    }
+
+    fn add_ids(&mut self, stream: &Stream, ids: HashMap<String, Appended>, now: Duration) {
+        let mut ids = Vec::from_iter(ids);
+        ids.sort_unstable_by_key(|(_, appended)| appended.first);
+        for (id, appended) in ids {
+            self.ids.add(&id, appended, Duration::ZERO, now);
+        }
+        if let Some(covered) = self.ids.shortened_window(now).filter(|_| now >= self.warns_at) {
+            self.warns_at = now + WARN_INTERVAL;
+            tracing::warn!(stream = %stream.name(), ?covered, "a stream has too many ids for its `duplicate_window`: older duplicates are stored again");
+        }
+    }
+
+    /// Writes and syncs the messages of a batch. Returns their places.
+    fn write(
+        &mut self,
+        stream: &Arc<Stream>,
+        settings: &StreamSettings,
+        batch: &WriteBatch,
+    ) -> Result<Vec<BodyPlace>, StorageProblem> {
+        // With voters, a failed disk does not even answer refusals: holders may have messages that this disk has lost.
+        if self.has_failed && (!batch.sealed.is_empty() || stream.copying.has_elections()) {
+            return Err(StorageProblem::Failed);
+        }
+        if batch.sealed.is_empty() {
+            return Ok(Vec::new());
+        }
+        if let Err(err) = stream.write_rows() {
+            tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be written; appending fails");
+            return Err(StorageProblem::Unwritable);
+        }
+        let (copying, is_reported) = (&stream.copying, Cell::new(false));
+        let report_once = || {
+            if !is_reported.replace(true) {
+                copying.on(Event::Written(batch.numbering.last()));
+            }
+        };
+        // Voters get the batch before the sync here, and sync it at the same time. If this node then loses it, the next
+        // election keeps or cuts it.
+        let mut before_sync = || {
+            if copying.has_elections() {
+                report_once();
+            }
+        };
+        let before_sync = copying.is_awaited().then_some(&mut before_sync as &mut dyn FnMut());
+        let written = copying.watch_write(|| {
+            self.log
+                .append(&batch.sealed, batch.time, settings.max_bytes, before_sync)
+        });
+        let places = written.map_err(|err| self.on_error(stream, &err, is_reported.get()))?;
+        report_once();
+        Ok(places)
+    }
+
+    /// Lets the messages of a batch be read.
+    fn commit(
+        &mut self,
+        stream: &Arc<Stream>,
+        batch: &WriteBatch,
+        places: Vec<BodyPlace>,
+    ) -> Result<(), StorageProblem> {
+        if places.is_empty() {
+            return Ok(());
+        }
+        stream.with_state(|state| state.before_batch = Some(state.readable()));
+        for ((topic, placed), place) in batch.placed.iter().zip(places) {
+            let row = place.row(placed.number, placed.version);
+            if let Err(err) = stream.add(topic.as_str(), row) {
+                tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be read: the stream stops until it is made again, or the node is restarted");
+                self.has_failed = true;
+                stream.node.wake_keeper();
+                return Err(StorageProblem::Failed);
+            }
+        }
+        for (time, number) in &batch.expiring {
+            self.expiring.add(*time, *number);
+            stream.expire_by(*time);
+        }
+        stream.with_state(|state| {
+            state.keep(batch.sealed.clone());
+            state.before_batch = None;
+        });
+        let last = batch.numbering.last();
+        stream.stored.send_modify(|stored| stored.last = last);
+        let placed = batch
+            .placed
+            .iter()
+            .map(|(topic, placed)| (topic.as_str(), placed.number));
+        stream.watches.on_appended(placed, last);
+        stream.node.on_stored();
+        Ok(())
+    }
+
+    /// `is_sent`: whether holders may have the batch, so that no other one may get its numbers in this term.
+    fn on_error(&mut self, stream: &Arc<Stream>, err: &WriteError, is_sent: bool) -> StorageProblem {
+        let problem = match err {
+            _ if is_sent => StorageProblem::Failed,
+            err if err.is_full() => StorageProblem::Full,
+            err if err.is_final() => StorageProblem::Failed,
+            _ => StorageProblem::Unwritable,
+        };
+        self.has_failed |= problem == StorageProblem::Failed;
+        if self.has_failed {
+            stream.copying.on_disk_failure();
+        }
+        let err = err as &dyn error::Error;
+        tracing::error!(stream = %stream.name(), %problem, err, "messages cannot be stored; appending fails");
+        stream.node.wake_keeper();
+        problem
+    }
+
+    /// Signs with the key that the node has now.
+    fn renew_sealer(&mut self, stream: &Arc<Stream>, settings: &StreamSettings) {
+        let present = stream.node.broker.sealer(settings.instance);
+        if present.key() != self.sealer.key() {
+            self.sealer = Arc::new(present.for_source(self.log.source()));
+        }
+    }
+}

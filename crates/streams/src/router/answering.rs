@@ -1,0 +1,263 @@
+//! Answers the questions of other nodes about streams and their copies.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_mesh::{Mesh, Raw};
+use bellwether_message::Envelope;
+use bytes::Bytes;
+use serde::Serialize;
+
+use super::Router;
+use crate::copies::{
+    COPY, Compare, CopyError, CopyQuestion, Elect, Fetch, IsWhole, Keep, Part, Poll, Rewrite, Stand, State, Survey,
+    Update,
+};
+use crate::log::Waiting;
+use crate::questions::{
+    AcceptLoss, AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find,
+    HandOver, KeptBy, Known, News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Refused,
+    Reserve, STREAM, Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head, unframe,
+};
+use crate::requests::{self, SetOutcome, StreamError};
+use crate::rules::{Definition, Keeps, StreamId, StreamName};
+
+impl Router {
+    /// Answers the questions of other nodes.
+    pub(crate) fn answer_nodes(self: &Arc<Self>, mesh: &Mesh) {
+        let this = Arc::downgrade(self);
+        mesh.answer(&STREAM, move |question| {
+            let this = this.upgrade();
+            async move { this?.answer(&question).await }
+        });
+    }
+
+    /// `None` refuses the question: the other node asks again, perhaps elsewhere.
+    pub(crate) async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
+        let (question, messages) = unframe::<Question>(&question.0)?;
+        let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
+            let before = set.before.filter(|_| keeps.is_some());
+            SetAnswer(set.is_new, self.directory.known(name).ok().flatten(), before)
+        };
+        match question {
+            Question::Reserve(Reserve(name, id, home)) => reply::<Reserve>(self.directory.on_reserve(&name, id, home)),
+            Question::Find(Find(name)) => reply::<Find>(self.directory.known(&name).ok().flatten()),
+            Question::Known(Known(id)) => reply::<Known>(self.directory.by_id(id)),
+            Question::Set(Set(name, wanted, is_known)) => {
+                let (keeps, is_there) = (
+                    wanted.keeps,
+                    !is_known || matches!(self.directory.known(&name), Ok(Some(_))),
+                );
+                let set = match is_there {
+                    true => self.homed.set_here(&name, None, wanted).await.map_err(Refused::from),
+                    false => Err(Refused::Unknown),
+                };
+                reply::<Set>(set.map(|set| answer_to_set(&name, keeps, set)))
+            }
+            Question::Create(Create(name, wanted)) => {
+                let keeps = wanted.keeps;
+                let set = self.set(&name, wanted, true).await;
+                outcome::<Create, _>(set.map(|set| answer_to_set(&name, keeps, set)), &[])
+            }
+            Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.homed.allow_ages(id).await, &[]),
+            Question::WasHome(WasHome(name)) => {
+                let was_home = self
+                    .directory
+                    .with_table(|table| table.definitions.was_home(self.node.own(), &name));
+                reply::<WasHome>(was_home)
+            }
+            Question::Deleted(Deleted(name)) => {
+                reply::<Deleted>(self.directory.with_table(|table| table.definitions.deleted(&name)))
+            }
+            Question::Delete(Delete(id)) => {
+                let deleted = self.homed.delete_here(id, false).await;
+                outcome::<Delete, _>(
+                    deleted.map(|was_there| self.directory.by_id(id).filter(|_| was_there)),
+                    &[],
+                )
+            }
+            Question::Figures => reply::<Figures>(self.homed.figures_here().await),
+            Question::Purge(Purge(id, purge)) => outcome::<Purge, _>(
+                async { self.homed.purge(&self.homed.open_own(id).await?, purge).await }.await,
+                &[],
+            ),
+            Question::PurgeDamaged(PurgeDamaged(id)) => outcome::<PurgeDamaged, _>(
+                async { self.homed.open_own(id).await?.purge_damaged().await }.await,
+                &[],
+            ),
+            Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
+            Question::Read(Read(id, read)) => {
+                let (page, mut messages) = (
+                    async { self.homed.open_own(id).await?.page(&read).await }.await,
+                    Vec::new(),
+                );
+                let head = page.map(|page| {
+                    messages.extend(page.messages.into_iter().map(|message| message.envelope));
+                    PageHead {
+                        through: page.through,
+                        is_end: page.is_end,
+                        pending: page.pending,
+                        last: page.last,
+                        lineage: page.lineage,
+                        removed: page.removed,
+                    }
+                });
+                outcome::<Read, _>(head, &messages)
+            }
+            Question::Topics(Topics(id, pattern)) => outcome::<Topics, _>(
+                async { self.homed.open_own(id).await?.topics_of(pattern).await }.await,
+                &[],
+            ),
+            Question::Captured(Captured(id, message)) => match self.homed.open_own(id).await {
+                Ok(stream) => reply::<Captured>(stream.bridge.captured(&message).await),
+                Err(StreamError::HomeAway { .. }) => None,
+                Err(_) => reply::<Captured>(false),
+            },
+            Question::Save(Save(id, after)) => match self.homed.save_part(id, after).await {
+                Ok((head, groups)) => Some(Raw([reply::<Save>(Ok(head))?.0, groups].concat())),
+                Err(err) => outcome::<Save, _>(Err(err), &[]),
+            },
+            Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
+            Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.homed.hand_over(id, to).await, &[]),
+            Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.take_over(id).await, &[]),
+            Question::AcceptLoss(AcceptLoss(id)) => outcome::<AcceptLoss, _>(self.accept_loss(id).await, &[]),
+            Question::KeptBy(KeptBy(node)) => reply::<KeptBy>(self.directory.with_table(|table| {
+                let is_kept = |known: &&Definition| known.home == node || known.holders.contains(&node);
+                table.definitions.present().filter(is_kept).cloned().collect()
+            })),
+            Question::FiguresOf(FiguresOf(id)) => outcome::<FiguresOf, _>(
+                async { self.homed.open_own(id).await?.confirmed_figures().await }.await,
+                &[],
+            ),
+        }
+    }
+
+    /// Answers the questions of other nodes about copies.
+    pub(crate) fn answer_about_copies(self: &Arc<Self>, mesh: &Mesh) {
+        fn reply<Q: Asks<CopyQuestion>>(answer: Result<Q::Answer, CopyError>) -> Raw {
+            frame(&answer, &[])
+        }
+        let this = Arc::downgrade(self);
+        mesh.answer(&COPY, move |Raw(question)| {
+            let (this, question) = (this.upgrade(), Bytes::from(question));
+            async move {
+                let (this, (head, batches)) = (this?, split_head(&question)?);
+                let batches = question.slice_ref(batches);
+                Some(match head {
+                    CopyQuestion::Survey(Survey(stream)) => {
+                        reply::<Survey>(this.homed.holdings.on_survey(*stream).await)
+                    }
+                    CopyQuestion::Update(Update(id, session, update)) => {
+                        reply::<Update>(this.homed.holdings.update_copy(id, session, *update, batches).await)
+                    }
+                    CopyQuestion::State(State(id, session)) => {
+                        reply::<State>(this.homed.holdings.state_of_copy(id, session).await)
+                    }
+                    CopyQuestion::Fetch(Fetch(id, session, from)) => {
+                        match this.homed.holdings.read_copy(id, session, from).await {
+                            Ok((is_end, batches)) => Raw([reply::<Fetch>(Ok(is_end)).0, batches].concat()),
+                            Err(err) => reply::<Fetch>(Err(err)),
+                        }
+                    }
+                    CopyQuestion::Rewrite(Rewrite(id, session, order)) => {
+                        reply::<Rewrite>(this.homed.holdings.rewrite_copy(id, session, order).await)
+                    }
+                    CopyQuestion::Part(Part(id, wanted)) => match this.homed.part_for(id, wanted).await {
+                        Ok(batches) => Raw([reply::<Part>(Ok(())).0, batches].concat()),
+                        Err(err) => reply::<Part>(Err(err)),
+                    },
+                    CopyQuestion::IsWhole(IsWhole(id)) => {
+                        // For a stream with voters, only an earlier release asks this. It is told that the copy is not
+                        // whole, or it would take the stream over without an election.
+                        let has_voters = this.directory.by_id(id).is_some_and(|known| !known.voters.is_empty());
+                        let is_whole = this.homed.holdings.has_whole_copy(id).await;
+                        reply::<IsWhole>(is_whole.map(|is_whole| is_whole && !has_voters))
+                    }
+                    CopyQuestion::Poll(Poll(stream, candidate)) => {
+                        reply::<Poll>(this.homed.on_poll(*stream, &candidate).await)
+                    }
+                    CopyQuestion::Elect(Elect(stream, candidate, term)) => {
+                        reply::<Elect>(this.homed.vote(*stream, &candidate, term).await)
+                    }
+                    CopyQuestion::Stand(Stand(stream)) => reply::<Stand>(this.homed.on_stand(*stream).await),
+                    CopyQuestion::Keep(Keep(stream)) => {
+                        reply::<Keep>(this.homed.holdings.keep_definition(*stream).await)
+                    }
+                    CopyQuestion::Compare(Compare(id, node, log)) => {
+                        reply::<Compare>(this.homed.on_compare(id, &node, &log))
+                    }
+                })
+            }
+        });
+    }
+
+    /// Appends messages for another node. They are stored together.
+    pub(crate) async fn append_for_node(
+        self: &Arc<Self>,
+        id: StreamId,
+        appends: Vec<AppendHead>,
+        messages: Vec<Envelope>,
+    ) -> Outcomes {
+        let stream = match self.homed.open_own(id).await {
+            Ok(stream) => stream,
+            Err(err) => {
+                let refused = Refused::from(err);
+                return appends.iter().map(|_| Err(refused.clone())).collect();
+            }
+        };
+        let (mut messages, settings, name) = (messages.iter(), stream.settings(), stream.name());
+        let (mut requests, mut waiting) = (Vec::with_capacity(appends.len()), Vec::with_capacity(appends.len()));
+        for head in appends {
+            let drafts = messages.by_ref().take(head.expect.len()).map(Envelope::to_draft);
+            let mut append = requests::Append {
+                messages: drafts.zip(head.expect).collect(),
+                key: head.key,
+                first_sent: head.first_sent_ms.map(Duration::from_millis),
+                expect_last: head.expect_last,
+                expect_last_key: head.expect_last_key,
+                expect_newest: head.expect_newest,
+                max_age: head.max_age_ms.map(Duration::from_millis),
+                published_at: None,
+                is_of_process: false,
+            };
+            waiting.push(match self.check(&name, &settings, &mut append) {
+                Ok(bytes) => {
+                    // The append already counts against the limit of waiting appends at the node that has sent it. If
+                    // it waited for space here too, two nodes that forward to each other could deadlock.
+                    let (waiting, answered) = Waiting::new(append, bytes, None);
+                    requests.push(waiting);
+                    Ok(answered)
+                }
+                Err(err) => Err(Refused::from(err)),
+            });
+        }
+        stream.ask_together(requests);
+        let mut outcomes = Vec::with_capacity(waiting.len());
+        for answered in waiting {
+            outcomes.push(match answered {
+                Ok(answered) => match answered.await {
+                    Ok(outcome) => outcome.map_err(Refused::from),
+                    Err(_) => Err(stream.gone().into()),
+                },
+                Err(refused) => Err(refused),
+            });
+        }
+        outcomes
+    }
+}
+
+fn reply<Q: Asks<Question>>(answer: Q::Answer) -> Option<Raw> {
+    Some(frame(&answer, &[]))
+}
+
+/// The answer with an outcome; `None` if this node is not the home of the stream at present.
+fn outcome<Q, T>(outcome: Result<T, impl Into<Refused>>, messages: &[Envelope]) -> Option<Raw>
+where
+    Q: Asks<Question, Answer = OrRefused<T>>,
+    T: Serialize,
+{
+    match outcome.map_err(Into::into) {
+        Err(Refused::Stopping) => None,
+        outcome => Some(frame(&outcome, messages)),
+    }
+}

@@ -1,0 +1,232 @@
+//! Checks an append, and queues it for the home of its stream.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_catalogue::event_type::CheckError;
+use bellwether_catalogue::spelling::canonical_topic;
+use bellwether_mesh::Feature;
+use bellwether_message::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY, Instance, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::Router;
+use crate::log::{Answered, Request, Waiting};
+use crate::questions::{AllowAges, outdated};
+use crate::requests::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
+use crate::rules::{Appended, Bucket, Expect, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
+
+/// Size in bytes of the longest headers that are added to a message: a number, and the name of the stream with one.
+const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;
+/// Size in KiB of the appends that wait to be stored, in all streams together. When it is reached, further ones wait for
+/// space, in their order.
+pub(crate) const WAITING_KIB: u32 = 64 * 1024;
+/// Longest age of a key. Its end has to be a time with four digits for the year.
+const MAX_KEY_AGE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
+impl Router {
+    /// Appends messages at this node, or at the home of their stream.
+    pub(crate) async fn append(
+        self: &Arc<Self>,
+        name: &StreamName,
+        mut append: Append,
+    ) -> Result<Appended, AppendError> {
+        if append.key.is_none() {
+            let first = append.messages.first();
+            let key = first.and_then(|(first, _)| first.headers.view().idempotency_key());
+            append.key = key.map(str::to_owned);
+        }
+        if let Some(age) = append.max_age {
+            Box::pin(self.allow_age(name, age)).await?;
+        }
+        let (id, answered, invalid) = match self.homed.serving(name) {
+            Some(stream) => {
+                let (bytes, invalid) = self.admit(name, &stream.settings(), &mut append)?;
+                let space = self.space_for(bytes).await;
+                let (waiting, answered) = self.waiting(append, bytes, space);
+                if let Some(Request::Append(waiting)) = stream.try_ask(Request::Append(waiting)) {
+                    let definition = stream.copying.definition.borrow().clone();
+                    self.forward(definition, waiting);
+                }
+                (stream.id, answered, invalid)
+            }
+            // Boxed, because this large future would otherwise be a part of each append.
+            None => Box::pin(self.find_and_queue(name, append)).await?,
+        };
+        // Without an answer, the stream was deleted or its thread has panicked.
+        let appended = answered
+            .await
+            .unwrap_or_else(|_| Err(self.directory.gone(id, name).into()));
+        match (appended, invalid) {
+            (Err(AppendError::WrongVersion(_) | AppendError::WrongLast { .. }), Some(err)) => Err(err.into()),
+            (appended, _) => appended,
+        }
+    }
+
+    /// Makes sure that the home of a bucket ends a value at this age of its own. Buckets begin without that: it makes each
+    /// start read all their messages.
+    async fn allow_age(self: &Arc<Self>, name: &StreamName, age: Duration) -> Result<(), AppendError> {
+        let stream = self.directory.find(name).await?;
+        let Some(settings) = &stream.settings else {
+            return Err(StreamError::Unknown { name: name.clone() }.into());
+        };
+        let limit = settings.max_age;
+        if Bucket::of(name, settings).is_none() || !(MIN_AGE..=limit.unwrap_or(MAX_KEY_AGE)).contains(&age) {
+            return Err(AppendError::MaxAge { limit });
+        }
+        if self.node.lacks(&stream.home, Feature::KeyAges) {
+            return Err(outdated(&stream.home).into());
+        }
+        if !settings.additions.removes_expired {
+            let allowed = self.ask_home(&stream.home, AllowAges(stream.id)).await?;
+            self.directory
+                .learn([allowed.map_err(|refused| refused.of_stream(name, &stream.home))?]);
+        }
+        Ok(())
+    }
+
+    /// Queues an append for a stream that is not open at this node.
+    async fn find_and_queue(
+        self: &Arc<Self>,
+        name: &StreamName,
+        mut append: Append,
+    ) -> Result<(StreamId, Answered, Option<CheckError>), AppendError> {
+        let stream = self.directory.find(name).await?;
+        let unknown = || StreamError::Unknown { name: name.clone() };
+        let settings = stream.settings.as_ref().ok_or_else(unknown)?;
+        let (bytes, invalid) = self.admit(name, settings, &mut append)?;
+        let space = self.space_for(bytes).await;
+        let (waiting, answered) = self.waiting(append, bytes, space);
+        let id = stream.id;
+        let refused = match self.homed.here(&stream).await? {
+            Some(open) => open.try_ask(Request::Append(waiting)),
+            None => Some(Request::Append(waiting)),
+        };
+        // The append is forwarded if the home is another node, and also if the stream is ending here, because it may be
+        // moving to another node.
+        if let Some(Request::Append(waiting)) = refused {
+            self.forward(stream, waiting);
+        }
+        Ok((id, answered, invalid))
+    }
+
+    /// The request for an append of this task.
+    fn waiting(&self, append: Append, bytes: usize, space: OwnedSemaphorePermit) -> (Waiting, Answered) {
+        let (mut waiting, answered) = Waiting::new(append, bytes, Some(space));
+        // With a disk that never blocks, no other thread serves the queue, so answers need not be passed between
+        // threads.
+        if self.node.disk.may_block() {
+            waiting.runtime = runtime_with_one_thread();
+        }
+        (waiting, answered)
+    }
+
+    /// Waits until there is space for an append of this size.
+    pub(crate) async fn space_for(&self, bytes: usize) -> OwnedSemaphorePermit {
+        let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(WAITING_KIB).min(WAITING_KIB);
+        let space = self.waiting.clone().acquire_many_owned(kib).await;
+        space.expect("the semaphore is never closed")
+    }
+
+    /// [Checks](Self::check) messages that this node accepts, also against their event types. Returns their size, and the
+    /// error of an invalid append that [may be a repetition](Self::check_types).
+    fn admit(
+        &self,
+        name: &StreamName,
+        settings: &StreamSettings,
+        append: &mut Append,
+    ) -> Result<(usize, Option<CheckError>), AppendError> {
+        let bytes = self.check(name, settings, append)?;
+        match append.is_of_process {
+            // The records of a process are not checked. An event type for all topics may happen to have the name of a
+            // step, and must not halt the process.
+            true => Ok((bytes, None)),
+            false => Ok((bytes, self.check_types(settings.instance, append)?)),
+        }
+    }
+
+    /// Checks messages, and prepares them to be stored. Returns their size in bytes, a little too high.
+    pub(crate) fn check(
+        &self,
+        name: &StreamName,
+        settings: &StreamSettings,
+        append: &mut Append,
+    ) -> Result<usize, AppendError> {
+        let count = append.messages.len();
+        if !(1..=MAX_APPENDED).contains(&count) {
+            return Err(AppendError::Count { count });
+        }
+        let max_payload = match (&settings.process, append.is_of_process) {
+            (None, _) => self.node.max_payload_bytes(settings.instance),
+            // The payload in a record of a process may have been accepted by a node with a higher limit.
+            (Some(_), true) => MAX_PAYLOAD_BYTES,
+            (Some(_), false) => return Err(self.directory.belongs_to_process(name).into()),
+        };
+        let mut bytes = 0;
+        for (draft, _) in &mut append.messages {
+            draft.topic = canonical_topic(settings.instance, &draft.topic).into_owned();
+            if !settings.has(&draft.topic) {
+                let (topic, stream) = (draft.topic.clone(), name.clone());
+                return Err(AppendError::OtherTopic { topic, stream });
+            }
+            draft.check(max_payload)?;
+            let headers = draft.headers.view();
+            let mut reserved = RESERVED_HEADERS.into_iter();
+            if let Some(header) = reserved.find(|header| headers.values(header).next().is_some()) {
+                return Err(AppendError::ReservedHeader { header });
+            }
+            if let Some(key) = &append.key
+                && headers.idempotency_key() != Some(key)
+            {
+                draft.headers.replace(IDEMPOTENCY_KEY, key)?;
+            }
+            if let Some(age) = append.max_age {
+                // The header is set now so that it counts in the check of the size below. The writer replaces its value
+                // with the exact time.
+                let end = self.node.broker.timestamp().after(age);
+                draft.headers.replace(EXPIRES_AT, &end.to_string())?;
+            }
+            let headers = draft.headers.view().as_str().len();
+            if headers + ADDED_HEADER_BYTES > MAX_HEADERS_BYTES {
+                let bytes = headers + ADDED_HEADER_BYTES;
+                return Err(HeaderError::TooLong { bytes }.into());
+            }
+            bytes += draft.payload.len() + headers + draft.topic.as_str().len() + ADDED_HEADER_BYTES;
+        }
+        if count > 1 && bytes > MAX_PAYLOAD_BYTES {
+            return Err(AppendError::TooLarge { bytes });
+        }
+        Ok(bytes)
+    }
+
+    /// Checks the messages of an append against their event types, and gives them the numbers of their versions.
+    ///
+    /// An append that is repeated must not be refused if its messages are there, although their type has changed since.
+    /// So an invalid append with a key gets a condition that cannot be met, and the error is returned as a value: the
+    /// append is to be sent, and only the answer to an earlier request can be a success.
+    fn check_types(&self, instance: Instance, append: &mut Append) -> Result<Option<CheckError>, CheckError> {
+        let mut first_error = None;
+        for (draft, _) in &mut append.messages {
+            self.node.host().name_version(instance, draft);
+            first_error = first_error.or_else(|| self.node.host().check(instance, draft).err());
+        }
+        match first_error {
+            Some(err) if append.key.is_none() => Err(err),
+            Some(err) => {
+                for (_, expect) in &mut append.messages {
+                    *expect = Expect::Number(u64::MAX);
+                }
+                Ok(Some(err))
+            }
+            None => Ok(None),
+        }
+    }
+}
+
+/// The runtime of this task, if it has a single thread.
+fn runtime_with_one_thread() -> Option<Handle> {
+    // Outside of a task, nothing shows that the runtime is running.
+    tokio::task::try_id()?;
+    let runtime = Handle::try_current().ok()?;
+    (runtime.runtime_flavor() == RuntimeFlavor::CurrentThread).then_some(runtime)
+}

@@ -1,0 +1,186 @@
+//! A node that is not the home passes appends on in their order, all that wait together. If the link breaks, it sends them
+//! again: each request has an idempotency key, so nothing is appended twice.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bellwether_mesh::NoAnswer;
+use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
+use tokio::time::Instant;
+
+use super::Router;
+use crate::log::Waiting;
+use crate::questions::{self, AppendHead, Outcomes, Question, Refused, frame, unframe};
+use crate::requests::AppendError;
+use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
+use crate::rules::{Definition, StreamId};
+
+/// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
+const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
+
+/// The appends that wait to be passed on to the home of a stream, while some are on their way.
+#[derive(Debug, Default)]
+pub(crate) struct Forwarding(BTreeMap<StreamId, VecDeque<Waiting>>);
+
+/// What is known of appends that their home has not answered.
+#[derive(Debug, Clone, Copy)]
+enum Unanswered {
+    NotSent,
+    MayHaveArrived,
+}
+
+impl Router {
+    /// Queues an append for the home of its stream. The first one starts the task that sends the queue.
+    pub(crate) fn forward(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
+        // A request that was sent before without an idempotency key gets none now. The home would not know the new key,
+        // and would append the messages a second time.
+        if waiting.append.first_sent.is_none() {
+            waiting.append.key.get_or_insert_with(|| self.next_key());
+        }
+        let is_first = {
+            let mut forwarding = self.forwarding.lock();
+            let is_first = !forwarding.0.contains_key(&stream.id);
+            forwarding.0.entry(stream.id).or_default().push_back(waiting);
+            is_first
+        };
+        if is_first {
+            let this = self.clone();
+            self.node.supervisor.spawn("appends to other nodes", async move {
+                while let Some(appends) = this.next_to_forward(stream.id) {
+                    this.forward_together(&stream, appends).await;
+                }
+            });
+        }
+    }
+
+    /// An idempotency key for an append without one.
+    fn next_key(&self) -> String {
+        let (random, next) = &self.keys;
+        forwarded_key(*random, next.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn next_to_forward(&self, stream: StreamId) -> Option<Vec<Waiting>> {
+        let mut forwarding = self.forwarding.lock();
+        let waiting = forwarding.0.get_mut(&stream)?;
+        let (mut taken, mut bytes, mut messages) = (Vec::new(), 0, 0);
+        while let Some(next) = waiting.front()
+            && (taken.is_empty() || bytes + next.bytes <= TOGETHER_BYTES)
+            && messages + next.append.messages.len() <= MAX_FORWARDED
+        {
+            bytes += next.bytes;
+            messages += next.append.messages.len();
+            taken.extend(waiting.pop_front());
+        }
+        if taken.is_empty() {
+            forwarding.0.remove(&stream);
+            return None;
+        }
+        Some(taken)
+    }
+
+    /// Sends appends to the home until it has answered, and answers their senders.
+    async fn forward_together(self: &Arc<Self>, stream: &Definition, appends: Vec<Waiting>) {
+        let Some(settings) = &stream.settings else { return };
+        // Messages need no signature on a link.
+        let sealer = Sealer::new("", None, self.node.broker.source().clone(), settings.instance);
+        let (time, mut batch) = (self.node.broker.timestamp(), BatchBuilder::new(sealer.source().clone()));
+        for ((draft, _), seq) in appends.iter().flat_map(|waiting| &waiting.append.messages).zip(1..) {
+            let sealed = sealer.seal(Absorbed::default(), draft, seq, time, &mut batch);
+            sealed.expect("a checked draft can be sealed");
+        }
+        let messages: Vec<Envelope> = batch.finish().iter().flat_map(Batch::envelopes).collect();
+        let answer = self.send_appends(stream, &appends, &messages).await;
+        let (name, home) = (
+            &stream.name,
+            &self.directory.home_of(stream.id).unwrap_or_else(|| stream.home.clone()),
+        );
+        match answer {
+            Ok(outcomes) => {
+                for (waiting, outcome) in appends.into_iter().zip(outcomes) {
+                    // A caller that has gone needs no answer, here and below.
+                    let _ = waiting
+                        .answer
+                        .send(outcome.map_err(|refused| refused.of_append(name, home)));
+                }
+            }
+            Err(unanswered) => {
+                for waiting in appends {
+                    let _ = waiting.answer.send(Err(match unanswered {
+                        Unanswered::MayHaveArrived => AppendError::HomeLost { home: home.clone() },
+                        Unanswered::NotSent => self.directory.away(stream.id, home.clone()).into(),
+                    }));
+                }
+            }
+        }
+    }
+
+    /// Returns the outcomes. While the home is away, tries again for some seconds.
+    async fn send_appends(
+        self: &Arc<Self>,
+        stream: &Definition,
+        appends: &[Waiting],
+        messages: &[Envelope],
+    ) -> Result<Outcomes, Unanswered> {
+        let (first_sent, mut may_have_arrived, mut lost_at) = (Instant::now(), false, None);
+        loop {
+            let heads = appends.iter().map(|waiting| {
+                let again = may_have_arrived.then(|| first_sent.elapsed());
+                let earlier = waiting
+                    .append
+                    .first_sent
+                    .map(|ago| ago.saturating_add(first_sent.elapsed()));
+                AppendHead {
+                    expect: waiting.append.messages.iter().map(|(_, expect)| *expect).collect(),
+                    key: waiting.append.key.clone(),
+                    first_sent_ms: earlier.max(again).map(millis),
+                    expect_last: waiting.append.expect_last,
+                    expect_last_key: waiting.append.expect_last_key.clone(),
+                    expect_newest: waiting.append.expect_newest.clone(),
+                    max_age_ms: waiting.append.max_age.map(millis),
+                }
+            });
+            let question = questions::Append(stream.id, heads.collect());
+            let home = self.directory.home_of(stream.id).unwrap_or_else(|| stream.home.clone());
+            let framed = frame(&Question::from(question), messages);
+            let answer = self.send_unless_replaced(stream.id, &home, &framed).await;
+            match answer.and_then(|answer| Ok(unframe::<Outcomes>(&answer.0).ok_or(NoAnswer::Refused)?.0)) {
+                Ok(outcomes) if !outcomes.iter().any(|outcome| matches!(outcome, Err(Refused::Stopping))) => {
+                    // With these errors the home could not check for duplicates, so the outcome is unknown.
+                    let is_closed = |outcome: &_| match outcome {
+                        Err(Refused::TooFewCopies(too_few)) => !too_few.may_be_stored,
+                        other => matches!(
+                            other,
+                            Err(Refused::CopiesAway(..) | Refused::Lost | Refused::Storage(_))
+                        ),
+                    };
+                    return match may_have_arrived && outcomes.iter().all(is_closed) {
+                        true => Err(Unanswered::MayHaveArrived),
+                        false => Ok(outcomes),
+                    };
+                }
+                // The home is stopping, so all appends are sent again. It may have stored those that have another
+                // outcome than `Stopping`.
+                Ok(outcomes) => {
+                    may_have_arrived |= outcomes
+                        .iter()
+                        .any(|outcome| !matches!(outcome, Err(Refused::Stopping)));
+                }
+                Err(err) => may_have_arrived |= err == NoAnswer::Lost,
+            }
+            let patience = self.directory.patience(stream.id);
+            if lost_at.get_or_insert_with(Instant::now).elapsed() >= patience || self.directory.is_stopping() {
+                return Err(match may_have_arrived {
+                    true => Unanswered::MayHaveArrived,
+                    false => Unanswered::NotSent,
+                });
+            }
+            self.pause(Some(stream.id), &home).await;
+        }
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

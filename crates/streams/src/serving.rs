@@ -1,0 +1,345 @@
+//! The streams whose home is this node: opens, serves and ends them.
+
+mod capture;
+mod changes;
+mod checking;
+mod following;
+mod keeper;
+mod moving;
+mod republishing;
+mod restoring;
+mod rolling;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bellwether_catalogue::spelling::patterns_of_names;
+use bellwether_lock::Mutex;
+use bellwether_mesh::{BoxFuture, on_disk};
+use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+pub(crate) use self::restoring::{Source, storage};
+pub(crate) use self::rolling::Fills;
+use crate::api::{GroupStates, Outages};
+use crate::context::NodeContext;
+use crate::copies::{Holdings, UnknownGroups, WorkGroups};
+use crate::directory::Directory;
+use crate::elections::Elections;
+use crate::log::{Erase, Stream};
+use crate::questions::{OrRefused, Refused};
+use crate::requests::{PurgeError, StreamError, StreamFigures};
+use crate::rules::replication::Event;
+use crate::rules::{Definition, Purge, StreamId, StreamName};
+
+/// Longest wait of a stopping node until its last messages are in its streams.
+const FINISH_WITHIN: Duration = Duration::from_secs(1);
+/// Maximum size in bytes of the files of all streams. When it is exceeded, appends are refused, and nothing is deleted.
+pub(crate) const HOME_BYTES: u64 = 16 * 1024 * 1024 * 1024;
+
+/// The streams whose home is this node.
+#[derive(Debug)]
+pub struct Homed {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) directory: Arc<Directory>,
+    /// Has the files of a stream before it is opened, and after it has ended.
+    pub(crate) holdings: Arc<Holdings>,
+    /// Opened when they are first used: that takes some milliseconds each. Locked before the directory.
+    open: Mutex<BTreeMap<StreamId, Arc<OnceCell<Arc<Stream>>>>>,
+    pub(crate) outages: Outages,
+    pub(crate) elections: Elections,
+    has_keeper: AtomicBool,
+    pub(crate) groups: OnceLock<Box<dyn WorkGroups>>,
+    pub(crate) unknown_groups: UnknownGroups,
+    /// The runtime that has started the node. A request may come from another runtime.
+    runtime: Handle,
+}
+
+impl Homed {
+    pub(crate) fn new(directory: &Arc<Directory>, holdings: Holdings) -> Self {
+        Self {
+            node: directory.node.clone(),
+            directory: directory.clone(),
+            holdings: Arc::new(holdings),
+            open: Mutex::default(),
+            outages: Outages::default(),
+            elections: Elections::default(),
+            has_keeper: AtomicBool::new(false),
+            groups: OnceLock::new(),
+            unknown_groups: UnknownGroups::default(),
+            runtime: Handle::current(),
+        }
+    }
+
+    /// A stream that this node serves and has opened. Quicker than [`open`](Self::open), which needs a definition.
+    pub(crate) fn serving(&self, name: &StreamName) -> Option<Arc<Stream>> {
+        let id = self.directory.with_table(|table| {
+            let known = table.check_running().ok().and(table.definitions.get(name))?;
+            (known.home == *self.node.own()).then_some(known.id)
+        });
+        let stream = self.opened(id?)?;
+        Some(stream).filter(|stream| !stream.is_ending())
+    }
+
+    /// Returns a stream if this node serves it. `None` if its home has to be asked: that is another node,
+    /// or the stream is moving.
+    pub(crate) async fn here(self: &Arc<Self>, stream: &Definition) -> Result<Option<Arc<Stream>>, StreamError> {
+        match self.open(stream).await {
+            Err(StreamError::HomeAway { .. }) => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    /// Opens a stream of this node by its id, for another node.
+    pub(crate) async fn open_own(self: &Arc<Self>, id: StreamId) -> Result<Arc<Stream>, StreamError> {
+        self.open(&self.directory.own_definition(id)?).await
+    }
+
+    /// Returns a stream of this node, and opens it if necessary. [`StreamError::HomeAway`] if it is not here at present.
+    pub(crate) async fn open(self: &Arc<Self>, definition: &Definition) -> Result<Arc<Stream>, StreamError> {
+        let cell = {
+            // `open` is locked before the definition is checked, so that whoever ends the stream after the check finds
+            // the cell.
+            let mut open = self.open.lock();
+            self.directory.with_table(|table| {
+                table.check_running()?;
+                let known = table.definitions.by_id(definition.id);
+                match known.filter(|known| known.settings.is_some()) {
+                    Some(known) if known.home == *self.node.own() => Ok(()),
+                    Some(known) => Err(StreamError::HomeAway {
+                        home: known.home.clone(),
+                    }),
+                    None => Err(StreamError::Unknown {
+                        name: definition.name.clone(),
+                    }),
+                }
+            })?;
+            self.start_keeper();
+            open.entry(definition.id).or_default().clone()
+        };
+        let stream = match cell.get() {
+            Some(stream) => stream.clone(),
+            None => {
+                let (this, id) = (self.clone(), definition.id);
+                // The opening runs to its end even if the caller goes away, so that no second thread opens the same
+                // files meanwhile. Boxed, because this large future would otherwise enlarge the future of every
+                // request.
+                let opening = Box::pin(async move {
+                    let opened = cell.get_or_try_init(|| this.open_first(id)).await;
+                    this.outages.on_opened(id, opened.as_ref().err());
+                    let stream = opened?.clone();
+                    if !stream.is_started.swap(true, Ordering::Relaxed) {
+                        this.start_tasks(&stream);
+                    }
+                    Ok::<_, StreamError>(stream)
+                });
+                self.node.complete(opening).await?
+            }
+        };
+        match stream.is_ending() {
+            true => Err(stream.gone()),
+            false => Ok(stream),
+        }
+    }
+
+    /// Starts the tasks that look after files, unless they run.
+    pub(crate) fn start_keeper(self: &Arc<Self>) {
+        if !self.has_keeper.swap(true, Ordering::Relaxed) {
+            let _runtime = self.runtime.enter();
+            let (this, supervisor) = (Arc::downgrade(self), &self.node.supervisor);
+            supervisor.spawn("streams", keeper::run(this.clone(), self.node.clone()));
+            supervisor.spawn("check of streams", checking::run(this, self.node.clone()));
+        }
+    }
+
+    /// The streams and the copies of which this node has files.
+    fn with_files(&self) -> BTreeSet<StreamId> {
+        let open = self.all_open().into_iter().map(|stream| stream.id);
+        open.chain(self.holdings.all()).collect()
+    }
+
+    fn open_first(self: &Arc<Self>, id: StreamId) -> BoxFuture<'_, Result<Arc<Stream>, StreamError>> {
+        Box::pin(async move {
+            let definition = self.become_complete(id).await?;
+            let (served, own_copy) = self.holdings.begin_serving(&definition).await?;
+            let stream = loop {
+                let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
+                let opened = on_disk(&*self.node.disk, move || this.open_files(&known)).await;
+                let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
+                if !self.mend_opened(&stream).await {
+                    break stream;
+                }
+            };
+            served.by(&stream);
+            *stream.served.lock() = Some(served);
+            stream.copying.on(Event::OwnCopy(own_copy));
+            self.directory.add_follower(id, &stream.copying);
+            if definition.has_elections() {
+                self.start_copying(&stream);
+                self.establish(&stream).await?;
+            }
+            Ok(stream)
+        })
+    }
+
+    fn start_copying(self: &Arc<Self>, stream: &Arc<Stream>) {
+        if !stream.copying.is_started.swap(true, Ordering::Relaxed) {
+            let _runtime = self.runtime.enter();
+            let copying = self.clone().replicate(stream.clone());
+            self.node.supervisor.spawn("copies of a stream", copying);
+        }
+    }
+
+    /// Starts the tasks of a stream, once [it is found](Self::opened).
+    fn start_tasks(self: &Arc<Self>, stream: &Arc<Stream>) {
+        if self.is_outdated_here(stream) {
+            self.directory.changed.send_replace(());
+        }
+        // The tasks run on the node's runtime, not the caller's. If a listener has opened the stream, the listeners'
+        // thread would otherwise publish all that clients append.
+        let _runtime = self.runtime.enter();
+        let supervisor = &self.node.supervisor;
+        supervisor.spawn("topics of a stream", stream.clone().run_bridge());
+        supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
+        self.start_copying(stream);
+        self.node.on_stored();
+    }
+
+    /// Whether an open stream has to be closed, because its definition has changed elsewhere: it has another home, or this
+    /// node was started from an older backup.
+    pub(crate) fn is_outdated_here(&self, stream: &Stream) -> bool {
+        self.directory.with_table(|table| {
+            let known = table
+                .definitions
+                .by_id(stream.id)
+                .filter(|known| known.settings.is_some());
+            let open = stream.copying.definition.borrow();
+            known.is_some_and(|known| !known.has_term_of(&open) || known.change != open.change)
+        })
+    }
+
+    /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.
+    pub(crate) fn forget_open(&self, stream: &Arc<Stream>) {
+        let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
+        drop(stream.served.lock().take());
+        self.open.lock().retain(|_, cell| !is_it(cell));
+        self.holdings.add(stream.id);
+        self.directory.changed.send_replace(());
+        self.node.on_stored();
+    }
+
+    /// Whether this node has a stream open as its home, or is opening it.
+    pub(crate) fn has_files_open(&self, id: StreamId) -> bool {
+        let open = self.open.lock();
+        // A task that is opening the stream holds a second reference to the cell.
+        let cell = open.get(&id);
+        cell.is_some_and(|cell| cell.initialized() || Arc::strong_count(cell) > 1)
+    }
+
+    /// A stream of this node, if it is open.
+    pub(crate) fn opened(&self, id: StreamId) -> Option<Arc<Stream>> {
+        self.open.lock().get(&id)?.get().cloned()
+    }
+
+    /// The streams that are open.
+    pub(crate) fn all_open(&self) -> Vec<Arc<Stream>> {
+        let open = self.open.lock();
+        open.values().filter_map(|cell| cell.get().cloned()).collect()
+    }
+
+    /// The streams that this node keeps.
+    pub(crate) fn own_streams(&self) -> Vec<StreamId> {
+        self.directory.with_table(|table| {
+            let own = table
+                .definitions
+                .present()
+                .filter(|known| known.home == *self.node.own());
+            own.map(|known| known.id).collect()
+        })
+    }
+
+    /// What each stream of this node has.
+    pub(crate) async fn figures_here(self: &Arc<Self>) -> Vec<(StreamId, OrRefused<StreamFigures>)> {
+        let own = self.own_streams();
+        let mut all = Vec::with_capacity(own.len());
+        for id in own {
+            let figures = self
+                .open_own(id)
+                .await
+                .and_then(|stream| stream.figures_unless_cut_off());
+            all.push((id, figures.map_err(Refused::from)));
+        }
+        all
+    }
+
+    /// Removes messages of a stream of this node.
+    pub(crate) async fn purge(&self, stream: &Arc<Stream>, purge: Purge) -> Result<u64, PurgeError> {
+        if stream.settings().process.is_some() {
+            return Err(self.directory.belongs_to_process(&stream.name()).into());
+        }
+        let protections = stream.with_state(|state| state.protections);
+        protections.check_purge(&purge).map_err(|rule| stream.refusal(rule))?;
+        // The ids of captured messages, by which the bridge knows what it has captured already, are deleted with their
+        // files. So the bridge's positions in the feeds have to be on disk first.
+        stream.bridge.store().await;
+        let instance = stream.settings().instance;
+        let patterns = match &purge.pattern {
+            Some(pattern) => patterns_of_names(instance, pattern).into_iter().map(Some).collect(),
+            None => vec![None],
+        };
+        let mut purged = 0;
+        for pattern in patterns {
+            let purge = Purge {
+                pattern,
+                ..purge.clone()
+            };
+            purged += stream.purge(purge, Erase::Now).await?;
+        }
+        Ok(purged)
+    }
+
+    /// Refuses further requests, and ends all streams once the earlier ones are served and nothing that this node has
+    /// published is missing. It accepts no more messages then.
+    pub(crate) async fn stop(self: &Arc<Self>) {
+        self.elections.leave();
+        let open = self.all_open();
+        let finishing = async {
+            for stream in &open {
+                stream.bridge.finish().await;
+            }
+        };
+        // Messages that are not captured in time are captured after the restart, if their instance is kept on disk.
+        let _ = timeout(FINISH_WITHIN, finishing).await;
+        self.directory.stop();
+        for stream in &open {
+            stream.stop();
+        }
+        for stream in &open {
+            stream.ended().await;
+        }
+        let with_copies = open.into_iter().filter(|stream| stream.copying.is_awaited());
+        let sending: JoinSet<()> = with_copies
+            .map(|stream| self.clone().send_last_progress(stream))
+            .collect();
+        let _ = timeout(FINISH_WITHIN, sending.join_all()).await;
+    }
+
+    /// Tells the streams where they get the progress of their work groups, for their copies.
+    pub fn set_groups(&self, groups: impl WorkGroups + 'static) {
+        // Cannot fail: this is called only once, when the node starts.
+        let _ = self.groups.set(Box::new(groups));
+    }
+
+    /// Whether the work groups have been read from disk.
+    pub(crate) fn knows_groups(&self) -> bool {
+        self.groups.get().is_some()
+    }
+
+    pub(crate) fn group_states(&self, id: StreamId, term: u64) -> Option<GroupStates> {
+        self.groups.get()?.states(id, term, None)
+    }
+}

@@ -1,0 +1,238 @@
+//! Creates, changes and deletes the streams of a node, with their definitions and files.
+
+use std::sync::Arc;
+
+use bellwether_mesh::on_disk;
+use tokio::time::timeout;
+
+use super::Homed;
+use crate::context::new_id;
+use crate::questions::{AWAY_WITHIN, Wanted};
+use crate::requests::{SetOutcome, SetStreamError, StreamError};
+use crate::rules::election::FIRST_TERM;
+use crate::rules::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
+
+impl Homed {
+    /// Creates a stream of this node with this id, or changes the settings of one.
+    pub(crate) async fn set_here(
+        self: &Arc<Self>,
+        name: &StreamName,
+        id: Option<StreamId>,
+        wanted: Wanted,
+    ) -> Result<SetOutcome, SetStreamError> {
+        let (this, name) = (self.clone(), name.clone());
+        // Runs to its end even if the caller goes away. Otherwise a new stream could be stored but not opened, and
+        // would not capture its topics until somebody uses it.
+        self.node
+            .complete(async move { this.set_to_end(&name, id, &wanted).await })
+            .await
+    }
+
+    async fn set_to_end(
+        self: &Arc<Self>,
+        name: &StreamName,
+        id: Option<StreamId>,
+        wanted: &Wanted,
+    ) -> Result<SetOutcome, SetStreamError> {
+        // Repeated if another caller was faster.
+        loop {
+            let known = self.directory.with_table(|table| {
+                table.check_running()?;
+                table.definitions.check(name, &wanted.settings)?;
+                Ok::<_, SetStreamError>(table.definitions.get(name).cloned())
+            })?;
+            let before = known.as_ref().and_then(|known| known.settings.clone());
+            let settings = match &before {
+                Some(before) => self.next_settings(name, wanted, before)?,
+                None => self.first_settings(wanted),
+            };
+            let candidates = match known.as_ref().is_some_and(Definition::has_elections) {
+                true => self.node.voting_candidates(StreamId(0)),
+                false => self.node.candidates(StreamId(0)),
+            };
+            let (copies, nodes) = (settings.copies, candidates.len());
+            if copies > nodes && copies > before.as_ref().map_or(0, |before| before.copies) {
+                return Err(SetStreamError::TooFewNodes { copies, nodes });
+            }
+            let is_set = match known {
+                Some(known) => {
+                    let stream = self.open(&known).await?;
+                    before.as_ref() == Some(&settings) || stream.change(known.changed(Some(settings.clone()))).await?
+                }
+                None => self.create(name, id.unwrap_or_else(|| new_id(name)), &settings).await?,
+            };
+            if is_set {
+                let is_new = before.is_none();
+                return Ok(SetOutcome {
+                    is_new,
+                    before,
+                    settings,
+                });
+            }
+        }
+    }
+
+    fn first_settings(&self, wanted: &Wanted) -> StreamSettings {
+        let mut settings = wanted.settings.clone();
+        if wanted.has_default_copies {
+            settings.copies = self.node.default_copies();
+        }
+        settings
+    }
+
+    /// The settings that a stream has after a request, with all that stays as it was `before`.
+    fn next_settings(
+        &self,
+        name: &StreamName,
+        wanted: &Wanted,
+        before: &StreamSettings,
+    ) -> Result<StreamSettings, StreamError> {
+        let mut settings = wanted.settings.clone();
+        wanted.keeps.unwrap_or_default().apply(&mut settings, before);
+        settings.additions = match settings.extra {
+            Some(_) => settings.additions.following(&before.additions),
+            None => before.additions.clone(),
+        };
+        self.keep_process(name, &mut settings, before)?;
+        if settings.extra.is_none() {
+            // A client that sends no `extra` does not know this setting of another protocol, so the stream keeps it.
+            settings.extra.clone_from(&before.extra);
+        }
+        let checked = Protections::check_change(before, &settings);
+        checked.map_err(|rule| self.directory.refusal(name, rule.to_string()))?;
+        Ok(settings)
+    }
+
+    /// Lets new settings keep the process of a stream. Whoever does not set the process can only change the copies.
+    pub(crate) fn keep_process(
+        &self,
+        name: &StreamName,
+        settings: &mut StreamSettings,
+        before: &StreamSettings,
+    ) -> Result<(), StreamError> {
+        match (&before.process, &settings.process) {
+            (None, Some(_)) => Err(self.directory.refusal(
+                name,
+                format!("`{name}` is a stream: choose another name for the process"),
+            )),
+            (Some(_), None) => {
+                let mut kept = before.clone();
+                (kept.copies, settings.process) = (settings.copies, before.process.clone());
+                match *settings == kept {
+                    true => Ok(()),
+                    false => Err(self.directory.belongs_to_process(name)),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns false if the name is no longer free.
+    async fn create(
+        self: &Arc<Self>,
+        name: &StreamName,
+        id: StreamId,
+        settings: &StreamSettings,
+    ) -> Result<bool, SetStreamError> {
+        let new = Definition::new(name.clone(), id, self.node.own().clone(), self.node.broker.timestamp());
+        let mut new = new.changed(Some(settings.clone()));
+        let has_voters =
+            new.wanted_voters() > 1 && self.node.may_vote() && self.node.voting_candidates(id).len() >= settings.copies;
+        if has_voters {
+            new = new.in_term(FIRST_TERM);
+        }
+        if !self.directory.store(new.clone()).await? {
+            return Ok(false);
+        }
+        // Waits for the bridge's subscription, so that the stream captures all that is published after this call
+        // returns.
+        let stream = self.open(&new).await?;
+        stream.bridge.live().await;
+        if has_voters {
+            // Waits for the voters, so that the stream survives the loss of its home once this call returns. If a node
+            // is slow, the stream is created all the same, and its figures show a missing copy.
+            let _ = timeout(AWAY_WITHIN, stream.copying.wait_until(|rule, _| rule.is_settled())).await;
+        }
+        Ok(true)
+    }
+
+    /// Has a bucket of this node end its values at their own ages. Returns its definition then.
+    pub(crate) async fn allow_ages(self: &Arc<Self>, id: StreamId) -> Result<Definition, SetStreamError> {
+        loop {
+            let known = self.directory.own_definition(id)?;
+            let Some(mut settings) = known.settings.clone().filter(|has| !has.additions.removes_expired) else {
+                return Ok(known);
+            };
+            settings.additions.removes_expired = true;
+            self.open(&known).await?.change(known.changed(Some(settings))).await?;
+        }
+    }
+
+    /// Deletes a stream by its definition, and the files if they are here. Unless its home `is_gone`, this node must be that.
+    pub(crate) async fn delete_here(self: &Arc<Self>, id: StreamId, is_gone: bool) -> Result<bool, StreamError> {
+        let this = self.clone();
+        let deleting = async move {
+            loop {
+                let definition = match this.directory.present_definition(id) {
+                    Err(StreamError::Unknown { .. }) => return Ok(false),
+                    known => known?,
+                };
+                if definition.home != *this.node.own() && !is_gone {
+                    return Err(StreamError::HomeAway { home: definition.home });
+                }
+                let deleted = definition.changed(None);
+                let is_bucket = |settings| Bucket::of(&definition.name, settings).is_some();
+                let bucket = match definition.settings.as_ref().is_some_and(is_bucket) {
+                    true => this.open(&definition).await.ok(),
+                    false => None,
+                };
+                // Once this definition is stored, the stream is deleted, even if the node stops before removing its
+                // files.
+                let stored = match bucket {
+                    // The deletion of a bucket records its last revision, which only the writer of the stream knows.
+                    Some(bucket) => bucket.change(deleted.clone()).await,
+                    None => this.directory.store(deleted.clone()).await,
+                };
+                match stored {
+                    Err(SetStreamError::Stream(err)) => return Err(err),
+                    // Another caller has changed or deleted the stream at the same time, so its definition is read
+                    // again.
+                    Ok(false) => {}
+                    _ => {
+                        tokio::join!(this.end(&deleted), this.tell_voters(id));
+                        return Ok(true);
+                    }
+                }
+            }
+        };
+        self.node.complete(deleting).await
+    }
+
+    /// Ends a deleted stream, and deletes its files.
+    pub(crate) async fn end(self: &Arc<Self>, deleted: &Definition) {
+        // The cell stays in `open` until the stream has ended, so that another caller that deletes the stream at the
+        // same time waits, too.
+        let cell = self.open.lock().get(&deleted.id).cloned();
+        let stream = match cell {
+            // Waits if the stream is being opened, but never opens it.
+            Some(cell) => cell.get_or_try_init(async || Err(())).await.ok().cloned(),
+            None => None,
+        };
+        if let Some(stream) = stream {
+            stream.stop();
+            stream.ended().await;
+            drop(stream.served.lock().take());
+        }
+        self.open.lock().remove(&deleted.id);
+        let (this, id) = (self.clone(), deleted.id);
+        let removed = on_disk(&*self.node.disk, move || {
+            this.holdings.close(id, || this.holdings.remove_files(id))
+        });
+        if let Err(err) = removed.await {
+            let folder = self.node.folder_of(id);
+            tracing::warn!(folder = %folder.display(), %err, "the files of a deleted stream cannot be deleted: the next start tries again");
+        }
+        self.holdings.forget(id);
+        self.node.on_stored();
+    }
+}
