@@ -2,6 +2,7 @@
 
 mod adopting;
 mod alerts;
+mod backup;
 mod buckets;
 mod examining;
 mod feed;
@@ -23,11 +24,10 @@ pub use self::adopting::Views;
 pub use self::alerts::{KnownAlerts, ProblemAlert, ProblemWatch};
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::examining::Examination;
-pub(crate) use self::examining::Outages;
-pub use self::feed::{GroupStates, JobRemoval, Removals, StreamFeed, StreamPart};
+pub use self::feed::{JobRemoval, Removals, StreamFeed, StreamPart};
 pub use self::node_streams::Home;
-pub(crate) use self::reader::Place;
 pub use self::reader::{StreamItem, StreamReader};
+pub use self::served::ServedStreams;
 pub use self::stored::{StoredFindings, StoredStream};
 use crate::directory::info;
 use crate::questions::{self, Captured, Create, Figures, FiguresOf, Refused, Topics, Wanted};
@@ -35,7 +35,7 @@ use crate::requests::{
     Append, AppendError, MoveError, Page, PurgeError, ReadStream, SetOptions, SetOutcome, SetStreamError, StreamError,
     StreamFigures, StreamInfo,
 };
-use crate::router::Former;
+use crate::router::{Former, Place};
 use crate::rules::{Appended, Purge, StreamId, StreamName, StreamSettings, VoterState};
 
 /// Whether a message was read from a stream. Its number there is [`Envelope::seq`].
@@ -43,16 +43,9 @@ pub fn is_of_stream(message: &Envelope) -> bool {
     StreamId::of_writer(&message.source().node).is_some()
 }
 
-impl Home {
-    /// The streams of the mesh, for programs.
-    pub fn streams(self: &Arc<Self>) -> Streams {
-        Streams(self.clone())
-    }
-}
-
 /// The streams of the mesh, as a node uses them. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Streams(pub(crate) Arc<Home>);
+pub struct Streams(Arc<Home>);
 
 impl Streams {
     /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new.

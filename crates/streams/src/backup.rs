@@ -10,20 +10,17 @@
 mod restoring;
 mod saving;
 
-use std::fmt;
-use std::str::FromStr;
-
-use bellwether_message::{Envelope, string_conversions};
+use bellwether_message::Envelope;
 use bellwether_store::{CopiedGroup, read_copied};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::restoring::RestoreError;
 pub(crate) use self::restoring::Restores;
-use crate::api::GroupStates;
-use crate::questions::{frame, split_head};
-use crate::rules::{Definition, Erasures, Lineage, Purge, StreamName, StreamSettings};
+pub(crate) use self::saving::save_part;
+use crate::questions::{BackupCursor, Head, frame, split_head};
+use crate::requests::GroupStates;
+use crate::rules::{Definition, Purge, StreamName, StreamSettings};
 
 /// Numbers, terms and epochs of a backup are below this, so that nothing overflows when the stream goes on.
 const MAX_NUMBER: u64 = 1 << 62;
@@ -37,46 +34,6 @@ pub struct BackupPart {
     groups: Bytes,
 }
 
-/// Stored in archives: a new field needs a default.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Head {
-    stream: Definition,
-    /// Where the previous part has ended. `None` in the first part.
-    after: Option<BackupCursor>,
-    next: BackupCursor,
-    /// The last number of the stream, and the number and size of its messages, when the part was read.
-    last: u64,
-    messages: u64,
-    bytes: u64,
-    purges: Vec<Purge>,
-    /// Only in the last part.
-    end: Option<End>,
-    /// What the layers above keep with the stream.
-    #[serde(default)]
-    attached: Value,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct End {
-    erasures: Erasures,
-    /// From a moment before the last message.
-    progress: GroupStates,
-}
-
-/// Where a part of a backup ends. Its text has no meaning for users.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct BackupCursor {
-    lineage: Lineage,
-    /// A random number, the same in all parts.
-    backup: u64,
-    /// Number of the next message.
-    next: u64,
-    /// How many purges the stream had stored, and their last round.
-    purges: u64,
-    round: u64,
-}
-
 impl BackupPart {
     /// Reads a part. `None` if it is malformed.
     pub fn decode(bytes: &Bytes) -> Option<Self> {
@@ -84,7 +41,7 @@ impl BackupPart {
         Self::new(head, bytes.slice_ref(groups))
     }
 
-    fn new(head: Head, groups: Bytes) -> Option<Self> {
+    pub(crate) fn new(head: Head, groups: Bytes) -> Option<Self> {
         let round = head
             .end
             .as_ref()
@@ -194,34 +151,3 @@ impl BackupPart {
         self.head.attached = attached;
     }
 }
-
-impl fmt::Display for BackupCursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let numbers = [self.backup, self.next, self.purges, self.round];
-        write!(f, "{}", self.lineage)?;
-        numbers.iter().try_for_each(|number| write!(f, ".{number:x}"))
-    }
-}
-
-impl FromStr for BackupCursor {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, &'static str> {
-        let parse = || {
-            let mut fields = text.split('.');
-            let lineage = fields.next()?.parse().ok()?;
-            let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
-            let cursor = Self {
-                lineage,
-                backup: number()?,
-                next: number()?,
-                purges: number()?,
-                round: number()?,
-            };
-            fields.next().is_none().then_some(cursor)
-        };
-        parse().ok_or("`after` must be the text `next` of the previous part")
-    }
-}
-
-string_conversions!(BackupCursor);

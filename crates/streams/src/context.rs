@@ -21,12 +21,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use self::space::Space;
-use crate::log::Listings;
 use crate::questions::{Asks, Question, STREAM, frame, unframe};
-use crate::requests::{StreamError, TooFewCopies};
+use crate::requests::{HOME_BYTES, StreamError, TooFewCopies};
 use crate::rules::election::is_majority;
 use crate::rules::{COPIES_FOR_FAILOVER, Definition, StreamId, StreamName};
-use crate::serving::HOME_BYTES;
 
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -82,7 +80,6 @@ pub(crate) struct NodeContext {
     pub(crate) supervisor: Supervisor,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) folder: PathBuf,
-    pub(crate) listings: Listings,
     host: Box<dyn Host>,
     started: Instant,
     /// Notified when the keeper has something to do.
@@ -108,7 +105,6 @@ impl NodeContext {
             space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
             folder,
-            listings: Listings::default(),
             host: parts.host,
             started: Instant::now(),
             has_work: Notify::new(),

@@ -14,7 +14,9 @@
 //! With several voters, a node is the home only after an [election](electing). A [vote](voting) begins a session, too, in
 //! which the winner fetches what it lacks.
 
+mod fetching;
 mod files;
+mod fills;
 mod groups;
 mod holding;
 mod indexing;
@@ -22,26 +24,27 @@ mod mending;
 mod rewriting;
 mod sending;
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
-use bellwether_mesh::{Lane, Raw, Subject};
-use bellwether_message::NodeId;
+use bellwether_mesh::{BoxFuture, Lane, Raw, Subject};
+use bellwether_message::{Envelope, NodeId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::fetching::Source;
 pub(crate) use self::files::CopyState;
-pub(crate) use self::groups::UnknownGroups;
+pub(crate) use self::groups::GroupProgress;
 pub use self::groups::WorkGroups;
 pub use self::holding::Holdings;
-pub(crate) use self::holding::Served;
+pub(crate) use self::holding::storage;
 pub(crate) use self::mending::Mending;
-pub(crate) use self::sending::{Session, at, changed};
-use crate::api::GroupStates;
+pub(crate) use self::sending::{Senders, Session, at, changed};
 use crate::directory::Directory;
-use crate::log::{Progress, Snapshot};
+use crate::log::{Progress, Snapshot, Stream};
 use crate::questions::{Asks, frame, questions, split_head};
+use crate::requests::{GroupStates, StreamError};
 use crate::rules::election::Standing;
 use crate::rules::rewriting::Order;
 use crate::rules::{Cut, Definition, Erasures, LogOutline, Purge, StreamId};
@@ -49,7 +52,25 @@ use crate::rules::{Cut, Definition, Erasures, LogOutline, Purge, StreamId};
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
 pub(crate) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
 /// Batches are sent together up to this size in bytes, and one batch more.
-const SENT_BYTES: usize = 2 * 1024 * 1024;
+pub(crate) const SENT_BYTES: usize = 2 * 1024 * 1024;
+
+/// What copies and elections need of the streams whose home is this node.
+pub(crate) trait OwnStreams: fmt::Debug + Send + Sync {
+    /// Starts the tasks that look after files, unless they run.
+    fn start_keeper(self: Arc<Self>);
+
+    /// Whether this node has a stream open as its home, or is opening it.
+    fn has_files_open(&self, id: StreamId) -> bool;
+
+    /// Ends a stream. It is opened again if this node is still its home.
+    fn reopen(self: Arc<Self>, stream: &Arc<Stream>);
+
+    /// Opens a branch that this node has just created.
+    fn open_branch(self: Arc<Self>, branch: Definition) -> BoxFuture<'static, Result<Arc<Stream>, StreamError>>;
+
+    /// Adds messages of another stream to a branch, and waits until they are on disk. Returns false if the branch has ended.
+    fn add_to_branch<'a>(&self, branch: &'a Arc<Stream>, messages: &'a [Envelope]) -> BoxFuture<'a, bool>;
+}
 
 questions! {
     /// What a home asks its holders, and a node with a copy the home. Any answer can be a [`CopyError`] instead.
@@ -115,6 +136,13 @@ pub(crate) struct Polled {
     pub(crate) is_leaving: bool,
 }
 
+impl Polled {
+    /// The higher one has the better log.
+    pub(crate) fn rank(&self) -> (bool, u64, u64) {
+        (self.serves, self.standing.copied_in, self.last)
+    }
+}
+
 /// A vote, with all that the voter has beside its messages.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Voted {
@@ -150,12 +178,12 @@ pub(crate) struct Rewritten {
 /// Which part of a log is wanted.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PartWanted {
-    first: u64,
-    last: u64,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
     /// The log into which it has to fit.
-    log: LogOutline,
+    pub(crate) log: LogOutline,
     /// It has to be erased up to this round.
-    erased: u64,
+    pub(crate) erased: u64,
 }
 
 /// Changes to a copy. Whatever is absent stays as it is.
@@ -235,24 +263,22 @@ impl From<io::Error> for CopyError {
     }
 }
 
-impl Directory {
-    /// Asks another node about a copy, once. Also returns the batches of the answer.
-    pub(crate) async fn ask_about_copy<Q: Asks<CopyQuestion>>(
-        self: &Arc<Self>,
-        node: &NodeId,
-        question: Q,
-        batches: &[u8],
-    ) -> Result<(Q::Answer, Bytes), CopyError> {
-        let mesh = self.node.mesh.as_ref();
-        let mesh = mesh.ok_or_else(|| CopyError::failed("this node is in no mesh"))?;
-        let mut question = frame(&question.into(), &[]);
-        question.0.extend_from_slice(batches);
-        let answer = Bytes::from(mesh.ask(&COPY, node, &question).await.map_err(CopyError::failed)?.0);
-        let (head, batches) = split_head::<Result<Q::Answer, CopyError>>(&answer)
-            .ok_or_else(|| CopyError::failed("the answer of the node is not understood"))?;
-        if let Err(CopyError::Outdated(later)) = &head {
-            self.learn([Definition::clone(later)]);
-        }
-        Ok((head?, answer.slice_ref(batches)))
+/// Asks another node about a copy, once. Also returns the batches of the answer.
+pub(crate) async fn ask_about_copy<Q: Asks<CopyQuestion>>(
+    directory: &Arc<Directory>,
+    node: &NodeId,
+    question: Q,
+    batches: &[u8],
+) -> Result<(Q::Answer, Bytes), CopyError> {
+    let mesh = directory.node.mesh.as_ref();
+    let mesh = mesh.ok_or_else(|| CopyError::failed("this node is in no mesh"))?;
+    let mut question = frame(&question.into(), &[]);
+    question.0.extend_from_slice(batches);
+    let answer = Bytes::from(mesh.ask(&COPY, node, &question).await.map_err(CopyError::failed)?.0);
+    let (head, batches) = split_head::<Result<Q::Answer, CopyError>>(&answer)
+        .ok_or_else(|| CopyError::failed("the answer of the node is not understood"))?;
+    if let Err(CopyError::Outdated(later)) = &head {
+        directory.learn([Definition::clone(later)]);
     }
+    Ok((head?, answer.slice_ref(batches)))
 }

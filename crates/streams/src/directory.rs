@@ -4,9 +4,9 @@ mod file;
 mod sharing;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::on_disk;
@@ -18,7 +18,6 @@ use tokio::time::Instant;
 
 use self::file::DefinitionFile;
 use crate::context::NodeContext;
-use crate::log::Copying;
 use crate::questions::{AWAY_WITHIN, ELECTED_WITHIN};
 use crate::requests::{SetStreamError, StreamError, StreamInfo};
 use crate::rules::{Definition, Definitions, Protections, StreamId, StreamName, StreamSettings};
@@ -36,6 +35,12 @@ pub struct Directory {
     pub(crate) changed: watch::Sender<()>,
 }
 
+/// An open stream, which has to know its definition as soon as this node has stored it.
+pub(crate) trait Follower: fmt::Debug + Send + Sync {
+    /// Takes a definition that this node has stored. The directory is locked, so calls do not overlap.
+    fn on_definition(&self, next: &Definition);
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     pub(crate) definitions: Definitions,
@@ -44,7 +49,7 @@ pub(crate) struct Table {
     /// Names for which a node has asked that is about to create a stream, with its home and the time.
     reserved: BTreeMap<StreamName, (StreamId, NodeId, Instant)>,
     /// The open streams. Each gets its next definition when that is stored.
-    followers: BTreeMap<StreamId, Weak<Copying>>,
+    followers: BTreeMap<StreamId, Weak<dyn Follower>>,
     /// The streams for whose next definition somebody waits. Dropping an entry wakes them.
     awaited: BTreeMap<StreamId, watch::Sender<()>>,
     is_stopping: bool,
@@ -71,10 +76,11 @@ impl Directory {
     }
 
     /// Gives an open stream the definitions that this node stores for it from now on.
-    pub(crate) fn add_follower(&self, id: StreamId, follower: &Arc<Copying>) {
+    pub(crate) fn add_follower(&self, id: StreamId, follower: &Arc<impl Follower + 'static>) {
         let followers = &mut self.table.lock().followers;
         followers.retain(|_, known| known.strong_count() > 0);
-        followers.insert(id, Arc::downgrade(follower));
+        let follower = Arc::downgrade(follower);
+        followers.insert(id, follower);
     }
 
     /// Refuses all requests from now on.

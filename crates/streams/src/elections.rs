@@ -8,8 +8,8 @@ mod best_log;
 mod voting;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
@@ -18,13 +18,15 @@ use bellwether_message::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::context::random;
-use crate::copies::{CopyError, Elect, Keep, Poll, Polled, Stand, changed};
+use crate::context::{NodeContext, random};
+use crate::copies::{
+    CopyError, Elect, GroupProgress, Holdings, Keep, OwnStreams, Poll, Polled, Stand, ask_about_copy, changed,
+};
+use crate::directory::Directory;
 use crate::questions::ELECTED_WITHIN;
 use crate::requests::{StreamError, TooFewCopies};
 use crate::rules::election::{is_majority, next_term};
 use crate::rules::{Definition, StreamId};
-use crate::serving::Homed;
 
 /// Longest wait for the other voters once a majority has answered. One of them may have what a damaged disk has lost.
 const ALL_WITHIN: Duration = Duration::from_secs(1);
@@ -40,9 +42,14 @@ const ATTEMPTS_OF_BEST: u32 = 3;
 /// Number of elections for lost homes that run at once.
 const AT_ONCE: usize = 32;
 
-/// What a node remembers of elections until it stops.
-#[derive(Debug, Default)]
+/// A node as a candidate and a voter, with what it remembers of elections until it stops.
+#[derive(Debug)]
 pub(crate) struct Elections {
+    node: Arc<NodeContext>,
+    directory: Arc<Directory>,
+    holdings: Arc<Holdings>,
+    groups: Arc<GroupProgress>,
+    own_streams: Weak<dyn OwnStreams>,
     state: Mutex<State>,
     won: AtomicU64,
     is_leaving: AtomicBool,
@@ -59,6 +66,24 @@ struct State {
 }
 
 impl Elections {
+    pub(crate) fn new(
+        directory: &Arc<Directory>,
+        holdings: &Arc<Holdings>,
+        groups: &Arc<GroupProgress>,
+        own_streams: Weak<dyn OwnStreams>,
+    ) -> Self {
+        Self {
+            node: directory.node.clone(),
+            directory: directory.clone(),
+            holdings: holdings.clone(),
+            groups: groups.clone(),
+            own_streams,
+            state: Mutex::default(),
+            won: AtomicU64::new(0),
+            is_leaving: AtomicBool::new(false),
+        }
+    }
+
     pub(crate) fn won(&self) -> u64 {
         self.won.load(Ordering::Relaxed)
     }
@@ -93,6 +118,16 @@ impl Elections {
         }
         (now < until).then_some(node)
     }
+
+    /// Waits until this node does not stand for a stream, and keeps it from doing so.
+    pub(crate) async fn hold(&self, id: StreamId) -> Candidacy<'_> {
+        loop {
+            match Candidacy::begin(self, id) {
+                Ok(candidacy) => return candidacy,
+                Err(_) => sleep(PAUSE).await,
+            }
+        }
+    }
 }
 
 /// Until it is dropped, this node begins no other election for the stream.
@@ -103,18 +138,6 @@ impl<'a> Candidacy<'a> {
         match elections.state.lock().standing.insert(id) {
             true => Ok(Self(elections, id)),
             false => Err(CopyError::failed("it stands for election already").into()),
-        }
-    }
-}
-
-impl Elections {
-    /// Waits until this node does not stand for a stream, and keeps it from doing so.
-    pub(crate) async fn hold(&self, id: StreamId) -> Candidacy<'_> {
-        loop {
-            match Candidacy::begin(self, id) {
-                Ok(candidacy) => return candidacy,
-                Err(_) => sleep(PAUSE).await,
-            }
         }
     }
 }
@@ -159,13 +182,13 @@ fn pause_after(attempts: u32) -> Duration {
     mean / 2 + mean * (random(attempts) % 100) as u32 / 100
 }
 
-impl Homed {
+impl Elections {
     /// Has this node, which a stream names as its home, win a term. Returns the definition of that term.
     pub(crate) async fn be_elected(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
         let began = Instant::now();
         for attempt in 1.. {
             let stream = self.directory.own_definition(id)?;
-            if self.elections.state.lock().to_serve.remove(&id) == Some(stream.term) {
+            if self.state.lock().to_serve.remove(&id) == Some(stream.term) {
                 return Ok(stream);
             }
             if !stream.has_elections() || began.elapsed() > ELECTED_WITHIN {
@@ -190,9 +213,7 @@ impl Homed {
     /// Asks one voter after the other to stand, until one has won.
     pub(crate) async fn ask_to_stand(self: &Arc<Self>, stream: &Definition, voters: &[NodeId]) {
         for voter in voters {
-            let asked = self
-                .directory
-                .ask_about_copy(voter, Stand(Box::new(stream.clone())), &[]);
+            let asked = ask_about_copy(&self.directory, voter, Stand(Box::new(stream.clone())), &[]);
             if let Ok((elected, _)) = asked.await {
                 return self.directory.learn([*elected]);
             }
@@ -202,7 +223,7 @@ impl Homed {
     /// Stands because the home has asked for it.
     pub(crate) async fn on_stand(self: &Arc<Self>, stream: Definition) -> Result<Box<Definition>, CopyError> {
         self.check_definition(&stream)?;
-        if self.elections.is_leaving() {
+        if self.is_leaving() {
             return Err(CopyError::failed("it is stopping"));
         }
         let this = self.clone();
@@ -260,7 +281,7 @@ impl Homed {
     fn without_home(&self) -> Vec<Definition> {
         let own = self.node.own();
         let is_voter = |known: &&Definition| known.has_elections() && known.voter(own).is_some();
-        if self.elections.is_leaving()
+        if self.is_leaving()
             || !self
                 .directory
                 .with_table(|table| table.definitions.present().any(|known| is_voter(&known)))
@@ -286,11 +307,11 @@ impl Homed {
     async fn stand(self: &Arc<Self>, stream: &Definition, occasion: Occasion) -> Result<Definition, Defeat> {
         let (id, own) = (stream.id, self.node.own());
         if occasion == Occasion::Asked {
-            self.elections.state.lock().awaited.remove(&id);
-        } else if self.elections.awaited(id, self.node.uptime()).is_some() {
+            self.state.lock().awaited.remove(&id);
+        } else if self.awaited(id, self.node.uptime()).is_some() {
             return Err(CopyError::failed("it has voted for another node").into());
         }
-        let _candidacy = Candidacy::begin(&self.elections, id)?;
+        let _candidacy = Candidacy::begin(self, id)?;
         let polled = self.ask_voters(
             stream,
             |this, node, stream| async move { this.poll(&node, &stream).await },
@@ -310,19 +331,19 @@ impl Homed {
                 return Ok(None);
             }
             let question = Elect(Box::new(stream), this.node.own().clone(), term);
-            Ok(Some(this.directory.ask_about_copy(&node, question, &[]).await?.0))
+            Ok(Some(ask_about_copy(&this.directory, &node, question, &[]).await?.0))
         });
         let voted = voted.await.into_iter().filter_map(|(node, vote)| Some((node, vote?)));
         let voted = voted.chain([(own.clone(), own_vote)]).collect();
         let taken = self.take_best_log(stream, term, voted).await?;
         let (last, source) = taken.ok_or_else(|| Defeat::Unfit(ranked(stream, &polled, own)))?;
         let elected = stream.elected(own.clone(), term, last);
-        self.elections.state.lock().to_serve.insert(id, term);
+        self.state.lock().to_serve.insert(id, term);
         if !self.directory.store(elected.clone()).await.map_err(CopyError::failed)? {
-            self.elections.state.lock().to_serve.remove(&id);
+            self.state.lock().to_serve.remove(&id);
             return Err(CopyError::failed("the stream was changed at the same time").into());
         }
-        self.elections.won.fetch_add(1, Ordering::Relaxed);
+        self.won.fetch_add(1, Ordering::Relaxed);
         let (term, before) = (elected.shown_term(), &stream.home);
         tracing::info!(stream = %stream.name, term, %before, %source, last, "this node was elected as the home of a stream");
         Ok(elected)
@@ -335,7 +356,7 @@ impl Homed {
             return self.on_poll(stream.clone(), own).await;
         }
         let question = Poll(Box::new(stream.clone()), own.clone());
-        Ok(self.directory.ask_about_copy(node, question, &[]).await?.0)
+        Ok(ask_about_copy(&self.directory, node, question, &[]).await?.0)
     }
 
     /// Asks the voters that are not down. Returns the answers that have come in time.
@@ -416,20 +437,11 @@ impl Homed {
         };
         let telling = self.ask_voters(&deleted, |this, node, deleted| async move {
             if node != *this.node.own() {
-                this.directory
-                    .ask_about_copy(&node, Keep(Box::new(deleted)), &[])
-                    .await?;
+                ask_about_copy(&this.directory, &node, Keep(Box::new(deleted)), &[]).await?;
             }
             Ok(())
         });
         telling.await;
-    }
-}
-
-impl Polled {
-    /// The higher one has the better log.
-    pub(crate) fn rank(&self) -> (bool, u64, u64) {
-        (self.serves, self.standing.copied_in, self.last)
     }
 }
 

@@ -21,15 +21,15 @@ mod rules;
 mod serving;
 
 pub use self::api::{
-    BucketValues, Examination, GroupStates, Home, JobRemoval, KeyCondition, KeyError, KeyOutcome, KnownAlerts,
-    ProblemAlert, ProblemWatch, Removals, StoredFindings, StoredStream, StreamFeed, StreamItem, StreamPart,
+    BucketValues, Examination, Home, JobRemoval, KeyCondition, KeyError, KeyOutcome, KnownAlerts, ProblemAlert,
+    ProblemWatch, Removals, ServedStreams, StoredFindings, StoredStream, StreamFeed, StreamItem, StreamPart,
     StreamReader, Streams, Views, is_of_stream,
 };
-pub use self::backup::{BackupCursor, BackupPart, RestoreError};
+pub use self::backup::{BackupPart, RestoreError};
 pub use self::context::{Host, NodeParts};
 pub use self::copies::{Holdings, WorkGroups};
 pub use self::directory::Directory;
 pub use self::log::{StreamWatch, is_stub, origin_of};
+pub use self::questions::BackupCursor;
 pub use self::requests::*;
 pub use self::rules::*;
-pub use self::serving::Homed;

@@ -2,6 +2,7 @@
 
 mod bridge;
 mod changing;
+mod claim;
 mod confirming;
 mod copying;
 mod damage;
@@ -19,13 +20,14 @@ mod watches;
 mod writer;
 
 pub use self::bridge::origin_of;
-pub(crate) use self::bridge::{PAUSE, Phase, Progress, StoredPosition};
-pub(crate) use self::copying::Copying;
+pub(crate) use self::bridge::{Phase, Progress, StoredPosition};
+pub(crate) use self::claim::{Claim, Claims};
+pub(crate) use self::damage::end_attempt;
 pub(crate) use self::moment::Moment;
-pub(crate) use self::opening::{TOPICS, has_row};
+pub(crate) use self::opening::{TOPICS, has_row, open_files};
 pub(crate) use self::pass::Pass;
 pub(crate) use self::queue::{Answered, Erase, Request, Waiting};
-pub(crate) use self::reading::{Found, Listings, version_of};
+pub(crate) use self::reading::{Found, Listings};
 pub(crate) use self::removing::{Snapshot, StoredPurge};
 pub(crate) use self::rewriting::{Issued, compact_rows};
 pub(crate) use self::stream::{MAX_UNWRITTEN, State, Stored, Stream, WRITTEN_ROWS};

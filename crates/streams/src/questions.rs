@@ -8,6 +8,7 @@
 //! A [`StreamHeader`] stands before the first message, and where the header changes. Signatures are not
 //! verified again: only members of the mesh have a link.
 
+mod backup;
 mod refused;
 
 use std::sync::Arc;
@@ -20,8 +21,9 @@ use bellwether_message::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use self::backup::BackupCursor;
+pub(crate) use self::backup::{End, Head};
 pub(crate) use self::refused::Refused;
-use crate::backup::{BackupCursor, Head};
 use crate::requests::{ReadStream, StreamError, StreamFigures};
 use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
 

@@ -5,6 +5,7 @@ mod appending;
 mod forwarding;
 mod managing;
 mod news;
+mod place;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -20,7 +21,7 @@ use self::appending::WAITING_KIB;
 use self::forwarding::Forwarding;
 pub(crate) use self::managing::Former;
 use self::news::Followed;
-use crate::api::Place;
+pub(crate) use self::place::Place;
 use crate::context::{NodeContext, random};
 use crate::directory::Directory;
 use crate::questions::{AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read, STREAM, frame, outdated, unframe};

@@ -1,49 +1,56 @@
 //! The streams whose home is this node: opens, serves and ends them.
 
+mod bridging;
 mod capture;
 mod changes;
 mod checking;
+mod establishing;
 mod following;
+mod for_copies;
 mod keeper;
+mod mending;
 mod moving;
+mod outages;
+mod replicating;
 mod republishing;
 mod restoring;
 mod rolling;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, on_disk};
+use bellwether_message::NodeId;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-pub(crate) use self::restoring::{Source, storage};
-pub(crate) use self::rolling::Fills;
-use crate::api::{GroupStates, Outages};
+use self::bridging::run_bridge;
+use self::mending::mend_opened;
+use self::outages::Outages;
+use self::replicating::replicate;
+use self::restoring::become_complete;
 use crate::context::NodeContext;
-use crate::copies::{Holdings, UnknownGroups, WorkGroups};
+use crate::copies::{CopyError, GroupProgress, Holdings, Senders};
 use crate::directory::Directory;
 use crate::elections::Elections;
-use crate::log::{Erase, Stream};
+use crate::log::{Erase, Listings, Stream, open_files};
 use crate::questions::{OrRefused, Refused};
 use crate::requests::{PurgeError, StreamError, StreamFigures};
 use crate::rules::replication::Event;
-use crate::rules::{Definition, Purge, StreamId, StreamName};
+use crate::rules::{Definition, LogOutline, Purge, StreamId, StreamName};
 
 /// Longest wait of a stopping node until its last messages are in its streams.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
-/// Maximum size in bytes of the files of all streams. When it is exceeded, appends are refused, and nothing is deleted.
-pub(crate) const HOME_BYTES: u64 = 16 * 1024 * 1024 * 1024;
 
 /// The streams whose home is this node.
 #[derive(Debug)]
-pub struct Homed {
+pub(crate) struct Homed {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) directory: Arc<Directory>,
     /// Has the files of a stream before it is opened, and after it has ended.
@@ -51,28 +58,34 @@ pub struct Homed {
     /// Opened when they are first used: that takes some milliseconds each. Locked before the directory.
     open: Mutex<BTreeMap<StreamId, Arc<OnceCell<Arc<Stream>>>>>,
     pub(crate) outages: Outages,
-    pub(crate) elections: Elections,
+    pub(crate) elections: Arc<Elections>,
+    senders: Arc<Senders>,
+    listings: Arc<Listings>,
     has_keeper: AtomicBool,
-    pub(crate) groups: OnceLock<Box<dyn WorkGroups>>,
-    pub(crate) unknown_groups: UnknownGroups,
+    pub(crate) groups: Arc<GroupProgress>,
     /// The runtime that has started the node. A request may come from another runtime.
     runtime: Handle,
 }
 
 impl Homed {
-    pub(crate) fn new(directory: &Arc<Directory>, holdings: Holdings) -> Self {
-        Self {
-            node: directory.node.clone(),
-            directory: directory.clone(),
-            holdings: Arc::new(holdings),
-            open: Mutex::default(),
-            outages: Outages::default(),
-            elections: Elections::default(),
-            has_keeper: AtomicBool::new(false),
-            groups: OnceLock::new(),
-            unknown_groups: UnknownGroups::default(),
-            runtime: Handle::current(),
-        }
+    pub(crate) fn new(directory: &Arc<Directory>) -> Arc<Self> {
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            let holdings = Arc::new(Holdings::open(directory, this.clone()));
+            let groups = Arc::<GroupProgress>::default();
+            Self {
+                node: directory.node.clone(),
+                directory: directory.clone(),
+                open: Mutex::default(),
+                outages: Outages::default(),
+                elections: Arc::new(Elections::new(directory, &holdings, &groups, this.clone())),
+                senders: Arc::new(Senders::new(directory, &groups, this.clone())),
+                listings: Arc::default(),
+                has_keeper: AtomicBool::new(false),
+                holdings,
+                groups,
+                runtime: Handle::current(),
+            }
+        })
     }
 
     /// A stream that this node serves and has opened. Quicker than [`open`](Self::open), which needs a definition.
@@ -164,18 +177,21 @@ impl Homed {
 
     fn open_first(self: &Arc<Self>, id: StreamId) -> BoxFuture<'_, Result<Arc<Stream>, StreamError>> {
         Box::pin(async move {
-            let definition = self.become_complete(id).await?;
-            let (served, own_copy) = self.holdings.begin_serving(&definition).await?;
+            let definition = become_complete(self, id).await?;
+            let (claim, own_copy) = self.holdings.begin_serving(&definition).await?;
             let stream = loop {
                 let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
-                let opened = on_disk(&*self.node.disk, move || this.open_files(&known)).await;
+                let opened = on_disk(&*self.node.disk, move || {
+                    open_files(&this.directory, &this.listings, &known)
+                })
+                .await;
                 let stream = opened.map_err(|source| StreamError::Storage { name, source })?;
-                if !self.mend_opened(&stream).await {
+                if !mend_opened(self, &stream).await {
                     break stream;
                 }
             };
-            served.by(&stream);
-            *stream.served.lock() = Some(served);
+            claim.by(&stream);
+            *stream.claim.lock() = Some(claim);
             stream.copying.on(Event::OwnCopy(own_copy));
             self.directory.add_follower(id, &stream.copying);
             if definition.has_elections() {
@@ -189,7 +205,7 @@ impl Homed {
     fn start_copying(self: &Arc<Self>, stream: &Arc<Stream>) {
         if !stream.copying.is_started.swap(true, Ordering::Relaxed) {
             let _runtime = self.runtime.enter();
-            let copying = self.clone().replicate(stream.clone());
+            let copying = replicate(self.clone(), stream.clone());
             self.node.supervisor.spawn("copies of a stream", copying);
         }
     }
@@ -203,7 +219,7 @@ impl Homed {
         // thread would otherwise publish all that clients append.
         let _runtime = self.runtime.enter();
         let supervisor = &self.node.supervisor;
-        supervisor.spawn("topics of a stream", stream.clone().run_bridge());
+        supervisor.spawn("topics of a stream", run_bridge(stream.clone()));
         supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
         self.start_copying(stream);
         self.node.on_stored();
@@ -225,7 +241,7 @@ impl Homed {
     /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.
     pub(crate) fn forget_open(&self, stream: &Arc<Stream>) {
         let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
-        drop(stream.served.lock().take());
+        drop(stream.claim.lock().take());
         self.open.lock().retain(|_, cell| !is_it(cell));
         self.holdings.add(stream.id);
         self.directory.changed.send_replace(());
@@ -328,18 +344,11 @@ impl Homed {
         let _ = timeout(FINISH_WITHIN, sending.join_all()).await;
     }
 
-    /// Tells the streams where they get the progress of their work groups, for their copies.
-    pub fn set_groups(&self, groups: impl WorkGroups + 'static) {
-        // Cannot fail: this is called only once, when the node starts.
-        let _ = self.groups.set(Box::new(groups));
-    }
-
-    /// Whether the work groups have been read from disk.
-    pub(crate) fn knows_groups(&self) -> bool {
-        self.groups.get().is_some()
-    }
-
-    pub(crate) fn group_states(&self, id: StreamId, term: u64) -> Option<GroupStates> {
-        self.groups.get()?.states(id, term, None)
+    /// Answers a node that has files of a stream and is not listed.
+    pub(crate) fn on_compare(&self, id: StreamId, node: &NodeId, log: &LogOutline) -> Result<(u64, bool), CopyError> {
+        let stream = self.opened(id).filter(|stream| !stream.is_ending());
+        let stream = stream.ok_or_else(|| CopyError::failed("the stream is not open at its home"))?;
+        let is_needed = stream.copying.with_rule(|rule, _| rule.needs_copy_of(node));
+        Ok((stream.outline().agreed_with(log), is_needed))
     }
 }

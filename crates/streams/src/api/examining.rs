@@ -2,40 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use bellwether_lock::Mutex;
 use bellwether_mesh::{Feature, living};
 use bellwether_message::NodeId;
-use bellwether_text::with_causes;
 
 use super::Streams;
 use crate::directory::info;
-use crate::requests::{StreamError, StreamFigures, StreamInfo};
-use crate::rules::{
-    Examined, Failover, Measured, Outage, Space, StreamId, StreamProblem, Usage, VoterInfo, VoterState, majority,
-};
-use crate::serving::HOME_BYTES;
-
-/// Why the last attempts to open streams of this node have failed. Opening may take long, so checks do not try it.
-#[derive(Debug, Default)]
-pub(crate) struct Outages(Mutex<BTreeMap<StreamId, Outage>>);
-
-impl Outages {
-    /// Whether the last attempt to open a stream has failed.
-    pub(crate) fn has(&self, id: StreamId) -> bool {
-        self.0.lock().contains_key(&id)
-    }
-
-    /// Records the outcome of an attempt.
-    pub(crate) fn on_opened(&self, id: StreamId, failure: Option<&StreamError>) {
-        // `Away` from an attempt to open a stream means that it moves to another node, which is no outage.
-        let outage = failure.and_then(outage_of).filter(|outage| *outage != Outage::Away);
-        let mut known = self.0.lock();
-        match outage {
-            Some(outage) => known.insert(id, outage),
-            None => known.remove(&id),
-        };
-    }
-}
+use crate::requests::{StreamFigures, StreamInfo, outage_of};
+use crate::rules::{Failover, Outage, StreamId, StreamProblem, VoterInfo, VoterState, majority};
 
 /// What a node knows about a stream without asking another node.
 #[derive(Debug, Clone)]
@@ -82,11 +55,7 @@ impl Streams {
             present.filter_map(|known| Some((known.id, info(known)?))).collect()
         });
         let homes: BTreeMap<StreamId, &NodeId> = all.iter().map(|(id, info)| (*id, &info.home)).collect();
-        let mut outages = {
-            let mut outages = homed.outages.0.lock();
-            outages.retain(|id, _| homes.get(id) == Some(&node.own()));
-            outages.clone()
-        };
+        let mut outages = homed.outages.of_own(|id| homes.get(id) == Some(&node.own()));
         if all.is_empty() {
             return Vec::new();
         }
@@ -122,78 +91,5 @@ impl Streams {
             }
         };
         all.into_iter().map(examine).collect()
-    }
-}
-
-impl StreamInfo {
-    /// What is wrong with the stream, the most urgent first, by its [figures](Streams::figures) or by why there are none.
-    pub fn problems(&self, figures: Result<&StreamFigures, &StreamError>) -> Vec<StreamProblem> {
-        let state = match figures {
-            Ok(figures) => Some(Ok(figures.measured())),
-            Err(err) => outage_of(err).map(Err),
-        };
-        state.map(|state| self.examined().problems(state)).unwrap_or_default()
-    }
-
-    /// Whether users know the stream as a `stream`, a `bucket` or a `process`, and by which name.
-    pub fn known_as(&self) -> (&'static str, String) {
-        self.examined().known_as()
-    }
-
-    /// The part of `max_bytes` or `max_messages` that is used, whichever is greater. `None` if the stream refuses nothing
-    /// at a limit.
-    pub fn limit_used(&self, figures: &StreamFigures) -> Option<f64> {
-        self.examined().limit_used(figures.measured().usage)
-    }
-
-    pub(crate) fn examined(&self) -> Examined<'_> {
-        Examined {
-            name: &self.name,
-            home: &self.home,
-            holders: &self.holders,
-            has_elections: !self.voters.is_empty(),
-            settings: &self.settings,
-        }
-    }
-}
-
-impl StreamFigures {
-    /// Bytes by which all streams of the home can still grow, as far as it is known.
-    #[doc(hidden)]
-    pub fn space_left(&self) -> Option<u64> {
-        Some(self.space()?.free)
-    }
-
-    fn measured(&self) -> Measured {
-        let (messages, bytes) = (self.messages, self.bytes);
-        Measured {
-            usage: Usage { messages, bytes },
-            missing_copies: self.missing_copies,
-            damaged_messages: self.damaged_messages,
-            space: self.space(),
-        }
-    }
-
-    fn space(&self) -> Option<Space> {
-        let used = self.home_file_bytes?;
-        let to_limit = HOME_BYTES.saturating_sub(used);
-        let free = self.free_bytes.map_or(to_limit, |free| free.min(to_limit));
-        // `used` and `free_bytes` are not measured at the same moment. So the disk counts as the tighter limit only if
-        // the difference is more than 1% of `HOME_BYTES`.
-        let is_of_disk = to_limit - free > HOME_BYTES / 100;
-        Some(Space { used, free, is_of_disk })
-    }
-}
-
-/// `None` if the error says nothing about the stream.
-fn outage_of(err: &StreamError) -> Option<Outage> {
-    match err {
-        StreamError::HomeAway { .. } => Some(Outage::Away),
-        StreamError::Lost { .. } => Some(Outage::Lost(0)),
-        StreamError::CopiesAway { present, .. } => Some(Outage::Lost(*present)),
-        StreamError::NoMajority(too_few) => Some(Outage::NoMajority(too_few.missing.clone(), too_few.left.clone())),
-        StreamError::Storage { source, .. } => Some(Outage::Failed(with_causes(source))),
-        StreamError::Refused { words, .. } => Some(Outage::Failed(words.clone())),
-        _ => None,
     }
 }

@@ -1,6 +1,5 @@
 //! A stream as a work group reads it, at the home of the stream.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
@@ -8,19 +7,16 @@ use std::{fmt, io};
 use bellwether_mesh::{BoxFuture, on_disk};
 use bellwether_message::{Envelope, Pattern, Timestamp};
 
-use super::reader::{Place, StreamReader};
-use crate::log::{Erase, Needs, State, Stream, StreamWatch, version_of};
-use crate::requests::{PurgeError, ReadStream, StreamError};
+use super::reader::StreamReader;
+use crate::log::{Erase, Needs, State, Stream, StreamWatch};
+use crate::requests::{PurgeError, ReadStream, StreamError, version_of};
+use crate::router::Place;
 use crate::rules::{Purge, Ranges, StreamId, WhenDone};
-use crate::serving::Homed;
 
 /// Time in which a new home learns of the work groups that were created while it was away.
 const GROUPS_KNOWN_AFTER: Duration = Duration::from_secs(10);
 /// A stream that was this young when it was opened has had no other home.
 const JUST_CREATED: Duration = Duration::from_secs(2);
-
-/// The progress of the groups of a stream: the encoded records of each, by its name.
-pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
 
 /// The next part of a stream.
 #[derive(Debug)]
@@ -75,46 +71,18 @@ struct RemovedMark {
 #[derive(Debug)]
 struct StreamRemovals(Weak<Stream>);
 
-impl Homed {
-    /// Reads a stream for a work group. `None` if this node is not the home of the stream in this term.
-    pub async fn feed(self: &Arc<Self>, id: StreamId, term: u64) -> Result<Option<StreamFeed>, StreamError> {
-        if self.directory.term_here(id) != Some(term) {
-            return Ok(None);
-        }
-        let stream = self.open_own(id).await?;
-        // Opening the stream may have restored it from its copies, which begins a new term.
-        if stream.copying.definition.borrow().term != term {
-            return Ok(None);
-        }
-        let removed = stream.removed_mark();
-        Ok(Some(StreamFeed {
+impl StreamFeed {
+    pub(super) fn new(stream: Arc<Stream>) -> Self {
+        let removed = removed_mark(&stream);
+        Self {
             reader: None,
             stream,
             selected: Vec::new(),
             watch: None,
             removed,
-        }))
-    }
-
-    /// A work group of a stream has made progress, which the copies are to get.
-    pub fn on_group_progress(&self, id: StreamId) {
-        if let Some(stream) = self.opened(id) {
-            stream.copying.progressed.send_replace(());
         }
     }
 
-    /// Number of the last message of a stream, if it is open.
-    pub fn last_number(&self, id: StreamId) -> Option<u64> {
-        Some(self.opened(id)?.stored.borrow().last)
-    }
-
-    /// How close a message is to its removal by a limit of its stream, from 0 to 1.
-    pub fn limit_used(&self, id: StreamId, message: &Envelope) -> f64 {
-        self.opened(id).map_or(0.0, |stream| stream.limit_used(message))
-    }
-}
-
-impl StreamFeed {
     /// Reads on from the number `next`, up to `max` messages. `None` if there is nothing more at present.
     ///
     /// Of the messages up to `newest_through`, only the newest on each topic are read. Without patterns, all messages
@@ -247,7 +215,7 @@ impl StreamFeed {
 
     /// Whether messages may have been removed since the last call.
     pub fn has_removed(&mut self) -> bool {
-        let removed = self.stream.removed_mark();
+        let removed = removed_mark(&self.stream);
         std::mem::replace(&mut self.removed, removed) != removed
     }
 
@@ -300,31 +268,10 @@ impl Removals for StreamRemovals {
     }
 }
 
-impl Stream {
-    fn removed_mark(&self) -> RemovedMark {
-        self.with_state(|state| RemovedMark {
-            purges: state.purges,
-            through: state.removed.through(),
-            replacing: state.settings.max_messages_per_topic.map(|limit| (limit, state.last)),
-        })
-    }
-
-    /// How close a message is to its removal by a limit, from 0 to 1.
-    fn limit_used(&self, message: &Envelope) -> f64 {
-        let settings = self.settings();
-        let (last, usage) = self.with_state(|state| (state.last, state.usage));
-        let newer = last.saturating_sub(message.seq()) as f64;
-        let age = self.node.broker.timestamp().since(message.timestamp());
-        let share = |used: f64, limit: Option<u64>| limit.map_or(0.0, |limit| used / limit as f64);
-        let newer_bytes = newer * usage.bytes as f64 / usage.messages.max(1) as f64;
-        let by_age = settings
-            .max_age
-            .map_or(0.0, |limit| age.as_secs_f64() / limit.as_secs_f64());
-        let used = [
-            share(newer, settings.max_messages),
-            share(newer_bytes, settings.max_bytes),
-            by_age,
-        ];
-        used.into_iter().fold(0.0, f64::max).min(1.0)
-    }
+fn removed_mark(stream: &Stream) -> RemovedMark {
+    stream.with_state(|state| RemovedMark {
+        purges: state.purges,
+        through: state.removed.through(),
+        replacing: state.settings.max_messages_per_topic.map(|limit| (limit, state.last)),
+    })
 }

@@ -7,7 +7,9 @@ use bellwether_lock::Mutex;
 use bellwether_message::Draft;
 use bellwether_store::states::StateFolder;
 
+use super::Streams;
 use super::adopting::Views;
+use super::served::ServedStreams;
 use crate::backup::Restores;
 use crate::context::{Host, NodeContext, NodeParts};
 use crate::copies::Holdings;
@@ -18,17 +20,14 @@ use crate::rules::{Expect, StreamName};
 use crate::serving::Homed;
 
 /// The streams of a node. Without any, it has no thread or file.
-///
-/// Each part uses only the parts above it. The exception: a copy with messages that its home lacks saves them in a stream
-/// of this node.
 #[derive(Debug)]
 pub struct Home {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) directory: Arc<Directory>,
-    holdings: Arc<Holdings>,
+    served: ServedStreams,
     pub(crate) homed: Arc<Homed>,
     pub(crate) router: Arc<Router>,
-    pub(crate) restores: Restores,
+    pub(crate) restores: Arc<Restores>,
     /// The listener for NATS clients, if there is one.
     pub(crate) views: Mutex<Option<Weak<dyn Views>>>,
 }
@@ -39,12 +38,12 @@ impl Home {
         let folder = StateFolder::streams(parts.data_dir, &parts.broker.source().node);
         let node = Arc::new(NodeContext::new(parts, folder.path.clone()));
         let directory = Arc::new(Directory::open(&node, folder));
-        let homed = Arc::new_cyclic(|homed| Homed::new(&directory, Holdings::open(&directory, homed.clone())));
+        let homed = Homed::new(&directory);
         Arc::new(Self {
-            restores: Restores::open(&node),
+            restores: Arc::new(Restores::open(&homed)),
             node,
             directory,
-            holdings: homed.holdings.clone(),
+            served: ServedStreams(homed.clone()),
             router: Arc::new(Router::new(&homed)),
             homed,
             views: Mutex::default(),
@@ -60,7 +59,7 @@ impl Home {
             self.router.answer_about_copies(mesh);
             let sharing = self.directory.clone().share(mesh.clone());
             self.node.supervisor.spawn_forever("definitions of streams", sharing);
-            let succeeding = self.homed.clone().succeed_lost_homes();
+            let succeeding = self.homed.elections.clone().succeed_lost_homes();
             self.node.supervisor.spawn_forever("elections of streams", succeeding);
             if !mesh.has_joined() && self.directory.list().is_empty() {
                 let asking = self.directory.clone().ask_what_is_kept_here(mesh.clone());
@@ -93,13 +92,13 @@ impl Home {
     }
 
     /// The streams whose home is this node.
-    pub fn homed(&self) -> &Arc<Homed> {
-        &self.homed
+    pub fn homed(&self) -> &ServedStreams {
+        &self.served
     }
 
     /// The copies that this node keeps.
     pub fn holdings(&self) -> &Holdings {
-        &self.holdings
+        &self.homed.holdings
     }
 
     /// The event types and the alerts of the node.
@@ -124,5 +123,10 @@ impl Home {
     /// Deletes a log, which [`Streams::delete`](super::Streams::delete) refuses.
     pub async fn delete_log(self: &Arc<Self>, name: &StreamName) -> Result<(), StreamError> {
         self.router.delete(name).await.map(drop)
+    }
+
+    /// The streams of the mesh, for programs.
+    pub fn streams(self: &Arc<Self>) -> Streams {
+        Streams(self.clone())
     }
 }

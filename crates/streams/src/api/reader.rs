@@ -1,52 +1,19 @@
 //! Follows a stream, at its home or from another node.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::log::{Found, Stored, Stream, StreamWatch, Watches};
+use crate::log::{Found, Stored, StreamWatch};
 use crate::questions::RETRY_AFTER;
 use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
-use crate::router::Router;
-use crate::rules::{Definition, Lineage, Removal};
+use crate::router::{Place, Router};
+use crate::rules::{Lineage, Removal};
 
 /// Number of topics whose newest messages a reader finds at once: each time, it goes through all topics.
 const TOPICS_AT_ONCE: usize = 65_536;
-
-/// Where a stream is read.
-#[derive(Debug, Clone)]
-pub(crate) enum Place {
-    Here(Arc<Stream>),
-    Elsewhere(Arc<Router>, Box<Definition>),
-}
-
-impl Place {
-    /// Reads a page.
-    pub(crate) async fn page(&self, read: &ReadStream) -> Result<Page, StreamError> {
-        match self {
-            Self::Here(stream) => stream.page(read).await,
-            Self::Elsewhere(router, stream) => router.page_of((stream.id, &stream.name), &stream.home, read).await,
-        }
-    }
-
-    /// The definition by which the place was found.
-    fn definition(&self) -> Definition {
-        match self {
-            Self::Here(stream) => stream.copying.definition.borrow().clone(),
-            Self::Elsewhere(_, stream) => Definition::clone(stream),
-        }
-    }
-
-    /// Notified of new messages. Also returns the watches of the stream at this node.
-    fn watch(&self) -> (watch::Receiver<Stored>, Watches) {
-        match self {
-            Self::Here(stream) => (stream.stored.subscribe(), stream.watches.clone()),
-            Self::Elsewhere(router, stream) => router.follow_elsewhere(stream),
-        }
-    }
-}
 
 /// What a reader finds in a stream.
 #[derive(Debug, Clone)]

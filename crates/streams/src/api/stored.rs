@@ -10,8 +10,8 @@ use bellwether_store::states::StateFolder;
 use bellwether_store::{Checked, Disk, Journal, StreamCheck};
 
 use crate::directory::read_definitions;
-use crate::log::{StoredPurge, is_stub, version_of};
-use crate::requests::StreamMessage;
+use crate::log::{StoredPurge, is_stub};
+use crate::requests::{StreamMessage, version_of};
 use crate::rules::{Purge, Removed, StreamId, StreamName, StreamSettings};
 
 /// A part counts as damaged when it looks so this many times in a row. A running node replaces files.

@@ -16,14 +16,14 @@ use bellwether_message::{Epoch, NodeId};
 use bellwether_store::{Rewrites, StreamCopy};
 use tokio::time::{Instant, sleep};
 
-use super::{BackupCursor, BackupPart};
-use crate::api::{Home, Streams};
+use super::BackupPart;
 use crate::context::{NodeContext, random};
+use crate::directory::Directory;
 use crate::log::{Snapshot, StoredPurge};
-use crate::questions::RETRY_AFTER;
-use crate::requests::{SetStreamError, StreamError};
+use crate::questions::{BackupCursor, RETRY_AFTER};
+use crate::requests::{HOME_BYTES, SetStreamError, StreamError};
 use crate::rules::{Definition, Erasures, MAX_PURGES, Purge, Removed, StreamId, StreamName};
-use crate::serving::HOME_BYTES;
+use crate::serving::Homed;
 
 /// Number of streams that a node restores at once. For a further one, the restore that has waited longest is given up.
 const MAX_RESTORES: usize = 16;
@@ -36,9 +36,15 @@ const DELETED_WITHIN: Duration = Duration::from_secs(10);
 /// Begins the name of the folder of a restore, which ends with the id of the stream.
 const FOLDER: &str = "restoring-";
 
-/// The restores that are under way at a node. Locked by a thread that may wait for the disk.
+/// The restores that are under way at a node.
 #[derive(Debug)]
-pub(crate) struct Restores(Mutex<BTreeMap<StreamId, Restore>>);
+pub(crate) struct Restores {
+    node: Arc<NodeContext>,
+    directory: Arc<Directory>,
+    homed: Arc<Homed>,
+    /// Locked by a thread that may wait for the disk.
+    all: Mutex<BTreeMap<StreamId, Restore>>,
+}
 
 #[derive(Debug)]
 struct Restore {
@@ -101,36 +107,44 @@ impl From<StreamError> for RestoreError {
     }
 }
 
-impl Streams {
-    /// Takes the next part of a backup. With the last part, this node is the home of the stream. The future must not be
-    /// dropped.
-    #[doc(hidden)]
-    pub async fn restore_part(&self, part: &BackupPart) -> Result<(), RestoreError> {
-        let restored = self.0.restore_part(part).await;
+impl Restores {
+    /// Deletes what the last run of the node has left of restores.
+    pub(crate) fn open(homed: &Arc<Homed>) -> Self {
+        let node = &homed.node;
+        let (folders, mut all) = (
+            node.disk.list_folders(&node.folder).unwrap_or_default(),
+            BTreeMap::new(),
+        );
+        for id in folders
+            .iter()
+            .filter_map(|name| name.strip_prefix(FOLDER)?.parse().ok())
+        {
+            give_up(node, &mut all, id);
+        }
+        Self {
+            node: node.clone(),
+            directory: homed.directory.clone(),
+            homed: homed.clone(),
+            all: Mutex::new(all),
+        }
+    }
+
+    /// Takes the next part of a backup. The future must not be dropped.
+    pub(crate) async fn restore_part(self: &Arc<Self>, part: &BackupPart) -> Result<(), RestoreError> {
+        let restored = self.take_part(part).await;
         // Any error ends the restore, except a part that is out of order: that part may belong to another restore of
         // the same stream, and must not end the restore that is under way.
         if !matches!(restored, Ok(()) | Err(RestoreError::OutOfOrder { .. })) {
-            let (home, id) = (self.0.clone(), part.head.stream.id);
-            on_disk(&*self.0.node.disk, move || {
-                give_up(&home.node, &mut home.restores.0.lock(), id);
+            let (this, id) = (self.clone(), part.head.stream.id);
+            on_disk(&*self.node.disk, move || {
+                give_up(&this.node, &mut this.all.lock(), id);
             })
             .await;
         }
         restored
     }
 
-    /// Waits until a restored stream can be read, and captures what is published on its topics.
-    #[doc(hidden)]
-    pub async fn open_restored(&self, name: &StreamName) -> Result<(), StreamError> {
-        if let Some(stream) = self.0.homed.here(&self.0.directory.find(name).await?).await? {
-            stream.bridge.live().await;
-        }
-        Ok(())
-    }
-}
-
-impl Home {
-    async fn restore_part(self: &Arc<Self>, part: &BackupPart) -> Result<(), RestoreError> {
+    async fn take_part(self: &Arc<Self>, part: &BackupPart) -> Result<(), RestoreError> {
         let (name, id) = (part.name(), part.head.stream.id);
         if part.is_first() || part.is_last() {
             self.check_restore(part).await?;
@@ -160,7 +174,7 @@ impl Home {
     }
 
     fn is_being_deleted(&self, id: StreamId) -> bool {
-        let has_files = self.homed.has_files_open(id) || self.holdings().all().contains(&id);
+        let has_files = self.homed.has_files_open(id) || self.homed.holdings.all().contains(&id);
         has_files && self.directory.by_id(id).is_some()
     }
 
@@ -194,7 +208,7 @@ impl Home {
     fn write_part(&self, part: &BackupPart) -> Result<(), RestoreError> {
         let (head, node) = (&part.head, &self.node);
         let (id, groups) = (head.stream.id, part.read_groups().ok_or(RestoreError::Malformed)?);
-        let mut all = self.restores.0.lock();
+        let mut all = self.all.lock();
         self.directory.with_table(|table| table.check_running())?;
         if part.is_first() {
             give_up(node, &mut all, id);
@@ -244,7 +258,7 @@ impl Home {
     /// Gives the files their place, and stores the definition. May block.
     fn complete_restore(&self, part: &BackupPart) -> Result<(), RestoreError> {
         let (saved, id) = (&part.head.stream, part.head.stream.id);
-        let mut all = self.restores.0.lock();
+        let mut all = self.all.lock();
         self.directory.with_table(|table| table.check_running())?;
         let is_it = all.get(&id).is_some_and(|known| known.cursor == Some(part.head.next));
         let restore = is_it.then(|| all.remove(&id)).flatten();
@@ -252,7 +266,7 @@ impl Home {
         let exists = || RestoreError::Exists {
             name: saved.name.clone(),
         };
-        self.holdings().close(id, || {
+        self.homed.holdings.close(id, || {
             let deleted = self.directory.by_id(id);
             if deleted.as_ref().is_some_and(|known| known.settings.is_some())
                 || self.directory.get(&saved.name).is_some()
@@ -277,7 +291,7 @@ impl Home {
             let may_be_stored = matches!(stored, Err(RestoreError::Set(SetStreamError::Stream(_))));
             if stored.is_err() && !may_be_stored {
                 // If the files cannot be deleted now, the next restore of the stream deletes them.
-                let _ = self.holdings().remove_files(id);
+                let _ = self.homed.holdings.remove_files(id);
             }
             stored
         })
@@ -300,8 +314,8 @@ impl Home {
         log.finish()?;
         drop(log);
 
-        self.holdings().remove_files(id)?;
-        self.holdings().mark_as_home(id, term)?;
+        self.homed.holdings.remove_files(id)?;
+        self.homed.holdings.mark_as_home(id, term)?;
         let (from, to) = (folder_of(node, id), node.folder_of(id));
         node.disk.create_folder(&to)?;
         for (name, _) in node.disk.list(&from)? {
@@ -319,7 +333,7 @@ impl Home {
             sleep(GIVEN_UP_AFTER / 4).await;
             let this = self.clone();
             let has_ended = on_disk(&*self.node.disk, move || {
-                let (node, mut all) = (&this.node, this.restores.0.lock());
+                let (node, mut all) = (&this.node, this.all.lock());
                 let is_unused = |restore: &Restore| node.uptime() > restore.used_at + GIVEN_UP_AFTER;
                 if all.get(&id).is_some_and(is_unused) {
                     give_up(node, &mut all, id);
@@ -330,23 +344,6 @@ impl Home {
                 return;
             }
         }
-    }
-}
-
-impl Restores {
-    /// Deletes what the last run of the node has left of restores.
-    pub(crate) fn open(node: &NodeContext) -> Self {
-        let (folders, mut all) = (
-            node.disk.list_folders(&node.folder).unwrap_or_default(),
-            BTreeMap::new(),
-        );
-        for id in folders
-            .iter()
-            .filter_map(|name| name.strip_prefix(FOLDER)?.parse().ok())
-        {
-            give_up(node, &mut all, id);
-        }
-        Self(Mutex::new(all))
     }
 }
 

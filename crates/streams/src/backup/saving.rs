@@ -3,156 +3,132 @@
 use std::io;
 use std::sync::Arc;
 
-use bellwether_mesh::{Feature, on_disk};
+use bellwether_mesh::on_disk;
 use bellwether_message::Envelope;
 use bellwether_store::Fate;
-use bytes::Bytes;
 
-use super::{BackupCursor, BackupPart, End, Head};
-use crate::api::{GroupStates, Streams};
 use crate::context::random;
-use crate::log::{Moment, Stream, is_stub, stub_of, version_of};
-use crate::questions::{OrRefused, Save, outdated, split_head};
-use crate::requests::StreamError;
+use crate::log::{Moment, Stream, is_stub, stub_of};
+use crate::questions::{BackupCursor, End, Head};
+use crate::requests::{GroupStates, StreamError, version_of};
 use crate::rules::rewriting::keeps_version;
-use crate::rules::{Purge, StreamId, StreamName};
+use crate::rules::{Purge, StreamId};
 use crate::serving::Homed;
 
 /// A part has what stays of this many bytes of the files, and of one group more.
 const PART_BYTES: usize = 2 * 1024 * 1024;
 
-impl Streams {
-    /// Reads the first part of a backup, or the one `after` a cursor. That is a first part again if the stream has changed
-    /// too much meanwhile. A part may have no messages, while the home mends or rewrites its files.
-    #[doc(hidden)]
-    pub async fn save_part(&self, name: &StreamName, after: Option<BackupCursor>) -> Result<BackupPart, StreamError> {
-        let stream = self.0.directory.find(name).await?;
-        if self.0.node.lacks(&stream.home, Feature::StreamBackups) {
-            return Err(outdated(&stream.home));
-        }
-        let question = Save(stream.id, after).into();
-        let (answer, home) = self.0.router.send_to_home(&stream.home, question).await?;
-        let answer = Bytes::from(answer.0);
-        let (head, groups) = split_head::<OrRefused<Head>>(&answer).ok_or_else(|| outdated(&home))?;
-        let head = head.map_err(|refused| refused.of_stream(name, &home))?;
-        BackupPart::new(head, answer.slice_ref(groups)).ok_or_else(|| outdated(&home))
-    }
+/// Reads a part of a stream of this node. Also returns its groups.
+pub(crate) async fn save_part(
+    serving: &Arc<Homed>,
+    id: StreamId,
+    after: Option<BackupCursor>,
+) -> Result<(Head, Vec<u8>), StreamError> {
+    let stream = serving.open_own(id).await?;
+    let term = stream.copying.definition.borrow().term;
+    // The progress of the work groups is taken before the messages are read, so that no group counts a message as
+    // done that the backup lacks.
+    let progress = serving.groups.states(id, term);
+    on_disk(&*serving.node.disk, move || read_part(&stream, after, progress)).await
 }
 
-impl Homed {
-    /// Reads a part of a stream of this node. Also returns its groups.
-    pub(crate) async fn save_part(
-        self: &Arc<Self>,
-        id: StreamId,
-        after: Option<BackupCursor>,
-    ) -> Result<(Head, Vec<u8>), StreamError> {
-        let stream = self.open_own(id).await?;
-        let term = stream.copying.definition.borrow().term;
-        // The progress of the work groups is taken before the messages are read, so that no group counts a message as
-        // done that the backup lacks.
-        let progress = self.group_states(id, term);
-        on_disk(&*self.node.disk, move || stream.save_part(after, progress)).await
+/// Without the `progress` of the work groups, the part is not the last one. May block.
+fn read_part(
+    stream: &Stream,
+    after: Option<BackupCursor>,
+    progress: Option<GroupStates>,
+) -> Result<(Head, Vec<u8>), StreamError> {
+    let (moment, count, mut purges, after) = moment_with_purges(stream, after);
+    let (through, erasures) = (moment.removed.through(), moment.removed.erasures);
+    // Limits remove the oldest messages without a purge, so the backup gets a purge that stands for them.
+    purges.push(Purge::all_through(through));
+    // If the disk has lost the end of the log, purges may reach beyond the last message. A part with such a purge
+    // would be invalid.
+    purges
+        .iter_mut()
+        .for_each(|purge| purge.through = purge.through.min(moment.last));
+    purges.retain(|purge| purge.from.is_none_or(|from| from <= purge.through));
+    let from = after.map_or(1, |after| after.next).max(through + 1);
+    let (mut scan, mut groups) = (stream.scan(from), Vec::new());
+    let fate = |message: &Envelope| fate_in_backup(&moment, message);
+    let is_removed = |first, last| moment.removed.has_all(first, last);
+    let next = scan.copy_selected(&mut groups, (PART_BYTES, moment.last), fate, stub_of, is_removed);
+    let next = next.map_err(|err| stream.storage_error(err))?;
+    stream.remember(&scan);
+    if stream.is_ending() {
+        return Err(stream.gone());
     }
+    if let Some(hole) = stream.holes().within(next, moment.last).next() {
+        if stream.damage.is_lost(hole) {
+            return Err(stream.damaged(hole));
+        }
+        stream.node.hurry_keeper();
+    } else if next <= moment.last && groups.is_empty() && is_removed(next, next) {
+        // The scan cannot go on, because the end of the files is damaged where the messages are removed anyway. A
+        // pass writes intact groups that cover these numbers.
+        stream.rewriting.schedule.lock().want();
+        stream.node.hurry_keeper();
+    }
+    // A pass that has begun after `moment` may have dropped messages because of later messages or purges. This part
+    // has neither of these, so another part has to follow.
+    let is_complete = next > moment.last && !moment.is_overtaken();
+    let mut definition = stream.copying.definition.borrow().clone();
+    definition.settings = Some((*moment.settings).clone());
+    let head = Head {
+        stream: definition,
+        after,
+        next: BackupCursor {
+            lineage: stream.lineage,
+            backup: after.map_or_else(|| random(stream.id.0), |after| after.backup),
+            next,
+            purges: count,
+            round: erasures.round,
+        },
+        last: moment.last,
+        messages: moment.usage.messages,
+        bytes: moment.usage.bytes,
+        purges,
+        end: progress
+            .filter(|_| is_complete)
+            .map(|progress| End { erasures, progress }),
+        attached: Default::default(),
+    };
+    Ok((head, groups))
 }
 
-impl Stream {
-    /// Without the `progress` of the work groups, the part is not the last one. May block.
-    fn save_part(
-        &self,
-        after: Option<BackupCursor>,
-        progress: Option<GroupStates>,
-    ) -> Result<(Head, Vec<u8>), StreamError> {
-        let (moment, count, mut purges, after) = self.moment_with_purges(after);
-        let (through, erasures) = (moment.removed.through(), moment.removed.erasures);
-        // Limits remove the oldest messages without a purge, so the backup gets a purge that stands for them.
-        purges.push(Purge::all_through(through));
-        // If the disk has lost the end of the log, purges may reach beyond the last message. A part with such a purge
-        // would be invalid.
-        purges
-            .iter_mut()
-            .for_each(|purge| purge.through = purge.through.min(moment.last));
-        purges.retain(|purge| purge.from.is_none_or(|from| from <= purge.through));
-        let from = after.map_or(1, |after| after.next).max(through + 1);
-        let (mut scan, mut groups) = (self.scan(from), Vec::new());
-        let fate = |message: &Envelope| moment.fate_in_backup(message);
-        let is_removed = |first, last| moment.removed.has_all(first, last);
-        let next = scan.copy_selected(&mut groups, (PART_BYTES, moment.last), fate, stub_of, is_removed);
-        let next = next.map_err(|err| self.storage_error(err))?;
-        self.remember(&scan);
-        if self.is_ending() {
-            return Err(self.gone());
-        }
-        if let Some(hole) = self.holes().within(next, moment.last).next() {
-            if self.damage.is_lost(hole) {
-                return Err(self.damaged(hole));
-            }
-            self.node.hurry_keeper();
-        } else if next <= moment.last && groups.is_empty() && is_removed(next, next) {
-            // The scan cannot go on, because the end of the files is damaged where the messages are removed anyway. A
-            // pass writes intact groups that cover these numbers.
-            self.rewriting.schedule.lock().want();
-            self.node.hurry_keeper();
-        }
-        // A pass that has begun after `moment` may have dropped messages because of later messages or purges. This part
-        // has neither of these, so another part has to follow.
-        let is_complete = next > moment.last && !moment.is_overtaken();
-        let mut stream = self.copying.definition.borrow().clone();
-        stream.settings = Some((*moment.settings).clone());
-        let head = Head {
-            stream,
-            after,
-            next: BackupCursor {
-                lineage: self.lineage,
-                backup: after.map_or_else(|| random(self.id.0), |after| after.backup),
-                next,
-                purges: count,
-                round: erasures.round,
-            },
-            last: moment.last,
-            messages: moment.usage.messages,
-            bytes: moment.usage.bytes,
-            purges,
-            end: progress
-                .filter(|_| is_complete)
-                .map(|progress| End { erasures, progress }),
-            attached: Default::default(),
-        };
-        Ok((head, groups))
-    }
-
-    /// The present moment, the number of purges up to it, and those after a cursor. Also returns the cursor, unless the
-    /// backup has to begin again: the stream was opened anew, or purges have been made and forgotten since.
-    fn moment_with_purges(&self, after: Option<BackupCursor>) -> (Moment<'_>, u64, Vec<Purge>, Option<BackupCursor>) {
-        loop {
-            let moment = self.moment();
-            let found = self.with_state(|state| {
-                let after = after.filter(|after| {
-                    after.lineage == self.lineage
-                        && after.next <= moment.last + 1
-                        && after.purges <= state.purges
-                        && after.round >= state.removed.erasures.forgotten
-                });
-                // While a moment shares `removed`, any removal replaces it with a copy. So the same pointer means that
-                // nothing was removed since `moment` was taken. Otherwise the loop takes a new moment.
-                Arc::ptr_eq(&state.removed, &moment.removed)
-                    .then(|| (state.purges_since(after.map(|after| after.purges)), after))
+/// The present moment, the number of purges up to it, and those after a cursor. Also returns the cursor, unless the
+/// backup has to begin again: the stream was opened anew, or purges have been made and forgotten since.
+fn moment_with_purges(
+    stream: &Stream,
+    after: Option<BackupCursor>,
+) -> (Moment<'_>, u64, Vec<Purge>, Option<BackupCursor>) {
+    loop {
+        let moment = stream.moment();
+        let found = stream.with_state(|state| {
+            let after = after.filter(|after| {
+                after.lineage == stream.lineage
+                    && after.next <= moment.last + 1
+                    && after.purges <= state.purges
+                    && after.round >= state.removed.erasures.forgotten
             });
-            if let Some(((purges, count), after)) = found {
-                return (moment, count, purges, after);
-            }
+            // While a moment shares `removed`, any removal replaces it with a copy. So the same pointer means that
+            // nothing was removed since `moment` was taken. Otherwise the loop takes a new moment.
+            Arc::ptr_eq(&state.removed, &moment.removed)
+                .then(|| (state.purges_since(after.map(|after| after.purges)), after))
+        });
+        if let Some(((purges, count), after)) = found {
+            return (moment, count, purges, after);
         }
     }
 }
 
-impl Moment<'_> {
-    /// A backup has no payload that is purged or replaced.
-    fn fate_in_backup(&self, message: &Envelope) -> io::Result<Fate> {
-        if is_stub(message) || self.has_stored(message)? {
-            return Ok(Fate::Keep);
-        }
-        let (topic, number, version) = (message.topic(), message.seq(), version_of(message));
-        let has_version =
-            self.removed.single().contains(number) && keeps_version(&self.removed, topic, number, version);
-        Ok(if has_version { Fate::Stub } else { Fate::Drop })
+/// A backup has no payload that is purged or replaced.
+fn fate_in_backup(moment: &Moment<'_>, message: &Envelope) -> io::Result<Fate> {
+    if is_stub(message) || moment.has_stored(message)? {
+        return Ok(Fate::Keep);
     }
+    let (topic, number, version) = (message.topic(), message.seq(), version_of(message));
+    let has_version =
+        moment.removed.single().contains(number) && keeps_version(&moment.removed, topic, number, version);
+    Ok(if has_version { Fate::Stub } else { Fate::Drop })
 }

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::indexing::CopyIndex;
 use super::rewriting::Begun;
 use super::{CopyUpdate, Rewritten, SENT_BYTES};
-use crate::api::GroupStates;
 use crate::context::{NodeContext, random};
 use crate::log::{Progress, Snapshot, StoredPurge};
+use crate::requests::GroupStates;
 use crate::rules::election::{FIRST_TERM, Standing, TERMS_AFTER_LOSS};
 use crate::rules::{Definition, LogOutline, Removed, StreamId};
 

@@ -13,16 +13,15 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::files::{CopyState, Held, has_folder};
+use super::fills::Fills;
 use super::mending::Mending;
-use super::{Compare, CopyError, CopyUpdate, Polled, Surveyed};
-use crate::api::GroupStates;
+use super::{Compare, CopyError, CopyUpdate, OwnStreams, Polled, Surveyed, ask_about_copy};
 use crate::context::{NodeContext, new_copy, new_id, random};
 use crate::directory::Directory;
-use crate::log::{Stream, TOPICS, is_stub};
-use crate::requests::StreamError;
+use crate::log::{Claim, Claims, Stream, TOPICS, is_stub};
+use crate::requests::{GroupStates, StreamError};
 use crate::rules::election::Standing;
 use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
-use crate::serving::{Fills, Homed, storage};
 
 /// Pause between two attempts to mend damaged copies.
 const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -31,37 +30,17 @@ const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Holdings {
     pub(crate) node: Arc<NodeContext>,
-    directory: Arc<Directory>,
-    homed: Weak<Homed>,
+    pub(super) directory: Arc<Directory>,
+    own_streams: Weak<dyn OwnStreams>,
     /// An entry stays until its stream is deleted, so that there is one lock for its files.
     slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
     with_files: Mutex<BTreeSet<StreamId>>,
-    served: Arc<ServedStreams>,
+    claims: Arc<Claims>,
     pub(crate) fills: Mutex<Fills>,
     /// Notified when there are files of one more stream.
     pub(crate) added: Notify,
     /// When damaged copies may be mended again. `None` while that is done.
     mend_at: Mutex<Option<Duration>>,
-}
-
-/// The streams whose files are open for the home. Each is there from before its first file is opened.
-type ServedStreams = Mutex<BTreeMap<StreamId, Weak<Stream>>>;
-
-/// Until it is dropped, no session begins with the files of a stream, so this node does not vote either.
-#[derive(Debug)]
-pub(crate) struct Served(Arc<ServedStreams>, StreamId);
-
-impl Served {
-    /// Names the stream that has the files, so that it can be ended.
-    pub(crate) fn by(&self, stream: &Arc<Stream>) {
-        self.0.lock().insert(self.1, Arc::downgrade(stream));
-    }
-}
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
-    }
 }
 
 /// What the keeper has found of the copies that are open.
@@ -86,16 +65,16 @@ struct Slot {
 
 impl Holdings {
     /// Looks of which streams there are files.
-    pub(crate) fn open(directory: &Arc<Directory>, homed: Weak<Homed>) -> Self {
+    pub(crate) fn open(directory: &Arc<Directory>, own_streams: Weak<dyn OwnStreams>) -> Self {
         let node = directory.node.clone();
         let folders = node.disk.list_folders(&node.folder).unwrap_or_default();
         Self {
             node,
             directory: directory.clone(),
-            homed,
+            own_streams,
             slots: Mutex::default(),
             with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
-            served: Arc::default(),
+            claims: Arc::default(),
             fills: Mutex::default(),
             added: Notify::new(),
             mend_at: Mutex::new(Some(Duration::ZERO)),
@@ -123,7 +102,7 @@ impl Holdings {
 
     /// Gives the files of a stream to its home, which is this node. Also returns the id of their copy, if the stream has
     /// voters. Fails if this node has voted in a later term.
-    pub(crate) async fn begin_serving(self: &Arc<Self>, stream: &Definition) -> Result<(Served, u64), StreamError> {
+    pub(crate) async fn begin_serving(self: &Arc<Self>, stream: &Definition) -> Result<(Claim, u64), StreamError> {
         let (this, known) = (self.clone(), stream.clone());
         let begin = move || {
             let (id, term) = (known.id, known.term);
@@ -139,10 +118,7 @@ impl Holdings {
                     })?,
                 };
                 let may_serve = !known.has_elections() || (standing.promised, standing.copied_in) == (term, term);
-                Ok(may_serve.then(|| {
-                    this.served.lock().insert(id, Weak::new());
-                    (Served(this.served.clone(), id), standing.copy)
-                }))
+                Ok(may_serve.then(|| (this.claims.claim(id), standing.copy)))
             })
         };
         let begun = on_disk(&*self.node.disk, begin).await;
@@ -152,7 +128,7 @@ impl Holdings {
 
     /// The stream that has its files open at this node, if one has. It is not there yet while they are opened.
     pub(crate) fn served(&self, id: StreamId) -> Option<Weak<Stream>> {
-        self.served.lock().get(&id).cloned()
+        self.claims.get(id)
     }
 
     /// Forgets a deleted stream.
@@ -233,7 +209,9 @@ impl Holdings {
 
     /// Answers the home of a stream that begins a session.
     pub(crate) async fn on_survey(self: &Arc<Self>, stream: Definition) -> Result<Surveyed, CopyError> {
-        self.homed.upgrade().inspect(Homed::start_keeper);
+        if let Some(own_streams) = self.own_streams.upgrade() {
+            own_streams.start_keeper();
+        }
         self.accept_definition(&stream).await?;
         let own = self.node.own().clone();
         self.begin_session_if(stream, move |held, stream, _| match held.standing() {
@@ -312,9 +290,9 @@ impl Holdings {
             let mut slot = slot.lock();
             let known = this.present_term(&stream)?;
             let is_open = || {
-                this.homed
+                this.own_streams
                     .upgrade()
-                    .is_some_and(|homed| homed.has_files_open(stream.id))
+                    .is_some_and(|own| own.has_files_open(stream.id))
             };
             // While this node opens the stream as its home, it may be restoring the files, so another home gets no
             // session. That is not needed with elections: a candidate uses its files only within a session.
@@ -446,15 +424,12 @@ impl Holdings {
         let compare = |log| Compare(id, self.node.own().clone(), log);
         // The home is first asked without a session: beginning one would end the session in which the home may be
         // filling this copy.
-        let ((_, is_needed), _) = self
-            .directory
-            .ask_about_copy(&home, compare(Default::default()), &[])
-            .await?;
+        let ((_, is_needed), _) = ask_about_copy(&self.directory, &home, compare(Default::default()), &[]).await?;
         if is_needed {
             return Ok(false);
         }
         let Surveyed { session, log, .. } = self.begin_session(stream).await?;
-        let ((agreed, is_needed), _) = self.directory.ask_about_copy(&home, compare(log), &[]).await?;
+        let ((agreed, is_needed), _) = ask_about_copy(&self.directory, &home, compare(log), &[]).await?;
         if is_needed {
             return Ok(false);
         }
@@ -535,14 +510,15 @@ impl Holdings {
                 if messages.is_empty() {
                     continue;
                 }
+                let own_streams = self.own_streams.upgrade().ok_or(StreamError::Stopping)?;
                 let branch = match &branch {
                     Some(branch) => branch,
                     None => {
-                        let homed = self.homed.upgrade().ok_or(StreamError::Stopping)?;
-                        branch.insert(homed.open(&self.create_branch(&stream).await?).await?)
+                        let created = self.create_branch(&stream).await?;
+                        branch.insert(own_streams.clone().open_branch(created).await?)
                     }
                 };
-                if !branch.add_from_other_stream(&messages).await {
+                if !own_streams.add_to_branch(branch, &messages).await {
                     return Err(branch.gone());
                 }
                 saved += messages.len();
@@ -600,4 +576,9 @@ impl Holdings {
         self.node.remove_folder(&folder.join(TOPICS))?;
         self.node.remove_folder(&folder)
     }
+}
+
+pub(crate) fn storage(stream: &Definition, source: io::Error) -> StreamError {
+    let name = stream.name.clone();
+    StreamError::Storage { name, source }
 }

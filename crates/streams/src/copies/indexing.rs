@@ -13,7 +13,8 @@ use bellwether_store::{StreamLog, StreamScan, StreamTopics};
 use tokio::task::spawn_blocking;
 
 use crate::context::NodeContext;
-use crate::log::{MAX_UNWRITTEN, Snapshot, TOPICS, WRITTEN_ROWS, compact_rows, has_row, version_of};
+use crate::log::{MAX_UNWRITTEN, Snapshot, TOPICS, WRITTEN_ROWS, compact_rows, has_row};
+use crate::requests::version_of;
 use crate::rules::rewriting::Horizon;
 use crate::rules::{Removed, StreamId};
 

@@ -7,11 +7,10 @@ use bellwether_mesh::{Feature, on_disk};
 use bellwether_message::{Envelope, NodeId};
 use bellwether_store::{StreamLog, StreamRewriter};
 
-use super::{CopyError, Part, PartWanted, SENT_BYTES};
+use super::{CopyError, Part, PartWanted, ask_about_copy};
 use crate::directory::Directory;
 use crate::log::stub_of;
 use crate::rules::{LogOutline, Removed, StreamId, StreamName};
-use crate::serving::Homed;
 
 /// The files of a stream at a node that mends them.
 #[derive(Debug)]
@@ -60,7 +59,7 @@ impl Mending {
                 log: self.outline.clone(),
                 erased: self.removed.erasures.forgotten,
             };
-            let ((), copied) = directory.ask_about_copy(source, Part(self.id, wanted), &[]).await?;
+            let ((), copied) = ask_about_copy(directory, source, Part(self.id, wanted), &[]).await?;
             if copied.is_empty() {
                 break;
             }
@@ -76,32 +75,5 @@ impl Mending {
             first = through + 1;
         }
         Ok(())
-    }
-}
-
-impl Homed {
-    /// Answers with a part of a stream, as far as this node has the same history as the one that asks.
-    pub(crate) async fn part_for(self: &Arc<Self>, id: StreamId, wanted: PartWanted) -> Result<Vec<u8>, CopyError> {
-        let this = self.clone();
-        on_disk(&*self.node.disk, move || {
-            let (log, outline) = match this.opened(id) {
-                Some(stream) => (stream.log.clone(), stream.outline()),
-                None => this
-                    .holdings
-                    .open_log(id)
-                    .ok_or_else(|| CopyError::failed("its copy is not open"))?,
-            };
-            let last = wanted.last.min(outline.agreed_with(&wanted.log));
-            // Files that have not erased the purges which the asking node has forgotten would bring back purged
-            // messages.
-            if log.rewrites().erased < wanted.erased {
-                return Ok(Vec::new());
-            }
-            let part = log.copy_part(wanted.first.max(1), last, SENT_BYTES);
-            // The read may have found damage in the files of this node, which the keeper has to get mended.
-            this.node.wake_keeper();
-            Ok(part?)
-        })
-        .await
     }
 }

@@ -1,6 +1,7 @@
 //! The home of a stream sends it to a holder, in one session after the other.
 
-use std::sync::Arc;
+use std::fmt::Debug;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bellwether_mesh::{Feature, Member, MemberState, Mesh, on_disk};
@@ -11,15 +12,16 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::groups::GroupProgress;
 use super::indexing::is_worth_indexing;
 use super::rewriting::Orders;
-use super::{CopyError, CopyUpdate, Rewrite, SENT_BYTES, Survey, Update};
-use crate::context::new_copy;
+use super::{CopyError, CopyUpdate, OwnStreams, Rewrite, SENT_BYTES, Survey, Update, ask_about_copy};
+use crate::context::{NodeContext, new_copy};
+use crate::directory::Directory;
 use crate::log::{Issued, Progress, Stream};
 use crate::questions::RETRY_AFTER;
 use crate::rules::replication::{Event, Sender};
-use crate::rules::{Cut, LogOutline, StreamId, Written};
-use crate::serving::Homed;
+use crate::rules::{Cut, Written};
 
 /// The progress of the bridge and of work groups is sent this long after it has changed. What they do meanwhile is done
 /// again after the loss of the home.
@@ -31,9 +33,31 @@ const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Longest pause before a holder that has failed is tried again. Any change of the members ends it.
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-impl Homed {
+/// Sends the streams of this node to their holders.
+#[derive(Debug)]
+pub(crate) struct Senders {
+    node: Arc<NodeContext>,
+    directory: Arc<Directory>,
+    groups: Arc<GroupProgress>,
+    own_streams: Weak<dyn OwnStreams>,
+}
+
+impl Senders {
+    pub(crate) fn new(
+        directory: &Arc<Directory>,
+        groups: &Arc<GroupProgress>,
+        own_streams: Weak<dyn OwnStreams>,
+    ) -> Self {
+        Self {
+            node: directory.node.clone(),
+            directory: directory.clone(),
+            groups: groups.clone(),
+            own_streams,
+        }
+    }
+
     /// Sends a stream to a node until the guard is dropped.
-    pub(crate) fn spawn_sender(self: &Arc<Self>, stream: &Arc<Stream>, sender: Sender) -> DropGuard {
+    pub(crate) fn spawn(self: &Arc<Self>, stream: &Arc<Stream>, sender: Sender) -> DropGuard {
         let (token, sending) = (CancellationToken::new(), self.clone().send_to(stream.clone(), sender));
         let guard = token.clone().drop_guard();
         self.node.supervisor.spawn("copy of a stream", async move {
@@ -137,18 +161,17 @@ impl Homed {
         }
     }
 
-    /// Answers a node that has files of a stream and is not listed.
-    pub(crate) fn on_compare(&self, id: StreamId, node: &NodeId, log: &LogOutline) -> Result<(u64, bool), CopyError> {
-        let stream = self.opened(id).filter(|stream| !stream.is_ending());
-        let stream = stream.ok_or_else(|| CopyError::failed("the stream is not open at its home"))?;
-        let is_needed = stream.copying.with_rule(|rule, _| rule.needs_copy_of(node));
-        Ok((stream.outline().agreed_with(log), is_needed))
+    /// Ends a stream whose holder is ahead of it. It is opened again if this node is still its home.
+    fn reopen(&self, stream: &Arc<Stream>) {
+        if let Some(own_streams) = self.own_streams.upgrade() {
+            own_streams.reopen(stream);
+        }
     }
 }
 
 /// A session of the home with one holder.
 pub(crate) struct Session<'a> {
-    homed: &'a Arc<Homed>,
+    senders: &'a Senders,
     stream: &'a Arc<Stream>,
     to: &'a NodeId,
     number: u64,
@@ -177,7 +200,7 @@ pub(crate) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(crate) async fn begin(
-        homed: &'a Arc<Homed>,
+        senders: &'a Senders,
         stream: &'a Arc<Stream>,
         to: &'a NodeId,
     ) -> Result<Self, CopyError> {
@@ -188,22 +211,19 @@ impl<'a> Session<'a> {
             !definition.voters.is_empty(),
             definition.has_elections(),
         );
-        if has_voters && homed.node.lacks(to, Feature::StreamElections) {
+        if has_voters && senders.node.lacks(to, Feature::StreamElections) {
             return Err(CopyError::failed(
                 "it runs an earlier release, which knows no voters: update it",
             ));
         }
-        let (surveyed, _) = homed
-            .directory
-            .ask_about_copy(to, Survey(Box::new(definition)), &[])
-            .await?;
+        let (surveyed, _) = ask_about_copy(&senders.directory, to, Survey(Box::new(definition)), &[]).await?;
         // What limits have removed is stored before the holder hears of it. Otherwise, after a crash, the copy would
         // know of removals that the home does not. An error is ignored: at worst, the home then has to restore the
         // stream.
         let noting = stream.clone();
         let _ = on_disk(&*stream.node.disk, move || noting.note_removed()).await;
         let (removed, erasures) = stream.with_state(|state| (state.removed.through(), state.removed.erasures));
-        let rewrites = !homed.node.lacks(to, Feature::StreamRewrites);
+        let rewrites = !senders.node.lacks(to, Feature::StreamRewrites);
         if !rewrites && erasures.forgotten > 0 {
             return Err(CopyError::failed(
                 "it runs an earlier release, which would keep purged messages: update it",
@@ -218,7 +238,7 @@ impl<'a> Session<'a> {
             &stream.outline(),
             removed,
         ) else {
-            homed.reopen(stream);
+            senders.reopen(stream);
             return Err(CopyError::failed("it has more than the home"));
         };
         cut.empties |= !surveyed.fits(cut, stream.outline().last, erasures);
@@ -229,7 +249,7 @@ impl<'a> Session<'a> {
             // The holder has missed orders from before the stream was opened, and there is no order to pass on yet. A
             // new pass issues one.
             stream.rewriting.schedule.lock().want();
-            homed.node.wake_keeper();
+            senders.node.wake_keeper();
         }
         let is_new_copy = has_voters && (cut.empties || surveyed.standing.copy == 0);
         Ok(Self {
@@ -239,7 +259,7 @@ impl<'a> Session<'a> {
                 surveyed.standing.copy
             },
             is_new_copy,
-            homed,
+            senders,
             stream,
             to,
             number: surveyed.session,
@@ -268,7 +288,7 @@ impl<'a> Session<'a> {
         if orders.next_at.is_some_and(|at| Instant::now() < at) {
             return Ok(orders.next_at);
         }
-        let (directory, id, order) = (&self.homed.directory, self.stream.id, orders.to_send(&latest));
+        let (directory, id, order) = (&self.senders.directory, self.stream.id, orders.to_send(&latest));
         if order.is_some() {
             // The holder first gets the progress of the bridge, because the pass removes the ids of captured messages
             // that this progress covers.
@@ -276,13 +296,9 @@ impl<'a> Session<'a> {
                 progress: Some(self.progress.insert(self.stream.bridge.progress()).clone()),
                 ..CopyUpdate::default()
             };
-            directory
-                .ask_about_copy(self.to, Update(id, self.number, Box::new(update)), &[])
-                .await?;
+            ask_about_copy(directory, self.to, Update(id, self.number, Box::new(update)), &[]).await?;
         }
-        let (has, _) = directory
-            .ask_about_copy(self.to, Rewrite(id, self.number, order), &[])
-            .await?;
+        let (has, _) = ask_about_copy(directory, self.to, Rewrite(id, self.number, order), &[]).await?;
         orders.on_answer(&latest, has);
         self.stream.rewriting.erased.lock().insert(self.to.clone(), has.erased);
         Ok(orders.next_at)
@@ -306,26 +322,7 @@ impl<'a> Session<'a> {
         if self.orders.is_none() {
             scan.split_through(stream.with_state(|state| state.rewritten));
         }
-        let mut batches = Vec::new();
-        let mut is_whole = Ok(true);
-        // A holder that keeps up gets the newest batch from memory, which needs no thread for the disk.
-        scan.copy_newest(&mut batches, last);
-        if scan.next_number() <= last {
-            (scan, batches, is_whole) = on_disk(&*stream.node.disk, move || {
-                let is_whole = scan.copy_next(&mut batches, SENT_BYTES, last);
-                (scan, batches, is_whole)
-            })
-            .await;
-        }
-        let is_whole = is_whole?;
-        let holes = stream.holes();
-        let mut holes = holes.within(from, scan.next_number() - 1);
-        if let Some(hole) = holes.find(|hole| !stream.damage.is_lost(*hole)) {
-            // The home's files lack these messages, so the copy would lack them, too. The keeper has to mend them
-            // first.
-            stream.node.hurry_keeper();
-            return Err(CopyError::failed(bellwether_text::with_causes(stream.damaged(hole))));
-        }
+        let (scan, batches, is_whole) = read_batches(stream, scan, from, last).await?;
         let ((purges, count), erasures, rewritten, snapshot) = stream.with_state(|state| {
             let known = self
                 .purges
@@ -371,7 +368,7 @@ impl<'a> Session<'a> {
             rewritten,
             progress: is_due.then(|| self.progress.insert(progress).clone()),
             groups: (with_progress && !has_elections)
-                .then(|| self.homed.group_states(stream.id, term))
+                .then(|| self.senders.groups.states(stream.id, term))
                 .flatten(),
             is_whole,
             home_in: home_in.filter(|_| is_whole),
@@ -381,10 +378,10 @@ impl<'a> Session<'a> {
         };
         let sent = (self.groups.take(), self.are_groups_due || with_progress);
         if has_elections {
-            self.groups = Some(self.homed.add_groups(stream, sent, &mut update).await?);
+            self.groups = Some(self.senders.groups.add_to_update(stream, sent, &mut update).await?);
         }
         let question = Update(stream.id, self.number, Box::new(update));
-        self.homed.directory.ask_about_copy(self.to, question, &batches).await?;
+        ask_about_copy(&self.senders.directory, self.to, question, &batches).await?;
         (self.scan, self.purges, self.forgotten) = (Some(scan), Some(count), erasures.forgotten);
         Ok(is_whole.then_some(Written {
             last,
@@ -394,13 +391,34 @@ impl<'a> Session<'a> {
     }
 }
 
-impl Stream {
-    pub(crate) fn outline(&self) -> LogOutline {
-        LogOutline {
-            last: self.copying.written.borrow().last,
-            epochs: self.log.epochs(),
-        }
+/// Reads the next batches of a scan that stands at the number `from`. Also returns whether they reach the number `last`.
+async fn read_batches(
+    stream: &Stream,
+    mut scan: StreamScan,
+    from: u64,
+    last: u64,
+) -> Result<(StreamScan, Vec<u8>, bool), CopyError> {
+    let mut batches = Vec::new();
+    let mut is_whole = Ok(true);
+    // A holder that keeps up gets the newest batch from memory, which needs no thread for the disk.
+    scan.copy_newest(&mut batches, last);
+    if scan.next_number() <= last {
+        (scan, batches, is_whole) = on_disk(&*stream.node.disk, move || {
+            let is_whole = scan.copy_next(&mut batches, SENT_BYTES, last);
+            (scan, batches, is_whole)
+        })
+        .await;
     }
+    let is_whole = is_whole?;
+    let holes = stream.holes();
+    let mut holes = holes.within(from, scan.next_number() - 1);
+    if let Some(hole) = holes.find(|hole| !stream.damage.is_lost(*hole)) {
+        // The home's files lack these messages, so the copy would lack them, too. The keeper has to mend them
+        // first.
+        stream.node.hurry_keeper();
+        return Err(CopyError::failed(bellwether_text::with_causes(stream.damaged(hole))));
+    }
+    Ok((scan, batches, is_whole))
 }
 
 /// Waits until a time; forever without one.

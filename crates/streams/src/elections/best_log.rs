@@ -5,14 +5,13 @@ use std::sync::Arc;
 use bellwether_message::NodeId;
 use tokio::time::timeout;
 
-use super::MAJORITY_WITHIN;
-use crate::copies::{CopyError, Voted};
+use super::{Elections, MAJORITY_WITHIN};
+use crate::copies::{CopyError, Source, Voted};
 use crate::requests::MoveError;
 use crate::rules::election::{self, TERMS_AFTER_LOSS, Vote, next_term};
 use crate::rules::{Cut, Definition, StreamId};
-use crate::serving::{Homed, Source};
 
-impl Homed {
+impl Elections {
     /// Gives the files of this node the best log among the votes, with the purges of all, and makes them those of the home
     /// in `term`. Returns its last number and where it is from; `None` if the copy of this node cannot be continued by it.
     pub(crate) async fn take_best_log(
@@ -61,7 +60,7 @@ impl Homed {
             )
         });
         let groups = by_groups.into_iter().filter_map(|(of, _)| of.state.groups.clone());
-        let groups = Some(self.inherit_groups(id, groups.collect()));
+        let groups = Some(self.groups.inherit(id, groups.collect()));
         let session = (id, mine.surveyed.session);
         // If this node has the best log and all purges, nothing is cut or fetched, so its copy keeps its index.
         if source.offer.node != *own || removed != mine.offer.removed {
@@ -74,7 +73,8 @@ impl Homed {
             if lacks_beginning || !mine.surveyed.fits(cut, last, removed.erasures) {
                 return Ok(None);
             }
-            self.fetch(session, cut, source, (&removed, progress.clone(), None))
+            self.holdings
+                .fetch(session, cut, source, (&removed, progress.clone(), None))
                 .await?;
         }
         let becoming = self.holdings.in_session(session, move |held, _, _| {
@@ -113,14 +113,14 @@ impl Homed {
         let (this, own) = (self.clone(), own.clone());
         let going_on = async move {
             // Keeps this node from standing for election meanwhile, which would end the session begun below.
-            let _candidacy = this.elections.hold(id).await;
+            let _candidacy = this.hold(id).await;
             this.step_down(id).await?;
-            let groups = this.group_states(id, stream.term).filter(|_| stream.home == own);
+            let groups = this.groups.states(id, stream.term).filter(|_| stream.home == own);
             let surveyed = this.holdings.begin_session(stream.clone()).await?;
             let term = next_term(&stream, [surveyed.standing]) + TERMS_AFTER_LOSS;
-            let homed = this.clone();
+            let progress = this.groups.clone();
             let becoming = this.holdings.in_session((id, surveyed.session), move |held, _, _| {
-                let groups = groups.map(|own| homed.join_groups(vec![held.groups(), own]));
+                let groups = groups.map(|own| progress.join(vec![held.groups(), own]));
                 held.become_home(term, None, groups)?;
                 Ok(held.end())
             });

@@ -9,17 +9,17 @@ use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
 use tokio::time::{Instant, sleep};
 
+use super::Elections;
 use crate::copies::{CopyError, Polled, Voted};
 use crate::rules::election::Objection;
 use crate::rules::{Definition, StreamId};
-use crate::serving::Homed;
 
 /// Longest wait until a stream has ended here. Its last write waits up to a second for copies.
 const ENDED_WITHIN: Duration = Duration::from_secs(3);
 /// Pause between two looks whether it has.
 const LOOK_AFTER: Duration = Duration::from_millis(5);
 
-impl Homed {
+impl Elections {
     /// The homes that this node is linked with, and whose state is one of these.
     pub(crate) fn reached(&self, states: &[MemberState]) -> BTreeSet<NodeId> {
         let in_zone = self
@@ -55,10 +55,10 @@ impl Homed {
             && self
                 .reached(&[MemberState::Own, MemberState::Alive])
                 .contains(&stream.home);
-        let awaited = self.elections.awaited(stream.id, self.node.uptime());
+        let awaited = self.awaited(stream.id, self.node.uptime());
         Ok(Polled {
             agrees: !polled.serves && !has_home && awaited.is_none_or(|awaited| awaited == *candidate),
-            is_leaving: self.elections.is_leaving(),
+            is_leaving: self.is_leaving(),
             ..polled
         })
     }
@@ -77,17 +77,21 @@ impl Homed {
             return Err(CopyError::Promised(known.term));
         }
         if *candidate != own {
-            self.elections.give_way(id, candidate, self.node.uptime());
+            self.give_way(id, candidate, self.node.uptime());
         }
         self.step_down(id).await?;
-        self.start_keeper();
-        let groups = (known.home == own).then(|| self.group_states(id, known.term)).flatten();
+        if let Some(own_streams) = self.own_streams.upgrade() {
+            own_streams.start_keeper();
+        }
+        let groups = (known.home == own)
+            .then(|| self.groups.states(id, known.term))
+            .flatten();
         let has_own_groups = groups.is_some();
         let this = self.clone();
         let voting = self.holdings.begin_session_if(stream, move |held, stream, known| {
             // After a crash, the work groups of this node may have read their progress from before the last election,
             // so it is joined with the progress that is stored with the copy.
-            let groups = groups.map(|own| this.join_groups(vec![held.groups(), own]));
+            let groups = groups.map(|own| this.groups.join(vec![held.groups(), own]));
             match held.standing().check_vote(&own, known, stream, term) {
                 Ok(()) => Ok(held.promise(term, groups)?),
                 Err(Objection::LaterDefinition) => Err(CopyError::Outdated(Box::new(known.clone()))),
@@ -95,9 +99,7 @@ impl Homed {
                 Err(Objection::NoVoter) => Err(CopyError::failed("its copy was begun again, and is no voter")),
             }
         });
-        let surveyed = voting
-            .await
-            .inspect_err(|_| self.elections.stop_giving_way(id, candidate))?;
+        let surveyed = voting.await.inspect_err(|_| self.stop_giving_way(id, candidate))?;
         let state = self.holdings.state_of_copy(id, surveyed.session).await?;
         Ok(Voted {
             surveyed,
@@ -112,14 +114,16 @@ impl Homed {
         loop {
             match self.holdings.served(id) {
                 // Also waits until the work groups are read from disk, or their progress would be missing from a vote.
-                None if self.knows_groups() => return Ok(()),
+                None if self.groups.are_known() => return Ok(()),
                 _ if began.elapsed() > ENDED_WITHIN => {
                     return Err(CopyError::failed("the node still serves the stream"));
                 }
-                served => served
-                    .and_then(|stream| stream.upgrade())
-                    .iter()
-                    .for_each(|stream| self.reopen(stream)),
+                served => {
+                    let stream = served.and_then(|stream| stream.upgrade());
+                    if let Some((stream, own_streams)) = stream.zip(self.own_streams.upgrade()) {
+                        own_streams.reopen(&stream);
+                    }
+                }
             }
             sleep(LOOK_AFTER).await;
         }

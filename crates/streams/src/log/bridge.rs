@@ -1,13 +1,4 @@
-//! What passes between a stream and its topics, at the home of the stream.
-//!
-//! - **Capture.** The home subscribes to the patterns of the stream, and adds each message that is published there. The
-//!   publisher's own node delivers it at once and needs no answer, so it goes on while the home is away. The home then
-//!   resumes, and skips what the log has already: each captured message has the id of the published one.
-//!   A node that was restarted is first asked for the rest of its earlier epochs.
-//! - **Publishing.** Appended messages are published on their topics once they are on disk, in the order of the stream.
-//!
-//! The home stores once a second how far it is. After a crash, appended messages of the last second may be published
-//! again; their header [`APPENDED_AS`] has the same number then.
+//! How far a stream and its topics are exchanged. Purges and passes wait for that; `serving` has the tasks that do it.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,27 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bellwether_broker::PublishError;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{FeedPosition, ResumeToken, on_disk};
+use bellwether_mesh::{FeedPosition, ResumeToken};
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Draft, Envelope, Epoch, Instance, MessageId, NodeId, Source, Timestamp};
+use bellwether_message::{Envelope, Epoch, Instance, MessageId, NodeId, Source, Timestamp};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, StreamLog, StreamScan};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::stream::Stream;
-use super::stub::is_stub;
 use crate::context::NodeContext;
-use crate::requests::{APPENDED_AS, ORIGIN};
+use crate::requests::ORIGIN;
 use crate::rules::StreamId;
 
-/// How often the progress is stored while there is any.
-const STORED_EVERY: Duration = Duration::from_secs(1);
-/// Pause after an error.
-pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for a published message.
 const CAPTURED_WITHIN: Duration = Duration::from_secs(3);
 /// Longest wait of a new stream for its subscription, and of a stopping node for its last messages.
@@ -45,7 +29,7 @@ const WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// Appended messages up to this number were published.
-    published: u64,
+    pub(crate) published: u64,
     /// Number of the last message when the positions were noted. Messages captured since then have their ids.
     pub(crate) last: u64,
     /// The position in each feed. `None` before the first subscription.
@@ -67,10 +51,10 @@ pub(crate) struct StoredPosition {
 pub(crate) struct Bridge {
     pub(crate) progress: Mutex<Progress>,
     /// `None` once the bridge has begun.
-    journal: Mutex<Option<Journal>>,
+    pub(crate) journal: Mutex<Option<Journal>>,
     /// Numbers of the messages that the bridge has published in the feed of this node, and not received yet, in
     /// order. `None` while it captures none.
-    published: Mutex<Option<VecDeque<u64>>>,
+    pub(crate) published: Mutex<Option<VecDeque<u64>>>,
     /// Published messages that a rule of the stream has kept out, since it was opened.
     refused: AtomicUsize,
     pub(crate) has_progress: Notify,
@@ -79,7 +63,7 @@ pub(crate) struct Bridge {
     /// Notified when the progress has to survive a power failure now.
     pub(crate) is_needed: Notify,
     /// Notified when the progress was stored because of that, with what the disk has then. `None` after an error.
-    written: watch::Sender<Option<Progress>>,
+    pub(crate) written: watch::Sender<Option<Progress>>,
     /// Whether there has been a subscription.
     pub(crate) has_subscribed: AtomicBool,
     /// Whether it has read what all nodes retain, since the stream was opened.
@@ -197,7 +181,7 @@ impl Bridge {
         let _ = timeout(WITHIN, state.wait_for(|state| *state >= wanted)).await;
     }
 
-    fn set_published(&self, through: u64) {
+    pub(crate) fn set_published(&self, through: u64) {
         self.progress.lock().published = through;
         self.has_progress.notify_one();
     }
@@ -220,7 +204,7 @@ impl Bridge {
         (before.checked_ilog10() != (before + more).checked_ilog10()).then_some(before + more)
     }
 
-    fn raise(&self, to: Phase) {
+    pub(crate) fn raise(&self, to: Phase) {
         self.state
             .send_if_modified(|state| to > std::mem::replace(state, to.max(*state)));
     }
@@ -300,172 +284,4 @@ pub fn origin_of(message: &Envelope) -> Option<MessageId> {
     let head = message.head();
     let headers = head.headers();
     headers.values(ORIGIN).next()?.parse().ok()
-}
-
-impl Stream {
-    /// Exchanges messages with the topics until the stream ends.
-    pub(crate) async fn run_bridge(self: Arc<Self>) {
-        let Some(journal) = self.bridge.journal.lock().take() else {
-            return;
-        };
-        let publishing = async {
-            self.publish_appended().await;
-            std::future::pending::<()>().await;
-        };
-        let capturing = async {
-            if !self.copying.definition.borrow().is_branch && self.settings().process.is_none() {
-                self.capture().await;
-            }
-            *self.bridge.published.lock() = None;
-            self.bridge.raise(Phase::Finished);
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = self.store_progress(journal) => {}
-            () = publishing => {}
-            () = capturing => {}
-        }
-        self.bridge.raise(Phase::Ended);
-    }
-
-    /// Stores the progress whenever it has changed, and after the end of the stream.
-    async fn store_progress(&self, mut journal: Journal) {
-        let mut stored = self.bridge.progress.lock().clone();
-        let mut ended = self.stored.subscribe();
-        loop {
-            let progressed = async {
-                self.bridge.has_progress.notified().await;
-                sleep(STORED_EVERY).await;
-            };
-            let (has_ended, is_needed) = tokio::select! {
-                _ = ended.wait_for(|stored| stored.has_ended) => (true, false),
-                () = self.bridge.is_needed.notified() => (false, true),
-                () = progressed => (false, false),
-            };
-            let progress = self.bridge.progress.lock().clone();
-            let mut is_stored = false;
-            if progress != stored || is_needed {
-                let record = progress.clone();
-                let writing = move || {
-                    let written = record.write(&mut journal);
-                    let written = written.and_then(|()| if is_needed { journal.sync() } else { Ok(()) });
-                    (journal, written)
-                };
-                self.copying.progressed.send_replace(());
-                let written;
-                (journal, written) = on_disk(&*self.node.disk, writing).await;
-                match written {
-                    Ok(()) => (stored, is_stored) = (progress, true),
-                    Err(err) => {
-                        self.node.wake_keeper();
-                        journal.want_rewrite();
-                        tracing::warn!(stream = %self.name(), %err, "cannot store how far a stream has read its topics");
-                    }
-                }
-            }
-            if is_needed {
-                self.bridge.written.send_replace(is_stored.then(|| stored.clone()));
-            }
-            if self.bridge.has_subscribed.load(Ordering::Relaxed) {
-                self.bridge.raise(Phase::Live);
-            }
-            if has_ended {
-                return;
-            }
-        }
-    }
-
-    /// Publishes appended messages on their topics.
-    async fn publish_appended(self: &Arc<Self>) {
-        let (mut stored, mut scan) = (self.stored.subscribe(), None);
-        loop {
-            let last = stored.borrow_and_update().last;
-            let after = self.bridge.progress.lock().published;
-            if after >= last {
-                scan.iter_mut().for_each(StreamScan::close);
-                if stored.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            }
-            let (messages, through) = match self.next_stored(after, &mut scan).await {
-                Ok(next) => next,
-                Err(err) => {
-                    tracing::warn!(stream = %self.name(), %err, "appended messages cannot be read: they are published on their topics later");
-                    sleep(PAUSE).await;
-                    continue;
-                }
-            };
-            let name = self.name();
-            for draft in self.republished(&messages).await {
-                if !self.publish(Instance::Events, &draft).await {
-                    return;
-                }
-            }
-            for message in messages.iter().filter(|message| origin_of(message).is_none()) {
-                let mut draft = message.to_draft();
-                // The header fits: space for it was left when the append was checked.
-                let _ = draft.headers.push(APPENDED_AS, &format!("{name}/{}", message.seq()));
-                if !self.publish(message.instance(), &draft).await {
-                    return;
-                }
-                self.bridge.set_published(message.seq());
-            }
-            self.bridge.set_published(through);
-        }
-    }
-
-    /// Publishes a message, as soon as the disk takes it. Returns false if the node is stopping.
-    async fn publish(&self, instance: Instance, draft: &Draft) -> bool {
-        loop {
-            let published = {
-                // The lock is held until the seq is noted. The stream's own subscription may receive the message at
-                // once, and has to recognise it so as not to capture it.
-                let mut own = self.bridge.published.lock();
-                let published = self.node.broker.publish(instance, draft);
-                // Only the seqs of appended messages are noted. Republished messages do not come back to the stream's
-                // subscription, so their seqs would stay in the list.
-                if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {
-                    own.push_back(id.seq);
-                }
-                published
-            };
-            match published {
-                Ok(_) => return true,
-                Err(PublishError::Closed) => return false,
-                Err(PublishError::Storage(_)) => sleep(PAUSE).await,
-                Err(err) => {
-                    tracing::warn!(stream = %self.name(), topic = %draft.topic, %err, "an appended message cannot be published on its topic");
-                    return true;
-                }
-            }
-        }
-    }
-
-    /// The next messages after a number, also those that were removed since, and the number up to which these are all.
-    /// `scan` is kept from one call to the next while they are on disk: a new one reads its file from the beginning.
-    async fn next_stored(&self, after: u64, scan: &mut Option<StreamScan>) -> io::Result<(Vec<Envelope>, u64)> {
-        let continued = scan.take().filter(|scan| scan.next_number() == after + 1);
-        let in_memory = self.with_state(|state| {
-            let has_next = state.tail.front()?.first_seq() <= after + 1;
-            let next = state.tail.iter().find(|batch| batch.last_seq() > after)?;
-            has_next.then(|| next.clone())
-        });
-        if let Some(batch) = in_memory {
-            let messages = batch.envelopes().filter(|message| message.seq() > after);
-            return Ok((messages.collect(), batch.last_seq()));
-        }
-        let mut reading = continued.unwrap_or_else(|| StreamScan::new(self.log.clone(), after + 1));
-        let (next, reading) = on_disk(&*self.node.disk, move || (reading.next_part(), reading)).await;
-        let next = next?;
-        *scan = next.is_some().then_some(reading);
-        Ok(match next {
-            Some(part) => {
-                let messages = part.messages.into_iter().map(|(message, _)| message);
-                (messages.filter(|message| !is_stub(message)).collect(), part.through)
-            }
-            // What follows was removed or is damaged.
-            None => (Vec::new(), self.stored.borrow().last),
-        })
-    }
 }

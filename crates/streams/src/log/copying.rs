@@ -1,27 +1,18 @@
-//! Runs the [rule of replication](Replication) for an open stream: any thread reports events, and one task takes the steps.
+//! The [rule of replication](Replication) of an open stream, which says when a write is committed.
+//!
+//! Any thread reports events, and one task of `serving` takes the steps. Nothing here talks to another node.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Feature, Mesh};
-use bellwether_message::NodeId;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::DropGuard;
+use tokio::time::Instant;
 
-use super::stream::Stream;
-use crate::copies::{at, changed};
-use crate::directory::info;
+use crate::directory::Follower;
 use crate::rules::changed_groups::ChangedGroups;
 use crate::rules::replication::{Event, Replication, Step};
-use crate::rules::{Definition, StreamProblem, Written};
-use crate::serving::Homed;
-
-/// Type of the alert about missing copies.
-const MISSING: &str = "stream_copies_missing";
+use crate::rules::{Definition, Written};
 
 /// A write that takes this long counts as a failure of the disk.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
@@ -163,16 +154,6 @@ impl Copying {
         taken
     }
 
-    /// Takes a definition that this node has stored, if it follows the present one in the same term. The directory is
-    /// locked, so calls do not overlap.
-    pub(crate) fn on_definition(&self, next: &Definition) {
-        if next.is_next_in_term_of(&self.definition.borrow()) && next.settings.is_some() {
-            // The definition is replaced before the event is reported, so that a sender which the event wakes finds it.
-            self.definition.send_replace(next.clone());
-            self.on(Event::Defined(Box::new(next.clone())));
-        }
-    }
-
     /// Asks the rule, with the present time.
     pub(crate) fn with_rule<T>(&self, ask: impl FnOnce(&Replication, Duration) -> T) -> T {
         ask(&self.state.lock().rule, self.opened_at.elapsed())
@@ -220,108 +201,35 @@ impl Copying {
         let definition = self.definition.borrow();
         definition.copies() > 0 || !definition.holders.is_empty()
     }
+
+    /// The steps that are not taken yet.
+    pub(crate) fn take_steps(&self) -> Vec<Step> {
+        std::mem::take(&mut self.state.lock().steps)
+    }
+
+    /// When the rule is to get its next tick.
+    pub(crate) fn tick_at(&self) -> Option<Instant> {
+        self.state.lock().due.map(|due| self.opened_at + due)
+    }
+
+    /// Whether the stream is to be given away now, because its disk fails or hangs.
+    pub(crate) fn is_disk_broken(&self) -> bool {
+        self.disk.lock().is_broken(Instant::now())
+    }
+
+    /// When to ask [`is_disk_broken`](Self::is_disk_broken) again.
+    pub(crate) fn look_at_disk_at(&self) -> Option<Instant> {
+        self.disk.lock().look_at
+    }
 }
 
-impl Homed {
-    /// Takes the steps of the rule until the stream ends.
-    pub(crate) async fn replicate(self: Arc<Self>, stream: Arc<Stream>) {
-        let (copying, host) = (&stream.copying, self.node.host());
-        let mut members = self.node.mesh.as_ref().map(Mesh::watch_members);
-        let mut definition = copying.definition.subscribe();
-        let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
-        let (mut has_alert, mut lacked_majority) = (false, false);
-        self.rank_candidates(&stream);
-        while !stream.stored.borrow().has_ended {
-            let lacks_majority = copying.confirmed.borrow().lacks_majority;
-            if std::mem::replace(&mut lacked_majority, lacks_majority) != lacks_majority {
-                // The work groups of the stream watch the directory, and hand out no jobs while the majority is
-                // missing.
-                self.directory.changed.send_replace(());
-            }
-            let steps = std::mem::take(&mut copying.state.lock().steps);
-            for step in steps {
-                match step {
-                    Step::Commit(_) => stream.on_commit(),
-                    Step::Overdue => stream.on_overdue(),
-                    Step::Store(next) => {
-                        self.list_holders(*next).await;
-                        copying.on(Event::StoreEnded);
-                    }
-                    Step::Start(sender) => drop(senders.insert(sender.to.clone(), self.spawn_sender(&stream, sender))),
-                    Step::Stop(node) => drop(senders.remove(&node)),
-                    Step::BeginElections => {
-                        let beginning = self.clone().begin_elections(stream.clone());
-                        self.node.supervisor.spawn("first voters of a stream", beginning);
-                    }
-                    Step::RaiseAlert(missing) => {
-                        let Some(info) = info(&copying.definition.borrow()) else {
-                            continue;
-                        };
-                        let StreamProblem { words, remedy, .. } = info.examined().copies_missing(missing);
-                        host.raise_alert(MISSING, &info.name, &format!("{words}. To do: {remedy}"));
-                        has_alert = true;
-                    }
-                    Step::EndAlert => {
-                        let name = stream.name();
-                        host.end_alert(MISSING, &name, &format!("the stream {name} has all its copies"));
-                        has_alert = false;
-                    }
-                }
-            }
-            if copying.disk.lock().is_broken(Instant::now()) && copying.has_elections() {
-                let leaving = self.clone().leave_broken_disk(stream.clone());
-                self.node.supervisor.spawn("hand-over of a stream", leaving);
-            }
-            let look_at = copying.disk.lock().look_at;
-            let due = copying.state.lock().due;
-            let has_copies = definition.borrow().copies() > 0;
-            tokio::select! {
-                () = copying.wake.notified() => {}
-                () = at(look_at) => {}
-                _ = definition.changed() => self.rank_candidates(&stream),
-                () = changed(&mut members), if has_copies => self.rank_candidates(&stream),
-                () = sleep_until(copying.opened_at + due.unwrap_or_default()), if due.is_some() => copying.on(Event::Tick),
-            }
-        }
-        if has_alert && self.directory.home_of(stream.id).is_none() {
-            host.end_alert(MISSING, &stream.name(), "the stream is deleted");
-        }
-    }
-
-    /// Has a holder elected. This needs no disk here: the other voters are a majority, and have all that was answered.
-    async fn leave_broken_disk(self: Arc<Self>, stream: Arc<Stream>) {
-        let Ok(known) = self.directory.own_definition(stream.id) else {
-            return;
-        };
-        tracing::error!(stream = %known.name, "the disk fails or hangs: another voter is asked to take the stream");
-        let current = |rule: &Replication, _| Vec::from_iter(rule.current_holders().cloned());
-        self.ask_to_stand(&known, &stream.copying.with_rule(current)).await;
-    }
-
-    /// A stream without copies has no candidates, since it does not follow the members.
-    fn rank_candidates(&self, stream: &Stream) {
-        let known = stream.copying.definition.borrow().clone();
-        let mut candidates = match known.copies() {
-            0 => Vec::new(),
-            _ => self.node.candidates(stream.id),
-        };
-        if !known.voters.is_empty() {
-            candidates.retain(|node| !self.node.lacks(node, Feature::StreamElections));
-        }
-        let has_votes = known.has_elections() || (known.wanted_voters() > 1 && self.node.may_vote());
-        let may_vote = |node: &NodeId| has_votes && self.node.has(node, Feature::StreamVotes);
-        candidates.sort_by_key(|node| !may_vote(node));
-        let voting = candidates.iter().filter(|node| may_vote(node)).cloned().collect();
-        stream.copying.on(Event::MayVote(voting));
-        stream.copying.on(Event::Candidates(candidates));
-    }
-
-    async fn list_holders(&self, next: Definition) {
-        let (name, holders) = (next.name.clone(), next.holders.clone());
-        match self.directory.store(next).await {
-            Ok(true) => tracing::info!(stream = %name, ?holders, "other nodes keep the copies of a stream"),
-            Ok(false) => {}
-            Err(err) => tracing::warn!(stream = %name, %err, "cannot store which nodes keep the copies of a stream"),
+impl Follower for Copying {
+    /// Takes the definition if it follows the present definition in the same term.
+    fn on_definition(&self, next: &Definition) {
+        if next.is_next_in_term_of(&self.definition.borrow()) && next.settings.is_some() {
+            // The definition is replaced before the event is reported, so that a sender which the event wakes finds it.
+            self.definition.send_replace(next.clone());
+            self.on(Event::Defined(Box::new(next.clone())));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Messages that the disk of the home has damaged: how they are fetched from a copy, and what is refused meanwhile.
+//! Messages that the disk of the home has damaged: when they count as lost, and what is refused meanwhile.
 //!
 //! A *hole* is a range of numbers that the files cannot give and that nobody has removed. If the index was written before
 //! the damage, it knows the topics there. Otherwise the hole is *blind*: it may have the newest message of any topic.
@@ -8,18 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_mesh::on_disk;
 use tokio::sync::{oneshot, watch};
 
 use super::moment::Moment;
 use super::queue::Request;
 use super::stream::Stream;
 use super::writer::Writer;
-use crate::context::random;
-use crate::copies::Mending;
 use crate::requests::{PurgeError, StreamError};
 use crate::rules::{Protected, Purge, Ranges};
-use crate::serving::Homed;
 
 /// Holes count as lost when holders have not answered for this long. They are still asked for.
 const LOST_AFTER: Duration = Duration::from_secs(60);
@@ -49,6 +45,49 @@ impl Damage {
     pub(crate) fn is_lost(&self, (first, last): (u64, u64)) -> bool {
         self.state.lock().lost.next_missing(first) > last
     }
+
+    /// Calls `begin` if an attempt to mend the `holes` is due; [`end_attempt`] has to follow. Returns when to look again.
+    pub(crate) fn attempt_if_due(&self, holes: &Ranges, now: Duration, begin: impl FnOnce()) -> Option<Duration> {
+        let mut attempts = self.state.lock();
+        if holes.is_empty() && !attempts.is_running {
+            *attempts = Attempts::default();
+        }
+        if holes.is_empty() || attempts.is_running {
+            return None;
+        }
+        let is_new = holes
+            .iter()
+            .any(|(first, last)| attempts.lost.next_missing(first) <= last);
+        if is_new && attempts.since.is_none() {
+            (attempts.since, attempts.next_at) = (Some(now), now);
+        }
+        if now < attempts.next_at {
+            return Some(attempts.next_at);
+        }
+        attempts.is_running = true;
+        begin();
+        None
+    }
+}
+
+/// Ends an attempt to mend the holes `before`, which has left `holes`. These count as lost if all holders `have_answered`.
+pub(crate) fn end_attempt(stream: &Stream, before: &Ranges, holes: &Ranges, have_answered: bool, now: Duration) {
+    let mut attempts = stream.damage.state.lock();
+    let is_over = attempts
+        .since
+        .take_if(|since| have_answered || now >= *since + LOST_AFTER)
+        .is_some();
+    let left = before.iter().flat_map(|(first, last)| holes.within(first, last));
+    for (first, last) in left.filter(|_| is_over) {
+        if attempts.lost.next_missing(first) <= last {
+            tracing::error!(stream = %stream.name(), first, last, "messages of a stream are damaged, and no copy has given them");
+        }
+        attempts.lost.insert(first, last);
+    }
+    attempts.next_at = now + if attempts.since.is_some() { PAUSES.0 } else { PAUSES.1 };
+    attempts.is_running = false;
+    drop(attempts);
+    stream.damage.attempted.send_replace(());
 }
 
 impl Stream {
@@ -134,100 +173,5 @@ impl Writer {
             Ok(usage) => stream.with_state(|state| state.usage = usage),
             Err(err) => tracing::warn!(stream = %stream.name(), %err, "the messages of a stream cannot be counted"),
         }
-    }
-}
-
-impl Homed {
-    /// Begins to mend what is damaged in a stream. Returns when to look again, at the latest.
-    pub(crate) fn mend_if_due(self: &Arc<Self>, stream: &Arc<Stream>) -> Option<Duration> {
-        if stream.topics.is_damaged() && !stream.is_ending() {
-            tracing::warn!(stream = %stream.name(), "the index of a stream is damaged, and is made again");
-            self.reopen(stream);
-        }
-        let (damaged, holes): (Ranges, _) = (stream.log.damaged().into_iter().collect(), stream.holes());
-        let removed = damaged.iter().flat_map(|(first, last)| holes.missing(first, last));
-        let removed = removed.map(|(first, last)| stream.log.forget_damaged(first, last));
-        if removed.count() > 0 {
-            stream.ask(Request::CountAgain);
-        }
-        let (now, mut attempts) = (self.node.uptime(), stream.damage.state.lock());
-        if holes.is_empty() && !attempts.is_running {
-            *attempts = Attempts::default();
-        }
-        if holes.is_empty() || attempts.is_running {
-            return None;
-        }
-        let is_new = holes
-            .iter()
-            .any(|(first, last)| attempts.lost.next_missing(first) <= last);
-        if is_new && attempts.since.is_none() {
-            (attempts.since, attempts.next_at) = (Some(now), now);
-        }
-        if now < attempts.next_at {
-            return Some(attempts.next_at);
-        }
-        attempts.is_running = true;
-        let mending = self.clone().mend(stream.clone());
-        self.node.supervisor.spawn("damage in a stream", mending);
-        None
-    }
-
-    async fn mend(self: Arc<Self>, stream: Arc<Stream>) {
-        let before = stream.holes();
-        let have_answered = self.fetch_holes(&stream).await;
-        let (now, holes) = (self.node.uptime(), stream.holes());
-        let blind = stream.with_state(|state| state.blind.clone());
-        let blind_before: u64 = before.iter().map(|(first, last)| blind.count(first, last)).sum();
-        if holes.iter().map(|(first, last)| blind.count(first, last)).sum::<u64>() < blind_before {
-            // Messages were fetched that the index has no rows for. Opening the stream again adds these rows.
-            self.reopen(&stream);
-        }
-        let mut attempts = stream.damage.state.lock();
-        let is_over = attempts
-            .since
-            .take_if(|since| have_answered || now >= *since + LOST_AFTER)
-            .is_some();
-        let left = before.iter().flat_map(|(first, last)| holes.within(first, last));
-        for (first, last) in left.filter(|_| is_over) {
-            if attempts.lost.next_missing(first) <= last {
-                tracing::error!(stream = %stream.name(), first, last, "messages of a stream are damaged, and no copy has given them");
-            }
-            attempts.lost.insert(first, last);
-        }
-        attempts.next_at = now + if attempts.since.is_some() { PAUSES.0 } else { PAUSES.1 };
-        attempts.is_running = false;
-        drop(attempts);
-        stream.damage.attempted.send_replace(());
-        self.node.wake_keeper();
-    }
-
-    /// Fetches the holes of a stream from its holders. Returns whether all of these have said what they have.
-    pub(crate) async fn fetch_holes(&self, stream: &Arc<Stream>) -> bool {
-        let mut sources = stream.copying.definition.borrow().holders.clone();
-        sources.retain(|node| node != self.node.own());
-        let this = stream.clone();
-        let mending = Mending {
-            id: stream.id,
-            name: stream.name(),
-            log: stream.log.clone(),
-            outline: stream.outline(),
-            removed: stream.moment().removed,
-        };
-        let seal = move || Ok(this.writer.lock().log.seal(random(this.id.0)));
-        mending.fetch_from(&self.directory, &sources, seal).await
-    }
-
-    /// Mends a stream that is not served yet. Returns whether it has to be opened again, so that its index is complete.
-    pub(crate) async fn mend_opened(self: &Arc<Self>, stream: &Arc<Stream>) -> bool {
-        let before = stream.holes();
-        if !before.is_empty() {
-            self.fetch_holes(stream).await;
-        }
-        if stream.holes() == before {
-            return false;
-        }
-        let stream = stream.clone();
-        on_disk(&*self.node.disk, move || stream.end_files()).await;
-        true
     }
 }

@@ -13,11 +13,10 @@ use bellwether_store::StreamScan;
 use tokio::time::sleep;
 
 use super::queue::{Request, Waiting};
-use super::reading::version_of;
 use super::stream::Stream;
 use super::stub::is_stub;
 use super::writer::Writer;
-use crate::requests::{Append, PurgeError};
+use crate::requests::{Append, PurgeError, version_of};
 use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 
 /// Messages that are removed before the stream serves its other requests.

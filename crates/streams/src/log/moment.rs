@@ -9,10 +9,10 @@ use std::sync::Arc;
 use bellwether_message::Envelope;
 use bellwether_store::Row;
 
-use super::reading::version_of;
 use super::removing::ROWS_AT_ONCE;
 use super::stream::Stream;
 use super::stub::is_stub;
+use crate::requests::version_of;
 use crate::rules::{Ages, Newest, Removed, StreamSettings, Usage};
 
 /// The state of a stream at one moment. Cheap to take; while one is held, a removal copies the list of purges.

@@ -10,16 +10,16 @@ use bellwether_message::{Envelope, Timestamp};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 
 use super::bridge::Bridge;
-use super::reading::version_of;
+use super::reading::Listings;
 use super::removing::{Snapshot, StoredPurge};
-use super::stream::{State, Stream};
+use super::stream::{Opened, State, Stream};
 use super::stub::is_stub;
 use super::writer::{AwaitingCopies, Writer};
 use crate::context::random;
-use crate::requests::{message_id, request_key};
+use crate::directory::Directory;
+use crate::requests::{message_id, request_key, version_of};
 use crate::rules::replication::Event;
 use crate::rules::{Appended, AppendedKeys, Definition, KEY_WINDOW, MessageIds, Purge, Removed, StreamName, Usage};
-use crate::serving::Homed;
 
 /// Maximum size in bytes of the messages whose idempotency keys are read; up to one file more is read.
 const RECALLED_BYTES: u64 = 64 * 1024 * 1024;
@@ -28,96 +28,99 @@ const RECALLED_BYTES_OF_IDS: u64 = 1024 * 1024 * 1024;
 /// Folder of the index, in that of the log.
 pub(crate) const TOPICS: &str = "topics";
 
-impl Homed {
-    /// Opens a stream. After a crash, reads the messages whose rows were not written. If the index is missing, these are
-    /// all.
-    ///
-    /// # Errors
-    /// Any error of the file system, and files of a later program.
-    pub(crate) fn open_files(self: &Arc<Self>, definition: &Definition) -> io::Result<Arc<Stream>> {
-        let (node, id) = (self.node.clone(), definition.id);
-        // Only streams that are not deleted are opened.
-        let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
-        let instance = settings.instance;
-        node.space.make_room();
-        let (mut journal, mut removed, mut after_purge) = StoredPurge::read_all(&node, id)?;
-        removed.add(Purge::all_through(settings.additions.begins_after));
+/// Opens a stream. After a crash, reads the messages whose rows were not written. If the index is missing, these are
+/// all.
+///
+/// # Errors
+/// Any error of the file system, and files of a later program.
+pub(crate) fn open_files(
+    directory: &Arc<Directory>,
+    listings: &Arc<Listings>,
+    definition: &Definition,
+) -> io::Result<Arc<Stream>> {
+    let (node, id) = (directory.node.clone(), definition.id);
+    // Only streams that are not deleted are opened.
+    let settings = definition.settings.clone().ok_or(io::ErrorKind::NotFound)?;
+    let instance = settings.instance;
+    node.space.make_room();
+    let (mut journal, mut removed, mut after_purge) = StoredPurge::read_all(&node, id)?;
+    removed.add(Purge::all_through(settings.additions.begins_after));
 
-        let folder = node.folder_of(id);
-        let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
-        let epoch = definition.next_epoch(node.broker.source().epoch, newest);
-        let origin = StreamOrigin {
-            cluster: self.node.cluster.clone(),
-            instance,
-            writer: id.writer(),
-            epoch,
-        };
-        let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
-        // If all messages were purged, there are no files.
-        let last = last.max(removed.through());
-        if let Some(then) = after_purge
-            .as_mut()
-            .filter(|then| then.last > last && !then.is_incomplete)
-        {
-            // The snapshot counts messages that the log has lost. If it stayed on disk, it would look valid again once other
-            // messages have got their numbers.
-            *then = then.unknown_after();
-            StoredPurge::write(&mut journal, (*then, removed.erasures), |_| removed.purges().collect())?;
-        }
-        let bridge = Bridge::open(&node, id, last)?;
-        let folder = folder.join(TOPICS);
-        node.disk.create_folder(&folder)?;
-        let topics = StreamTopics::open(node.disk.clone(), folder)?;
-
-        let (known, rows_until) = choose_snapshot(&topics, after_purge, &mut removed, last)?;
-        removed.add(Purge::all_through(known.removed));
-        if let Some(first) = log.first_in_files().filter(|first| *first > removed.through() + 1) {
-            // The oldest file is missing.
-            log.note_damaged(removed.through() + 1, first - 1);
-        }
-        let mut state = State::new(&definition.name, settings, removed, known);
-        let (rewrites, round) = (log.rewrites(), state.removed.erasures.round);
-        state.rewritten = rewrites.through;
-        state.has_old_purges = round == 0 && state.removed.purges().next().is_some();
-        state.dirty.extend((round > rewrites.erased).then_some((1, u64::MAX)));
-        let window = state.protections.duplicate_window;
-        let keys = recent_keys(
-            &log,
-            (&definition.name, window),
-            (node.broker.timestamp(), node.uptime()),
-        )?;
-        let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
-        let stream = Stream::new(
-            definition,
-            (log, topics),
-            &self.directory,
-            (journal, bridge),
-            state,
-            writer,
-            (epoch, last + 1),
-        );
-        let stream = Arc::new(stream);
-        let has_gaps = stream.catch_up(rows_until, known.last)?;
-        let has_limit = stream.with_state(|state| {
-            state.last = last;
-            state.settings.max_messages_per_topic.is_some()
-        });
-        if (has_gaps || (rows_until < known.last && rewrites.through > known.last)) && has_limit {
-            // The count may include a message that was replaced, if a rewrite has taken that message or its successor out of
-            // the files. So the messages are counted again.
-            let usage = stream.moment().count_all()?;
-            stream.with_state(|state| state.usage = usage);
-        }
-        stream.apply_limits();
-        stream.stored.send_modify(|stored| stored.last = last);
-        stream.copying.on(Event::Written(last));
-        stream
-            .copying
-            .on(Event::Purged(stream.with_state(|state| state.purges)));
-        // The last messages may have been on their way to the copies when the node ended.
-        stream.writer.lock().awaiting_copies = stream.await_copies().then_some(AwaitingCopies::Other);
-        Ok(stream)
+    let folder = node.folder_of(id);
+    let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
+    let epoch = definition.next_epoch(node.broker.source().epoch, newest);
+    let origin = StreamOrigin {
+        cluster: node.cluster.clone(),
+        instance,
+        writer: id.writer(),
+        epoch,
+    };
+    let (log, writer, last) = StreamLog::open(node.disk.clone(), folder.clone(), origin, random(id.0))?;
+    // If all messages were purged, there are no files.
+    let last = last.max(removed.through());
+    if let Some(then) = after_purge
+        .as_mut()
+        .filter(|then| then.last > last && !then.is_incomplete)
+    {
+        // The snapshot counts messages that the log has lost. If it stayed on disk, it would look valid again once other
+        // messages have got their numbers.
+        *then = then.unknown_after();
+        StoredPurge::write(&mut journal, (*then, removed.erasures), |_| removed.purges().collect())?;
     }
+    let bridge = Bridge::open(&node, id, last)?;
+    let folder = folder.join(TOPICS);
+    node.disk.create_folder(&folder)?;
+    let topics = StreamTopics::open(node.disk.clone(), folder)?;
+
+    let (known, rows_until) = choose_snapshot(&topics, after_purge, &mut removed, last)?;
+    removed.add(Purge::all_through(known.removed));
+    if let Some(first) = log.first_in_files().filter(|first| *first > removed.through() + 1) {
+        // The oldest file is missing.
+        log.note_damaged(removed.through() + 1, first - 1);
+    }
+    let mut state = State::new(&definition.name, settings, removed, known);
+    let (rewrites, round) = (log.rewrites(), state.removed.erasures.round);
+    state.rewritten = rewrites.through;
+    state.has_old_purges = round == 0 && state.removed.purges().next().is_some();
+    state.dirty.extend((round > rewrites.erased).then_some((1, u64::MAX)));
+    let window = state.protections.duplicate_window;
+    let keys = recent_keys(
+        &log,
+        (&definition.name, window),
+        (node.broker.timestamp(), node.uptime()),
+    )?;
+    let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
+    let opened = Opened {
+        log,
+        topics,
+        journal,
+        bridge,
+        state,
+        writer,
+        epoch,
+        first: last + 1,
+    };
+    let stream = Arc::new(Stream::new(definition, directory, listings, opened));
+    let has_gaps = stream.catch_up(rows_until, known.last)?;
+    let has_limit = stream.with_state(|state| {
+        state.last = last;
+        state.settings.max_messages_per_topic.is_some()
+    });
+    if (has_gaps || (rows_until < known.last && rewrites.through > known.last)) && has_limit {
+        // The count may include a message that was replaced, if a rewrite has taken that message or its successor out of
+        // the files. So the messages are counted again.
+        let usage = stream.moment().count_all()?;
+        stream.with_state(|state| state.usage = usage);
+    }
+    stream.apply_limits();
+    stream.stored.send_modify(|stored| stored.last = last);
+    stream.copying.on(Event::Written(last));
+    stream
+        .copying
+        .on(Event::Purged(stream.with_state(|state| state.purges)));
+    // The last messages may have been on their way to the copies when the node ended.
+    stream.writer.lock().awaiting_copies = stream.await_copies().then_some(AwaitingCopies::Other);
+    Ok(stream)
 }
 
 /// Chooses the snapshot from which a stream goes on: that of its index, or the later one of its last purge. Clears an index

@@ -7,8 +7,8 @@ use bellwether_message::{Envelope, StreamHeader, Timestamp};
 use bellwether_store::{Fate, Rewrites, StreamFile, StreamRewriter, file_bytes};
 
 use super::bridge::origin_of;
-use super::reading::version_of;
 use super::stub::{is_stub, stub_of};
+use crate::requests::version_of;
 use crate::rules::rewriting::{Noted, Order, Sieve, Stored, Verdict, forwarder_of};
 use crate::rules::{Marker, Removed};
 

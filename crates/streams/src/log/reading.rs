@@ -9,10 +9,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_mesh::on_disk;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Batch, Envelope, Instance, Pattern, Topic};
+use bellwether_message::{Batch, Envelope, Pattern, Topic};
 use bellwether_store::{Bookmark, Row, StreamScan, from_page_cache};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -21,7 +20,7 @@ pub(crate) use self::listing::Listings;
 use super::moment::Moment;
 use super::stream::Stream;
 use super::stub::is_stub;
-use crate::requests::{Page, ReadStream, STREAM_VERSION, StreamError, StreamMessage};
+use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Marker, Ranges, Removal};
 
 /// A page ends with the message that reaches this size in bytes.
@@ -737,73 +736,4 @@ impl Found {
             passes: 0,
         }
     }
-}
-
-impl ReadStream {
-    /// The selection with the names that topics have inside the mesh.
-    pub(crate) fn with_names(&self, instance: Instance) -> Self {
-        let patterns = self.patterns.iter();
-        Self {
-            patterns: patterns
-                .flat_map(|pattern| patterns_of_names(instance, pattern))
-                .collect(),
-            max: self.max.max(1),
-            ..*self
-        }
-    }
-
-    /// Whether it names its topics without wildcards, so that each can be looked up in the index.
-    fn has_only_topics(&self) -> bool {
-        !self.patterns.is_empty() && self.patterns.iter().all(|pattern| pattern.is_literal())
-    }
-
-    /// The beginnings that the selected topics have.
-    fn beginnings(&self) -> BTreeSet<&str> {
-        let beginnings: BTreeSet<&str> = self
-            .patterns
-            .iter()
-            .map(|pattern| literal_beginning(pattern.as_str()))
-            .collect();
-        match beginnings.is_empty() {
-            true => [""].into(),
-            false => beginnings,
-        }
-    }
-
-    pub(crate) fn selects(&self, topic: &str) -> bool {
-        self.patterns.is_empty() || self.patterns.iter().any(|pattern| pattern.matches(topic))
-    }
-}
-
-impl StreamMessage {
-    pub(crate) fn new(envelope: Envelope) -> Self {
-        Self {
-            number: envelope.seq(),
-            version: version_of(&envelope),
-            envelope,
-        }
-    }
-}
-
-/// The beginning that all topics of a pattern have.
-pub(crate) fn literal_beginning(pattern: &str) -> &str {
-    let mut end = 0;
-    for level in pattern.split_inclusive(':') {
-        if matches!(level.trim_end_matches(':'), "*" | "+") {
-            break;
-        }
-        end += level.len();
-    }
-    pattern.get(..end).unwrap_or_default()
-}
-
-/// The version that a stored message carries.
-pub(crate) fn version_of(envelope: &Envelope) -> u64 {
-    let head = envelope.head();
-    let version = head
-        .headers()
-        .values(STREAM_VERSION)
-        .next()
-        .and_then(|version| version.parse().ok());
-    version.unwrap_or_default()
 }

@@ -15,12 +15,11 @@ use tokio::sync::oneshot;
 use super::expiry::{AGAIN_AFTER, MAX_MARKERS, MAX_PAUSE};
 use super::moment::Moment;
 use super::queue::{Erase, Request};
-use super::reading::{literal_beginning, version_of};
 use super::stream::{State, Stream};
 use super::stub::is_stub;
 use super::writer::Writer;
 use crate::context::NodeContext;
-use crate::requests::PurgeError;
+use crate::requests::{PurgeError, literal_beginning, version_of};
 use crate::rules::replication::Event;
 use crate::rules::{Erasures, Protected, Purge, Ranges, Removed, StreamId, Usage, WhenFull};
 

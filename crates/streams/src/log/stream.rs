@@ -13,20 +13,21 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::bridge::Bridge;
+use super::claim::Claim;
 use super::copying::Copying;
 use super::damage::Damage;
 use super::queue::Queue;
-use super::reading::Bookmarks;
+use super::reading::{Bookmarks, Listings};
 use super::removing::Snapshot;
 use super::rewriting::Rewriting;
 use super::watches::Watches;
 use super::writer::Writer;
 use crate::context::NodeContext;
-use crate::copies::Served;
 use crate::directory::Directory;
 use crate::requests::{StreamError, StreamFigures, TooFewCopies};
 use crate::rules::{
-    Ages, Definition, Lineage, Protections, Purge, Ranges, Removed, StreamId, StreamName, StreamSettings, Usage,
+    Ages, Definition, Lineage, LogOutline, Protections, Purge, Ranges, Removed, StreamId, StreamName, StreamSettings,
+    Usage,
 };
 
 /// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
@@ -62,16 +63,33 @@ pub(crate) struct Stream {
     pub(crate) bridge: Bridge,
     pub(crate) copying: Arc<Copying>,
     pub(crate) bookmarks: Mutex<Bookmarks>,
+    /// Shared by all streams of the node.
+    pub(crate) listings: Arc<Listings>,
     pub(crate) rewriting: Rewriting,
     pub(crate) damage: Damage,
     /// Set by the writer: the idempotency keys of the messages from this number on still count.
     pub(crate) keys_from: AtomicU64,
     /// Keeps the files from being opened as a copy, until the stream has ended.
-    pub(crate) served: Mutex<Option<Served>>,
+    pub(crate) claim: Mutex<Option<Claim>>,
     /// Whether its tasks are started.
     pub(crate) is_started: AtomicBool,
     /// Uptime of the node when the stream was opened.
     pub(crate) opened_at: Duration,
+}
+
+/// The open files of a stream, and what was read from them.
+pub(crate) struct Opened {
+    pub(crate) log: StreamLog,
+    pub(crate) topics: StreamTopics,
+    /// The purges.
+    pub(crate) journal: Journal,
+    pub(crate) bridge: Bridge,
+    pub(crate) state: State,
+    pub(crate) writer: Writer,
+    /// The epoch in which messages are appended from now on.
+    pub(crate) epoch: Epoch,
+    /// The first number of that epoch.
+    pub(crate) first: u64,
 }
 
 /// How far a stream is stored.
@@ -128,13 +146,20 @@ pub(crate) struct State {
 impl Stream {
     pub(crate) fn new(
         definition: &Definition,
-        (log, topics): (StreamLog, StreamTopics),
         directory: &Arc<Directory>,
-        (journal, bridge): (Journal, Bridge),
-        state: State,
-        writer: Writer,
-        (epoch, first): (Epoch, u64),
+        listings: &Arc<Listings>,
+        opened: Opened,
     ) -> Self {
+        let Opened {
+            log,
+            topics,
+            journal,
+            bridge,
+            state,
+            writer,
+            epoch,
+            first,
+        } = opened;
         let mut epochs = log.epochs();
         epochs.push((epoch, first));
         let stored = Stored {
@@ -163,10 +188,11 @@ impl Stream {
             bridge,
             copying: Arc::new(Copying::new(definition.clone())),
             bookmarks: Mutex::default(),
+            listings: listings.clone(),
             rewriting: Rewriting::default(),
             damage: Damage::default(),
             keys_from: AtomicU64::new(0),
-            served: Mutex::default(),
+            claim: Mutex::default(),
             is_started: AtomicBool::new(false),
             opened_at: directory.node.uptime(),
         }
@@ -331,6 +357,13 @@ impl Stream {
         StreamError::Storage {
             name: self.name(),
             source,
+        }
+    }
+
+    pub(crate) fn outline(&self) -> LogOutline {
+        LogOutline {
+            last: self.copying.written.borrow().last,
+            epochs: self.log.epochs(),
         }
     }
 }

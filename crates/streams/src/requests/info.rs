@@ -1,5 +1,7 @@
 //! A stream as programs see it: its settings and its figures, and how it is set.
 
+use std::collections::BTreeMap;
+
 use bellwether_message::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +60,9 @@ pub struct SetOutcome {
     /// Its settings now.
     pub settings: StreamSettings,
 }
+
+/// The progress of the groups of a stream: the encoded records of each, by its name.
+pub type GroupStates = BTreeMap<String, Vec<Vec<u8>>>;
 
 /// What a stream has at present.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,12 @@
 //! A request to read a stream, and the page that answers it.
 
-use bellwether_message::{Envelope, Pattern};
+use std::collections::BTreeSet;
+
+use bellwether_catalogue::spelling::patterns_of_names;
+use bellwether_message::{Envelope, Instance, Pattern};
 use serde::{Deserialize, Serialize};
 
+use super::append::STREAM_VERSION;
 use crate::rules::{Lineage, Removal};
 
 /// Default of [`ReadStream::max`].
@@ -92,6 +96,40 @@ impl ReadStream {
         self.max = messages;
         self
     }
+
+    /// The selection with the names that topics have inside the mesh.
+    pub(crate) fn with_names(&self, instance: Instance) -> Self {
+        let patterns = self.patterns.iter();
+        Self {
+            patterns: patterns
+                .flat_map(|pattern| patterns_of_names(instance, pattern))
+                .collect(),
+            max: self.max.max(1),
+            ..*self
+        }
+    }
+
+    /// Whether it names its topics without wildcards, so that each can be looked up in the index.
+    pub(crate) fn has_only_topics(&self) -> bool {
+        !self.patterns.is_empty() && self.patterns.iter().all(|pattern| pattern.is_literal())
+    }
+
+    /// The beginnings that the selected topics have.
+    pub(crate) fn beginnings(&self) -> BTreeSet<&str> {
+        let beginnings: BTreeSet<&str> = self
+            .patterns
+            .iter()
+            .map(|pattern| literal_beginning(pattern.as_str()))
+            .collect();
+        match beginnings.is_empty() {
+            true => [""].into(),
+            false => beginnings,
+        }
+    }
+
+    pub(crate) fn selects(&self, topic: &str) -> bool {
+        self.patterns.is_empty() || self.patterns.iter().any(|pattern| pattern.matches(topic))
+    }
 }
 
 /// A message of a stream.
@@ -103,6 +141,16 @@ pub struct StreamMessage {
     pub version: u64,
     /// The message.
     pub envelope: Envelope,
+}
+
+impl StreamMessage {
+    pub(crate) fn new(envelope: Envelope) -> Self {
+        Self {
+            number: envelope.seq(),
+            version: version_of(&envelope),
+            envelope,
+        }
+    }
 }
 
 /// Messages that were read together.
@@ -131,4 +179,27 @@ impl Page {
     pub fn beyond_end(&self) -> Option<u64> {
         self.last.filter(|last| *last < self.through)
     }
+}
+
+/// The beginning that all topics of a pattern have.
+pub(crate) fn literal_beginning(pattern: &str) -> &str {
+    let mut end = 0;
+    for level in pattern.split_inclusive(':') {
+        if matches!(level.trim_end_matches(':'), "*" | "+") {
+            break;
+        }
+        end += level.len();
+    }
+    pattern.get(..end).unwrap_or_default()
+}
+
+/// The version that a stored message carries.
+pub(crate) fn version_of(envelope: &Envelope) -> u64 {
+    let head = envelope.head();
+    let version = head
+        .headers()
+        .values(STREAM_VERSION)
+        .next()
+        .and_then(|version| version.parse().ok());
+    version.unwrap_or_default()
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Router;
+use crate::backup::save_part;
 use crate::copies::{
     COPY, Compare, CopyError, CopyQuestion, Elect, Fetch, IsWhole, Keep, Part, Poll, Rewrite, Stand, State, Survey,
     Update,
@@ -113,7 +114,7 @@ impl Router {
                 Err(StreamError::HomeAway { .. }) => None,
                 Err(_) => reply::<Captured>(false),
             },
-            Question::Save(Save(id, after)) => match self.homed.save_part(id, after).await {
+            Question::Save(Save(id, after)) => match save_part(&self.homed, id, after).await {
                 Ok((head, groups)) => Some(Raw([reply::<Save>(Ok(head))?.0, groups].concat())),
                 Err(err) => outcome::<Save, _>(Err(err), &[]),
             },
@@ -174,12 +175,12 @@ impl Router {
                         reply::<IsWhole>(is_whole.map(|is_whole| is_whole && !has_voters))
                     }
                     CopyQuestion::Poll(Poll(stream, candidate)) => {
-                        reply::<Poll>(this.homed.on_poll(*stream, &candidate).await)
+                        reply::<Poll>(this.homed.elections.on_poll(*stream, &candidate).await)
                     }
                     CopyQuestion::Elect(Elect(stream, candidate, term)) => {
-                        reply::<Elect>(this.homed.vote(*stream, &candidate, term).await)
+                        reply::<Elect>(this.homed.elections.vote(*stream, &candidate, term).await)
                     }
-                    CopyQuestion::Stand(Stand(stream)) => reply::<Stand>(this.homed.on_stand(*stream).await),
+                    CopyQuestion::Stand(Stand(stream)) => reply::<Stand>(this.homed.elections.on_stand(*stream).await),
                     CopyQuestion::Keep(Keep(stream)) => {
                         reply::<Keep>(this.homed.holdings.keep_definition(*stream).await)
                     }

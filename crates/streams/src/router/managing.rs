@@ -210,6 +210,6 @@ impl Router {
             },
             moved => return moved,
         }
-        self.homed.go_on_alone(id).await
+        self.homed.elections.go_on_alone(id).await
     }
 }

@@ -11,288 +11,287 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Headers, MAX_HEADERS_BYTES, NodeId, Pattern, Timestamp};
 use tokio::time::sleep;
 
-use crate::log::{Answered, PAUSE, Phase, StoredPosition, Stream, Waiting};
+use super::bridging::PAUSE;
+use crate::log::{Answered, Phase, StoredPosition, Stream, Waiting};
 use crate::requests::{APPENDED_AS, Append, ORIGIN, RESERVED_HEADERS, STREAM_VERSION, UNCHECKED};
 use crate::rules::{Expect, KEY_WINDOW, StreamName};
 
 /// How far the clocks of two nodes usually differ, at most.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 
-impl Stream {
-    /// Adds the messages that are published on the topics of the stream.
-    pub(crate) async fn capture(self: &Arc<Self>) {
-        let instance = self.settings().instance;
-        let captures_from = self.settings().additions.captures_from;
-        let first = captures_from.unwrap_or_else(|| self.node.broker.timestamp());
-        let since = *self.bridge.progress.lock().since.get_or_insert(first);
-        let progress = self.bridge.progress.lock().clone();
-        let mut from = match captures_from {
-            Some(_) => ReplayFrom::Earliest,
-            None => ReplayFrom::Live,
-        };
-        if progress.feeds.is_some() {
-            let log = self.log.clone();
-            match on_disk(&*self.node.disk, move || progress.behind(&log, instance)).await {
-                Ok(positions) => from = ReplayFrom::Resume(positions),
-                Err(err) => {
-                    tracing::error!(stream = %self.name(), %err, "the end of a stream cannot be read: messages on its topics are added after the next start");
-                    return;
-                }
-            }
-        }
-        let node = &self.node;
-        // After a change of the patterns, this holds the former patterns and the time of the change, until the new
-        // subscription is live. Messages that were published on the added topics before that time are not captured.
-        let mut earlier: Option<(Vec<Pattern>, Timestamp)> = None;
-        loop {
-            tracing::debug!(stream = %self.name(), ?from, "a stream reads its topics");
-            let patterns = self.settings().patterns.clone();
-            let subscribed = subscribe(
-                &node.broker,
-                node.mesh.as_ref(),
-                &node.supervisor,
-                instance,
-                patterns.clone(),
-                None,
-                from.clone(),
-            );
-            let subscription = match subscribed.await {
-                Ok(subscription) => subscription,
-                Err(SubscribeError::Closed) => return,
-                Err(err) => {
-                    tracing::warn!(stream = %self.name(), %err, "a stream cannot receive the messages on its topics");
-                    sleep(PAUSE).await;
-                    continue;
-                }
-            };
-            let (nodes, is_on_disk) = (
-                (&**node.broker.source(), node.mesh.as_ref()),
-                node.broker.store(instance).is_some(),
-            );
-            let subscription = CompleteSubscription::new(subscription, nodes, (&from, since), is_on_disk);
-            self.note_position(&subscription);
-            self.bridge.has_subscribed.store(true, Ordering::Relaxed);
-            self.bridge.is_needed.notify_one();
-            if !self.read_topics(subscription, &patterns, &mut earlier).await {
+/// Adds the messages that are published on the topics of the stream.
+pub(crate) async fn capture(stream: &Arc<Stream>) {
+    let instance = stream.settings().instance;
+    let captures_from = stream.settings().additions.captures_from;
+    let first = captures_from.unwrap_or_else(|| stream.node.broker.timestamp());
+    let since = *stream.bridge.progress.lock().since.get_or_insert(first);
+    let progress = stream.bridge.progress.lock().clone();
+    let mut from = match captures_from {
+        Some(_) => ReplayFrom::Earliest,
+        None => ReplayFrom::Live,
+    };
+    if progress.feeds.is_some() {
+        let log = stream.log.clone();
+        match on_disk(&*stream.node.disk, move || progress.behind(&log, instance)).await {
+            Ok(positions) => from = ReplayFrom::Resume(positions),
+            Err(err) => {
+                tracing::error!(stream = %stream.name(), %err, "the end of a stream cannot be read: messages on its topics are added after the next start");
                 return;
             }
-            if self.settings().patterns != patterns && earlier.is_none() {
-                let changed_at = *self.bridge.settings.borrow();
-                earlier = Some((patterns, changed_at));
-            }
-            from = ReplayFrom::Resume(self.bridge.progress.lock().positions(instance));
         }
     }
-
-    /// Adds messages until the stream has other patterns, or has read too slowly. Returns false once it has ended, or
-    /// everything is captured before the node stops.
-    async fn read_topics(
-        self: &Arc<Self>,
-        mut subscription: CompleteSubscription,
-        patterns: &[Pattern],
-        earlier: &mut Option<(Vec<Pattern>, Timestamp)>,
-    ) -> bool {
-        let mut changes = self.bridge.settings.subscribe();
-        let mut state = self.bridge.state.subscribe();
-        let mut is_finishing = false;
-        loop {
-            let received = tokio::select! {
-                biased;
-                received = subscription.receive() => received,
-                _ = changes.changed() => match self.settings().patterns == patterns {
-                    true => continue,
-                    false => return true,
-                },
-                _ = state.wait_for(|state| *state >= Phase::Finishing) => {
-                    if std::mem::replace(&mut is_finishing, true) {
-                        return false;
-                    }
-                    subscription.finish();
-                    continue;
-                }
-            };
-            let deliveries = match received {
-                Received::Deliveries(deliveries) => deliveries,
-                Received::Behind => return true,
-                Received::Ended => return false,
-            };
-            let (mut messages, mut has_caught_up) = (Vec::new(), false);
-            for delivery in deliveries {
-                match delivery {
-                    Delivery::Message(message) => {
-                        let is_wanted = earlier.as_ref().is_none_or(|(patterns, changed_at)| {
-                            let is_new = changed_at.since(message.timestamp()) <= CLOCKS_DIFFER;
-                            is_new || patterns.iter().any(|pattern| pattern.receives(message.topic()))
-                        });
-                        messages.extend(is_wanted.then_some(message));
-                    }
-                    Delivery::Gap(gap) if matches!(gap.cause, GapCause::Unreachable | GapCause::Restarted) => {
-                        tracing::warn!(
-                            stream = %self.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
-                            "messages on the topics of a stream are missing in it: they follow only if their node still has them"
-                        );
-                    }
-                    Delivery::Gap(gap) => tracing::warn!(
-                        stream = %self.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
-                        "messages on the topics of a stream are lost, and not in it"
-                    ),
-                    Delivery::Live(live) if live.incomplete.is_empty() => (has_caught_up, *earlier) = (true, None),
-                    _ => {}
-                }
-            }
-            if is_planted(Planted::PositionBeforeMessages) {
-                self.note_position(&subscription);
-                self.bridge.is_needed.notify_one();
-            }
-            if !self.add_captured(&messages).await {
-                return false;
-            }
-            if has_caught_up {
-                self.bridge.has_caught_up.send_replace(true);
-            }
-            self.note_position(&subscription);
-        }
-    }
-
-    /// Adds published messages to the stream, and waits until they are on disk. Returns false if the stream has ended.
-    async fn add_captured(self: &Arc<Self>, messages: &[Envelope]) -> bool {
-        let settings = self.settings();
-        let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
-        // Whether this bridge has itself published a message is checked first: that needs no headers, and in most
-        // streams it is true of all messages.
-        let is_own =
-            |message: &Envelope| message.source() == self.node.broker.source() && self.bridge.has_published(message);
-        for message in messages
-            .iter()
-            .filter(|message| !is_own(message) && settings.has_topic(message.topic()))
-        {
-            let is_unchecked = || message.head().headers().get(UNCHECKED).is_some();
-            if !message.has_headers() || !(is_unchecked() || self.is_appended(message, &mut homes).await) {
-                others.push(message);
-            }
-        }
-        let others = others.into_iter();
-        let (from, created_at) = (
-            settings.additions.captures_from,
-            self.copying.definition.borrow().created_at,
+    let node = &stream.node;
+    // After a change of the patterns, this holds the former patterns and the time of the change, until the new
+    // subscription is live. Messages that were published on the added topics before that time are not captured.
+    let mut earlier: Option<(Vec<Pattern>, Timestamp)> = None;
+    loop {
+        tracing::debug!(stream = %stream.name(), ?from, "a stream reads its topics");
+        let patterns = stream.settings().patterns.clone();
+        let subscribed = subscribe(
+            &node.broker,
+            node.mesh.as_ref(),
+            &node.supervisor,
+            instance,
+            patterns.clone(),
+            None,
+            from.clone(),
         );
-        let in_time = others.filter(|message| from.is_none_or(|from| message.timestamp() >= from));
-        let published = in_time.map(|message| {
-            let mut append = captured(message);
-            // Messages that the nodes have retained arrive within seconds, even if days lay between two with the same
-            // idempotency key. Old messages lose their key, or the second would be dropped as a duplicate.
-            append
-                .key
-                .take_if(|_| from.is_some() && created_at.since(message.timestamp()) > KEY_WINDOW);
-            append
-        });
-        self.add_all(published.collect()).await
-    }
-
-    /// Whether a home has published a message because it was appended: to this stream, or to one that had the topic on the
-    /// other side of a partition. Its conditions were checked there, and must not be passed by. A program that forwards
-    /// messages sends the same header. `homes` has what nodes have answered.
-    async fn is_appended(&self, message: &Envelope, homes: &mut BTreeMap<(NodeId, StreamName), bool>) -> bool {
-        let Some((name, number)) = appended_as(message) else {
-            return false;
-        };
-        let (source, is_own_name) = (message.source(), name == self.name());
-        if source == self.node.broker.source() && is_own_name {
-            // The stream may have moved away and back. Then this node has published the message when it was the home
-            // before.
-            let stream = self.copying.definition.borrow();
-            let mut earlier = stream.earlier_homes.iter();
-            return earlier.any(|(node, last)| *node == source.node && number <= *last);
-        }
-        let is_forwarded = !is_own_name
-            && self.directory.get(&name).is_some_and(|other| {
-                other.settings.instance != message.instance() || !other.settings.has_topic(message.topic())
-            });
-        if is_forwarded {
-            return false;
-        }
-        let key = (source.node.clone(), name);
-        if let Some(was_home) = homes.get(&key) {
-            return *was_home;
-        }
-        let was_home = self.directory.was_home(&key.0, &key.1).await;
-        homes.insert(key, was_home);
-        was_home
-    }
-
-    /// Adds messages of another stream, and waits until they are on disk. Returns false if this stream has ended.
-    pub(crate) async fn add_from_other_stream(self: &Arc<Self>, messages: &[Envelope]) -> bool {
-        // The messages of one append have the same key.
-        let appends = messages
-            .iter()
-            .map(captured)
-            .map(|append| Append { key: None, ..append });
-        self.add_all(appends.collect()).await
-    }
-
-    /// Adds messages in their order, however long the stream refuses them. Returns false if it has ended.
-    async fn add_all(self: &Arc<Self>, mut left: Vec<Append>) -> bool {
-        let mut is_first = true;
-        while self.keep_allowed(&mut left) {
-            let is_refused = Arc::new(AtomicBool::new(false));
-            let (waiting, answers): (Vec<_>, Vec<_>) = left.iter().map(|append| waiting(append, &is_refused)).unzip();
-            self.ask_together(waiting);
-            let (mut refused, mut problem) = (Vec::new(), None);
-            for (append, answered) in left.into_iter().zip(answers) {
-                match answered.await {
-                    Ok(Ok(_)) => {}
-                    Ok(Err(err)) => {
-                        problem.get_or_insert(err);
-                        refused.push(append);
-                    }
-                    // The stream is deleted, or the node stops.
-                    Err(_) => return false,
-                }
-            }
-            left = refused;
-            if let Some(err) = problem {
-                if std::mem::take(&mut is_first) {
-                    tracing::warn!(stream = %self.name(), %err, "messages on the topics of a stream cannot be added to it: they wait at their nodes");
-                }
+        let subscription = match subscribed.await {
+            Ok(subscription) => subscription,
+            Err(SubscribeError::Closed) => return,
+            Err(err) => {
+                tracing::warn!(stream = %stream.name(), %err, "a stream cannot receive the messages on its topics");
                 sleep(PAUSE).await;
+                continue;
+            }
+        };
+        let (nodes, is_on_disk) = (
+            (&**node.broker.source(), node.mesh.as_ref()),
+            node.broker.store(instance).is_some(),
+        );
+        let subscription = CompleteSubscription::new(subscription, nodes, (&from, since), is_on_disk);
+        note_position(stream, &subscription);
+        stream.bridge.has_subscribed.store(true, Ordering::Relaxed);
+        stream.bridge.is_needed.notify_one();
+        if !read_topics(stream, subscription, &patterns, &mut earlier).await {
+            return;
+        }
+        if stream.settings().patterns != patterns && earlier.is_none() {
+            let changed_at = *stream.bridge.settings.borrow();
+            earlier = Some((patterns, changed_at));
+        }
+        from = ReplayFrom::Resume(stream.bridge.progress.lock().positions(instance));
+    }
+}
+
+/// Adds messages until the stream has other patterns, or has read too slowly. Returns false once it has ended, or
+/// everything is captured before the node stops.
+async fn read_topics(
+    stream: &Arc<Stream>,
+    mut subscription: CompleteSubscription,
+    patterns: &[Pattern],
+    earlier: &mut Option<(Vec<Pattern>, Timestamp)>,
+) -> bool {
+    let mut changes = stream.bridge.settings.subscribe();
+    let mut state = stream.bridge.state.subscribe();
+    let mut is_finishing = false;
+    loop {
+        let received = tokio::select! {
+            biased;
+            received = subscription.receive() => received,
+            _ = changes.changed() => match stream.settings().patterns == patterns {
+                true => continue,
+                false => return true,
+            },
+            _ = state.wait_for(|state| *state >= Phase::Finishing) => {
+                if std::mem::replace(&mut is_finishing, true) {
+                    return false;
+                }
+                subscription.finish();
+                continue;
+            }
+        };
+        let deliveries = match received {
+            Received::Deliveries(deliveries) => deliveries,
+            Received::Behind => return true,
+            Received::Ended => return false,
+        };
+        let (mut messages, mut has_caught_up) = (Vec::new(), false);
+        for delivery in deliveries {
+            match delivery {
+                Delivery::Message(message) => {
+                    let is_wanted = earlier.as_ref().is_none_or(|(patterns, changed_at)| {
+                        let is_new = changed_at.since(message.timestamp()) <= CLOCKS_DIFFER;
+                        is_new || patterns.iter().any(|pattern| pattern.receives(message.topic()))
+                    });
+                    messages.extend(is_wanted.then_some(message));
+                }
+                Delivery::Gap(gap) if matches!(gap.cause, GapCause::Unreachable | GapCause::Restarted) => {
+                    tracing::warn!(
+                        stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
+                        "messages on the topics of a stream are missing in it: they follow only if their node still has them"
+                    );
+                }
+                Delivery::Gap(gap) => tracing::warn!(
+                    stream = %stream.name(), node = %gap.source.node, count = gap.count, cause = %gap.cause,
+                    "messages on the topics of a stream are lost, and not in it"
+                ),
+                Delivery::Live(live) if live.incomplete.is_empty() => (has_caught_up, *earlier) = (true, None),
+                _ => {}
             }
         }
-        true
-    }
-
-    /// Drops the messages that a rule of the stream forbids: their publishers have asked for no answer. Returns whether any
-    /// are left.
-    fn keep_allowed(&self, appends: &mut Vec<Append>) -> bool {
-        let (protections, count, mut broken) = (self.with_state(|state| state.protections), appends.len(), None);
-        appends.retain(|append| {
-            let mut drafts = append.messages.iter();
-            let checked = drafts.try_for_each(|(draft, _)| protections.check_message(draft));
-            checked.map_err(|rule| broken = Some(rule)).is_ok()
-        });
-        if let Some(rule) = broken
-            && let Some(count) = self.bridge.count_refused(count - appends.len())
-        {
-            tracing::warn!(stream = %self.name(), count, %rule, "messages on the topics of a stream are not added to it");
+        if is_planted(Planted::PositionBeforeMessages) {
+            note_position(stream, &subscription);
+            stream.bridge.is_needed.notify_one();
         }
-        !appends.is_empty()
-    }
-
-    /// Notes the position of the subscription, once all its messages are in the log.
-    fn note_position(&self, subscription: &CompleteSubscription) {
-        let feeds = subscription.positions().into_iter().map(|feed| StoredPosition {
-            node: feed.source.node.clone(),
-            epoch: feed.source.epoch,
-            seq: feed.seq,
-        });
-        let feeds = Some(feeds.collect());
-        let last = self.stored.borrow().last;
-        let mut progress = self.bridge.progress.lock();
-        if progress.feeds != feeds {
-            (progress.feeds, progress.last) = (feeds, last);
-            drop(progress);
-            self.bridge.has_progress.notify_one();
-            self.bridge.has_captured.send_replace(());
+        if !add_captured(stream, &messages).await {
+            return false;
         }
+        if has_caught_up {
+            stream.bridge.has_caught_up.send_replace(true);
+        }
+        note_position(stream, &subscription);
+    }
+}
+
+/// Adds published messages to the stream, and waits until they are on disk. Returns false if the stream has ended.
+async fn add_captured(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
+    let settings = stream.settings();
+    let (mut others, mut homes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
+    // Whether this bridge has itself published a message is checked first: that needs no headers, and in most
+    // streams it is true of all messages.
+    let is_own =
+        |message: &Envelope| message.source() == stream.node.broker.source() && stream.bridge.has_published(message);
+    for message in messages
+        .iter()
+        .filter(|message| !is_own(message) && settings.has_topic(message.topic()))
+    {
+        let is_unchecked = || message.head().headers().get(UNCHECKED).is_some();
+        if !message.has_headers() || !(is_unchecked() || is_appended(stream, message, &mut homes).await) {
+            others.push(message);
+        }
+    }
+    let others = others.into_iter();
+    let (from, created_at) = (
+        settings.additions.captures_from,
+        stream.copying.definition.borrow().created_at,
+    );
+    let in_time = others.filter(|message| from.is_none_or(|from| message.timestamp() >= from));
+    let published = in_time.map(|message| {
+        let mut append = captured(message);
+        // Messages that the nodes have retained arrive within seconds, even if days lay between two with the same
+        // idempotency key. Old messages lose their key, or the second would be dropped as a duplicate.
+        append
+            .key
+            .take_if(|_| from.is_some() && created_at.since(message.timestamp()) > KEY_WINDOW);
+        append
+    });
+    add_all(stream, published.collect()).await
+}
+
+/// Whether a home has published a message because it was appended: to this stream, or to one that had the topic on the
+/// other side of a partition. Its conditions were checked there, and must not be passed by. A program that forwards
+/// messages sends the same header. `homes` has what nodes have answered.
+async fn is_appended(stream: &Stream, message: &Envelope, homes: &mut BTreeMap<(NodeId, StreamName), bool>) -> bool {
+    let Some((name, number)) = appended_as(message) else {
+        return false;
+    };
+    let (source, is_own_name) = (message.source(), name == stream.name());
+    if source == stream.node.broker.source() && is_own_name {
+        // The stream may have moved away and back. Then this node has published the message when it was the home
+        // before.
+        let definition = stream.copying.definition.borrow();
+        let mut earlier = definition.earlier_homes.iter();
+        return earlier.any(|(node, last)| *node == source.node && number <= *last);
+    }
+    let is_forwarded = !is_own_name
+        && stream.directory.get(&name).is_some_and(|other| {
+            other.settings.instance != message.instance() || !other.settings.has_topic(message.topic())
+        });
+    if is_forwarded {
+        return false;
+    }
+    let key = (source.node.clone(), name);
+    if let Some(was_home) = homes.get(&key) {
+        return *was_home;
+    }
+    let was_home = stream.directory.was_home(&key.0, &key.1).await;
+    homes.insert(key, was_home);
+    was_home
+}
+
+/// Adds messages of another stream, and waits until they are on disk. Returns false if this stream has ended.
+pub(crate) async fn add_from_other_stream(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
+    // The messages of one append have the same key.
+    let appends = messages
+        .iter()
+        .map(captured)
+        .map(|append| Append { key: None, ..append });
+    add_all(stream, appends.collect()).await
+}
+
+/// Adds messages in their order, however long the stream refuses them. Returns false if it has ended.
+async fn add_all(stream: &Arc<Stream>, mut left: Vec<Append>) -> bool {
+    let mut is_first = true;
+    while keep_allowed(stream, &mut left) {
+        let is_refused = Arc::new(AtomicBool::new(false));
+        let (waiting, answers): (Vec<_>, Vec<_>) = left.iter().map(|append| waiting(append, &is_refused)).unzip();
+        stream.ask_together(waiting);
+        let (mut refused, mut problem) = (Vec::new(), None);
+        for (append, answered) in left.into_iter().zip(answers) {
+            match answered.await {
+                Ok(Ok(_)) => {}
+                Ok(Err(err)) => {
+                    problem.get_or_insert(err);
+                    refused.push(append);
+                }
+                // The stream is deleted, or the node stops.
+                Err(_) => return false,
+            }
+        }
+        left = refused;
+        if let Some(err) = problem {
+            if std::mem::take(&mut is_first) {
+                tracing::warn!(stream = %stream.name(), %err, "messages on the topics of a stream cannot be added to it: they wait at their nodes");
+            }
+            sleep(PAUSE).await;
+        }
+    }
+    true
+}
+
+/// Drops the messages that a rule of the stream forbids: their publishers have asked for no answer. Returns whether any
+/// are left.
+fn keep_allowed(stream: &Stream, appends: &mut Vec<Append>) -> bool {
+    let (protections, count, mut broken) = (stream.with_state(|state| state.protections), appends.len(), None);
+    appends.retain(|append| {
+        let mut drafts = append.messages.iter();
+        let checked = drafts.try_for_each(|(draft, _)| protections.check_message(draft));
+        checked.map_err(|rule| broken = Some(rule)).is_ok()
+    });
+    if let Some(rule) = broken
+        && let Some(count) = stream.bridge.count_refused(count - appends.len())
+    {
+        tracing::warn!(stream = %stream.name(), count, %rule, "messages on the topics of a stream are not added to it");
+    }
+    !appends.is_empty()
+}
+
+/// Notes the position of the subscription, once all its messages are in the log.
+fn note_position(stream: &Stream, subscription: &CompleteSubscription) {
+    let feeds = subscription.positions().into_iter().map(|feed| StoredPosition {
+        node: feed.source.node.clone(),
+        epoch: feed.source.epoch,
+        seq: feed.seq,
+    });
+    let feeds = Some(feeds.collect());
+    let last = stream.stored.borrow().last;
+    let mut progress = stream.bridge.progress.lock();
+    if progress.feeds != feeds {
+        (progress.feeds, progress.last) = (feeds, last);
+        drop(progress);
+        stream.bridge.has_progress.notify_one();
+        stream.bridge.has_captured.send_replace(());
     }
 }
 

@@ -43,8 +43,8 @@ impl Homed {
             })?;
             let before = known.as_ref().and_then(|known| known.settings.clone());
             let settings = match &before {
-                Some(before) => self.next_settings(name, wanted, before)?,
-                None => self.first_settings(wanted),
+                Some(before) => next_settings(self, name, wanted, before)?,
+                None => first_settings(self, wanted),
             };
             let candidates = match known.as_ref().is_some_and(Definition::has_elections) {
                 true => self.node.voting_candidates(StreamId(0)),
@@ -69,61 +69,6 @@ impl Homed {
                     settings,
                 });
             }
-        }
-    }
-
-    fn first_settings(&self, wanted: &Wanted) -> StreamSettings {
-        let mut settings = wanted.settings.clone();
-        if wanted.has_default_copies {
-            settings.copies = self.node.default_copies();
-        }
-        settings
-    }
-
-    /// The settings that a stream has after a request, with all that stays as it was `before`.
-    fn next_settings(
-        &self,
-        name: &StreamName,
-        wanted: &Wanted,
-        before: &StreamSettings,
-    ) -> Result<StreamSettings, StreamError> {
-        let mut settings = wanted.settings.clone();
-        wanted.keeps.unwrap_or_default().apply(&mut settings, before);
-        settings.additions = match settings.extra {
-            Some(_) => settings.additions.following(&before.additions),
-            None => before.additions.clone(),
-        };
-        self.keep_process(name, &mut settings, before)?;
-        if settings.extra.is_none() {
-            // A client that sends no `extra` does not know this setting of another protocol, so the stream keeps it.
-            settings.extra.clone_from(&before.extra);
-        }
-        let checked = Protections::check_change(before, &settings);
-        checked.map_err(|rule| self.directory.refusal(name, rule.to_string()))?;
-        Ok(settings)
-    }
-
-    /// Lets new settings keep the process of a stream. Whoever does not set the process can only change the copies.
-    pub(crate) fn keep_process(
-        &self,
-        name: &StreamName,
-        settings: &mut StreamSettings,
-        before: &StreamSettings,
-    ) -> Result<(), StreamError> {
-        match (&before.process, &settings.process) {
-            (None, Some(_)) => Err(self.directory.refusal(
-                name,
-                format!("`{name}` is a stream: choose another name for the process"),
-            )),
-            (Some(_), None) => {
-                let mut kept = before.clone();
-                (kept.copies, settings.process) = (settings.copies, before.process.clone());
-                match *settings == kept {
-                    true => Ok(()),
-                    false => Err(self.directory.belongs_to_process(name)),
-                }
-            }
-            _ => Ok(()),
         }
     }
 
@@ -199,7 +144,7 @@ impl Homed {
                     // again.
                     Ok(false) => {}
                     _ => {
-                        tokio::join!(this.end(&deleted), this.tell_voters(id));
+                        tokio::join!(this.end(&deleted), this.elections.tell_voters(id));
                         return Ok(true);
                     }
                 }
@@ -221,7 +166,7 @@ impl Homed {
         if let Some(stream) = stream {
             stream.stop();
             stream.ended().await;
-            drop(stream.served.lock().take());
+            drop(stream.claim.lock().take());
         }
         self.open.lock().remove(&deleted.id);
         let (this, id) = (self.clone(), deleted.id);
@@ -234,5 +179,60 @@ impl Homed {
         }
         self.holdings.forget(id);
         self.node.on_stored();
+    }
+}
+
+fn first_settings(serving: &Homed, wanted: &Wanted) -> StreamSettings {
+    let mut settings = wanted.settings.clone();
+    if wanted.has_default_copies {
+        settings.copies = serving.node.default_copies();
+    }
+    settings
+}
+
+/// The settings that a stream has after a request, with all that stays as it was `before`.
+fn next_settings(
+    serving: &Homed,
+    name: &StreamName,
+    wanted: &Wanted,
+    before: &StreamSettings,
+) -> Result<StreamSettings, StreamError> {
+    let mut settings = wanted.settings.clone();
+    wanted.keeps.unwrap_or_default().apply(&mut settings, before);
+    settings.additions = match settings.extra {
+        Some(_) => settings.additions.following(&before.additions),
+        None => before.additions.clone(),
+    };
+    keep_process(serving, name, &mut settings, before)?;
+    if settings.extra.is_none() {
+        // A client that sends no `extra` does not know this setting of another protocol, so the stream keeps it.
+        settings.extra.clone_from(&before.extra);
+    }
+    let checked = Protections::check_change(before, &settings);
+    checked.map_err(|rule| serving.directory.refusal(name, rule.to_string()))?;
+    Ok(settings)
+}
+
+/// Lets new settings keep the process of a stream. Whoever does not set the process can only change the copies.
+pub(crate) fn keep_process(
+    serving: &Homed,
+    name: &StreamName,
+    settings: &mut StreamSettings,
+    before: &StreamSettings,
+) -> Result<(), StreamError> {
+    match (&before.process, &settings.process) {
+        (None, Some(_)) => Err(serving.directory.refusal(
+            name,
+            format!("`{name}` is a stream: choose another name for the process"),
+        )),
+        (Some(_), None) => {
+            let mut kept = before.clone();
+            (kept.copies, settings.process) = (settings.copies, before.process.clone());
+            match *settings == kept {
+                true => Ok(()),
+                false => Err(serving.directory.belongs_to_process(name)),
+            }
+        }
+        _ => Ok(()),
     }
 }

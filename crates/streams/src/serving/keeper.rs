@@ -9,6 +9,7 @@ use bellwether_mesh::on_disk;
 use tokio::time::{sleep, timeout};
 
 use super::Homed;
+use super::mending::mend_if_due;
 use crate::context::NodeContext;
 use crate::log::{State, Stream};
 use crate::rules::StreamId;
@@ -28,7 +29,7 @@ pub(crate) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
         let (has_open_files, damaged) = on_disk(&*node.disk, move || tidy(&this, &open, &idle)).await;
         let mut next = homed.holdings.mend_if_due(damaged);
         for stream in streams.into_iter().filter(|stream| !stream.is_ending()) {
-            let times = [next, homed.mend_if_due(&stream), stream.rewrite_if_due()];
+            let times = [next, mend_if_due(&homed, &stream), stream.rewrite_if_due()];
             next = times.into_iter().flatten().min();
         }
         drop(homed);

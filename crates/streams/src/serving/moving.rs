@@ -14,8 +14,8 @@ use bellwether_message::NodeId;
 use tokio::time::sleep;
 
 use super::Homed;
-use super::restoring::{storage, too_few};
-use crate::copies::{CopyError, CopyState, IsWhole, Session, Stand};
+use super::restoring::too_few;
+use crate::copies::{CopyError, CopyState, IsWhole, Session, Stand, ask_about_copy, storage};
 use crate::log::Stream;
 use crate::requests::{MoveError, StreamError};
 use crate::rules::election::FIRST_TERM;
@@ -97,13 +97,13 @@ impl Homed {
         if stream.copying.has_elections() {
             return Err(CopyError::failed("the stream has got its voters at the same time"));
         }
-        let mut session = Session::begin(self, stream, to).await?;
+        let mut session = Session::begin(&self.senders, stream, to).await?;
         let written = loop {
             if let Some(written) = session.send_next(true, Some(term + 1)).await? {
                 break written;
             }
         };
-        let (node, groups) = (stream.node.clone(), self.group_states(id, term));
+        let (node, groups) = (stream.node.clone(), self.groups.states(id, term));
         let keep_as_copy = move || {
             CopyState::change(&node, id, |state| {
                 (state.home_in, state.is_whole) = (Some(term), true);
@@ -140,7 +140,7 @@ impl Homed {
             .directory
             .present_definition(stream.id)
             .map_err(CopyError::failed)?;
-        let elected = self.directory.ask_about_copy(to, Stand(Box::new(known)), &[]).await;
+        let elected = ask_about_copy(&self.directory, to, Stand(Box::new(known)), &[]).await;
         let (elected, _) = elected.inspect_err(|_| self.elections.stop_giving_way(stream.id, to))?;
         self.directory.learn([Definition::clone(&elected)]);
         tracing::info!(stream = %elected.name, home = %to, "a stream has moved to another node");
@@ -154,7 +154,7 @@ impl Homed {
         }
         stream.ended().await;
         let (this, known) = (self.clone(), stream.copying.definition.borrow().clone());
-        let (name, groups) = (known.name.clone(), self.group_states(known.id, known.term));
+        let (name, groups) = (known.name.clone(), self.groups.states(known.id, known.term));
         let begun = on_disk(&*self.node.disk, move || {
             // If the node crashes after marking the files and before storing the definition, their terms differ, and
             // the stream is restored from its copies.
@@ -180,7 +180,7 @@ impl Homed {
             .copying
             .with_rule(|rule, _| rule.current_holders().cloned().collect());
         for node in &holders {
-            if let Ok(mut session) = Session::begin(&self, &stream, node).await {
+            if let Ok(mut session) = Session::begin(&self.senders, &stream, node).await {
                 // If this fails, a new home only repeats what the bridge and the work groups did in the last second.
                 let _ = session.send_next(true, None).await;
             }
@@ -206,10 +206,10 @@ impl Homed {
             for node in &stream.holders {
                 let is_whole = match node == self.node.own() {
                     true => self.holdings.has_whole_copy(id).await,
-                    false if !stream.voters.is_empty() => self.poll(node, &stream).await.map(|polled| polled.is_whole),
-                    false => self
-                        .directory
-                        .ask_about_copy(node, IsWhole(id), &[])
+                    false if !stream.voters.is_empty() => {
+                        self.elections.poll(node, &stream).await.map(|polled| polled.is_whole)
+                    }
+                    false => ask_about_copy(&self.directory, node, IsWhole(id), &[])
                         .await
                         .map(|(is_whole, _)| is_whole),
                 };

@@ -17,70 +17,68 @@ const HOPS: &str = "Republished";
 /// Streams that republish a message, one after the other. Two of them may feed each other.
 const MAX_HOPS: u32 = 8;
 
-impl Stream {
-    /// The messages to publish for these stored ones.
-    pub(crate) async fn republished(self: &Arc<Self>, messages: &[Envelope]) -> Vec<Draft> {
-        let Some(rule) = self.settings().additions.republish.clone() else {
-            return Vec::new();
-        };
-        let (this, messages) = (self.clone(), messages.to_vec());
-        // The index may be on disk.
-        on_disk(&*self.node.disk, move || {
-            let drafts = messages.iter().filter_map(|message| {
-                let draft = this.republish(message, &rule.topic_of(message.topic())?, &rule);
-                draft.inspect_err(|why| tracing::warn!(stream = %this.name(), number = message.seq(), why, "a message of a stream is not republished")).ok()
-            });
-            drafts.collect()
-        })
-        .await
-    }
+/// The messages to publish for these stored ones.
+pub(crate) async fn republished(stream: &Arc<Stream>, messages: &[Envelope]) -> Vec<Draft> {
+    let Some(rule) = stream.settings().additions.republish.clone() else {
+        return Vec::new();
+    };
+    let (this, messages) = (stream.clone(), messages.to_vec());
+    // The index may be on disk.
+    on_disk(&*stream.node.disk, move || {
+        let drafts = messages.iter().filter_map(|message| {
+            let draft = republish(&this, message, &rule.topic_of(message.topic())?, &rule);
+            draft.inspect_err(|why| tracing::warn!(stream = %this.name(), number = message.seq(), why, "a message of a stream is not republished")).ok()
+        });
+        drafts.collect()
+    })
+    .await
+}
 
-    fn republish(&self, message: &Envelope, topic: &str, rule: &Republish) -> Result<Draft, String> {
-        let mut draft = message.to_draft();
-        draft.topic = Topic::new(topic).map_err(|err| err.to_string())?;
-        draft.reply_to = None;
-        let given = std::mem::take::<Headers>(&mut draft.headers);
-        let before = self
-            .topics
-            .newest_before(message.topic(), message.seq())
-            .map_err(|err| err.to_string())?;
-        let mut own = vec![
-            (STREAM, self.name().to_string()),
-            ("Nats-Subject", subject_of(message.topic())),
-            ("Nats-Sequence", message.seq().to_string()),
-            ("Nats-Time-Stamp", message.timestamp().to_string()),
-            ("Nats-Last-Sequence", before.map_or(0, |row| row.number).to_string()),
-        ];
-        if given.view().get(STREAM).is_some() {
-            let hops = given.view().get(HOPS).and_then(|hops| hops.parse().ok()).unwrap_or(1);
-            if hops >= MAX_HOPS {
-                return Err(format!("{MAX_HOPS} streams have republished it: they may form a cycle"));
-            }
-            own.push((HOPS, (hops + 1).to_string()));
+fn republish(stream: &Stream, message: &Envelope, topic: &str, rule: &Republish) -> Result<Draft, String> {
+    let mut draft = message.to_draft();
+    draft.topic = Topic::new(topic).map_err(|err| err.to_string())?;
+    draft.reply_to = None;
+    let given = std::mem::take::<Headers>(&mut draft.headers);
+    let before = stream
+        .topics
+        .newest_before(message.topic(), message.seq())
+        .map_err(|err| err.to_string())?;
+    let mut own = vec![
+        (STREAM, stream.name().to_string()),
+        ("Nats-Subject", subject_of(message.topic())),
+        ("Nats-Sequence", message.seq().to_string()),
+        ("Nats-Time-Stamp", message.timestamp().to_string()),
+        ("Nats-Last-Sequence", before.map_or(0, |row| row.number).to_string()),
+    ];
+    if given.view().get(STREAM).is_some() {
+        let hops = given.view().get(HOPS).and_then(|hops| hops.parse().ok()).unwrap_or(1);
+        if hops >= MAX_HOPS {
+            return Err(format!("{MAX_HOPS} streams have republished it: they may form a cycle"));
         }
-        if rule.headers_only {
-            own.push(("Nats-Msg-Size", std::mem::take(&mut draft.payload).len().to_string()));
-        }
-        let is_kept = |name: &str| {
-            let mut others = own
-                .iter()
-                .map(|(name, _)| *name)
-                .chain(RESERVED_HEADERS)
-                .chain([IDEMPOTENCY_KEY, COPIED_FROM]);
-            !others.any(|other| other.eq_ignore_ascii_case(name))
-        };
-        let kept = given.view().iter().filter(|(name, _)| is_kept(name));
-        let sources = sources_of_copy(message, None)
-            .into_iter()
-            .map(|topic| (COPIED_FROM, topic));
-        for (name, value) in sources
-            .chain(kept)
-            .chain(own.iter().map(|(name, value)| (*name, value.as_str())))
-        {
-            draft.headers.push(name, value).map_err(|err| err.to_string())?;
-        }
-        Ok(draft)
+        own.push((HOPS, (hops + 1).to_string()));
     }
+    if rule.headers_only {
+        own.push(("Nats-Msg-Size", std::mem::take(&mut draft.payload).len().to_string()));
+    }
+    let is_kept = |name: &str| {
+        let mut others = own
+            .iter()
+            .map(|(name, _)| *name)
+            .chain(RESERVED_HEADERS)
+            .chain([IDEMPOTENCY_KEY, COPIED_FROM]);
+        !others.any(|other| other.eq_ignore_ascii_case(name))
+    };
+    let kept = given.view().iter().filter(|(name, _)| is_kept(name));
+    let sources = sources_of_copy(message, None)
+        .into_iter()
+        .map(|topic| (COPIED_FROM, topic));
+    for (name, value) in sources
+        .chain(kept)
+        .chain(own.iter().map(|(name, value)| (*name, value.as_str())))
+    {
+        draft.headers.push(name, value).map_err(|err| err.to_string())?;
+    }
+    Ok(draft)
 }
 
 /// The subject of a topic below `$nats`, whose levels are percent-encoded tokens.

@@ -1,7 +1,6 @@
 //! What lets nodes be restarted in turn: one that stops first hands its streams over, and one that starts is not ready while
 //! it gets its copies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,46 +9,13 @@ use tokio::time::timeout;
 
 use super::Homed;
 use crate::log::Stream;
-use crate::rules::{Definition, StreamId, StreamName};
-
-/// A node is ready all the same when none of its copies has grown for this long.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
-
-/// How far a node has got its copies since it has started.
-#[derive(Debug, Default)]
-pub(crate) struct Fills {
-    /// The copies that have caught up, each with its id.
-    whole: BTreeMap<StreamId, u64>,
-    /// When a copy that is behind has grown last, or one was first found to be.
-    progress_at: Option<Duration>,
-    /// Once set, it stays: a running node that is given one more copy must not leave its load balancer.
-    is_done: bool,
-}
-
-impl Fills {
-    /// A copy has got an update. If it has caught up with that, `whole` is its id.
-    pub(crate) fn on_update(&mut self, id: StreamId, whole: Option<u64>, has_grown: bool, now: Duration) {
-        if self.is_done {
-            return;
-        }
-        let is_progress = match whole {
-            Some(copy) => self.whole.insert(id, copy) != Some(copy),
-            None => has_grown,
-        };
-        if is_progress {
-            self.progress_at = Some(now);
-        }
-    }
-}
+use crate::rules::{Definition, StreamName};
 
 impl Homed {
     /// A stream whose files this node is still getting since its start, as long as that makes progress.
     pub(crate) fn filling(&self) -> Option<StreamName> {
         let (own, now) = (self.node.own(), self.node.uptime());
-        let whole = {
-            let fills = self.holdings.fills.lock();
-            (!fills.is_done).then(|| fills.whole.clone())?
-        };
+        let whole = self.holdings.fills.lock().whole()?;
         let (running, listed) = (
             self.node.running(),
             self.directory.with_table(|table| {
@@ -75,13 +41,8 @@ impl Homed {
             false => !whole.contains_key(&known.id) && running.contains(&known.home),
         };
         let behind = listed.into_iter().find(is_behind);
-        let mut fills = self.holdings.fills.lock();
-        let has_progress = now < *fills.progress_at.get_or_insert(now) + PROGRESS_WITHIN;
-        let behind = behind.filter(|_| has_progress);
-        if behind.is_none() {
-            (fills.is_done, fills.whole) = (true, BTreeMap::new());
-        }
-        Some(behind?.name)
+        let goes_on = self.holdings.fills.lock().goes_on(behind.is_some(), now);
+        Some(behind.filter(|_| goes_on)?.name)
     }
 
     /// Waits for the copies that are being filled, and hands the streams with elections to other voters. Returns the streams
@@ -121,7 +82,11 @@ impl Homed {
             .filter(|node| current.contains(node))
         {
             let known = stream.copying.definition.borrow().clone();
-            let stays = self.poll(&node, &known).await.is_ok_and(|polled| !polled.is_leaving);
+            let stays = self
+                .elections
+                .poll(&node, &known)
+                .await
+                .is_ok_and(|polled| !polled.is_leaving);
             if stays && self.hand_over(stream.id, node).await.is_ok() {
                 return true;
             }

@@ -13,7 +13,6 @@ use bellwether_store::Row;
 use tokio::time::sleep;
 
 use super::Found;
-use crate::context::NodeContext;
 use crate::log::moment::Moment;
 use crate::requests::{Page, ReadStream};
 use crate::rules::{Lineage, Removed};
@@ -75,8 +74,8 @@ impl Moment<'_> {
 
     /// A listing that has the next messages of a read. Searches if there is none.
     fn listing(&self, read: &ReadStream) -> io::Result<Arc<Listing>> {
-        let (node, lineage) = (&self.stream.node, self.stream.lineage);
-        let known = node.listings.of(lineage, &read.patterns);
+        let (listings, lineage) = (&self.stream.listings, self.stream.lineage);
+        let known = listings.of(lineage, &read.patterns);
         if let Some(listing) = known.iter().rfind(|listing| listing.serves(self, read.after)) {
             listing.is_used.store(true, Ordering::Relaxed);
             return Ok(listing.clone());
@@ -100,9 +99,9 @@ impl Moment<'_> {
             is_used: AtomicBool::new(false),
         });
         if is_complete && listing.rows.len() > read.max {
-            node.listings.add(listing.clone());
-            let dropping = drop_unused(node.clone(), Arc::downgrade(&listing));
-            node.supervisor.spawn("listing of a stream", dropping);
+            listings.add(listing.clone());
+            let dropping = drop_unused(listings.clone(), Arc::downgrade(&listing));
+            self.stream.node.supervisor.spawn("listing of a stream", dropping);
         }
         Ok(listing)
     }
@@ -137,12 +136,12 @@ impl Listings {
     }
 }
 
-async fn drop_unused(node: Arc<NodeContext>, listing: Weak<Listing>) {
+async fn drop_unused(listings: Arc<Listings>, listing: Weak<Listing>) {
     loop {
         sleep(UNUSED_FOR).await;
         let Some(listing) = listing.upgrade() else { return };
         if !listing.is_used.swap(false, Ordering::Relaxed) {
-            return node.listings.0.lock().retain(|known| !Arc::ptr_eq(known, &listing));
+            return listings.0.lock().retain(|known| !Arc::ptr_eq(known, &listing));
         }
     }
 }

@@ -14,11 +14,9 @@ use bellwether_message::{BatchBuilder, Draft, EXPIRES_AT};
 
 use super::{WriteBatch, Writer};
 use crate::log::expiry::marker_append;
-use crate::log::reading::version_of;
 use crate::log::stream::Stream;
-use crate::requests::{Append, AppendError, ReadStream, STREAM_VERSION, StreamError};
+use crate::requests::{Append, AppendError, HOME_BYTES, ReadStream, STREAM_VERSION, StreamError, version_of};
 use crate::rules::{Ages, Appended, Expect, KEY_WINDOW, KeysIncomplete, Limit, Marker, Newest, StreamSettings, Usage};
-use crate::serving::HOME_BYTES;
 
 /// The admission of one append.
 pub(crate) struct Admission<'a> {

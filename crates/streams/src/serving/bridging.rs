@@ -1,0 +1,197 @@
+//! What passes between a stream and its topics, at the home of the stream.
+//!
+//! - **Capture.** The home subscribes to the patterns of the stream, and adds each message that is published there. The
+//!   publisher's own node delivers it at once and needs no answer, so it goes on while the home is away. The home then
+//!   resumes, and skips what the log has already: each captured message has the id of the published one.
+//!   A node that was restarted is first asked for the rest of its earlier epochs.
+//! - **Publishing.** Appended messages are published on their topics once they are on disk, in the order of the stream.
+//!
+//! The home stores once a second how far it is. After a crash, appended messages of the last second may be published
+//! again; their header [`APPENDED_AS`] has the same number then.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bellwether_broker::PublishError;
+use bellwether_mesh::on_disk;
+use bellwether_message::{Draft, Envelope, Instance};
+use bellwether_store::{Journal, StreamScan};
+use tokio::time::sleep;
+
+use super::capture::capture;
+use super::republishing::republished;
+use crate::log::{Phase, Stream, is_stub, origin_of};
+use crate::requests::APPENDED_AS;
+
+/// How often the progress is stored while there is any.
+const STORED_EVERY: Duration = Duration::from_secs(1);
+/// Pause after an error.
+pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+
+/// Exchanges messages with the topics until the stream ends.
+pub(crate) async fn run_bridge(stream: Arc<Stream>) {
+    let Some(journal) = stream.bridge.journal.lock().take() else {
+        return;
+    };
+    let publishing = async {
+        publish_appended(&stream).await;
+        std::future::pending::<()>().await;
+    };
+    let capturing = async {
+        if !stream.copying.definition.borrow().is_branch && stream.settings().process.is_none() {
+            capture(&stream).await;
+        }
+        *stream.bridge.published.lock() = None;
+        stream.bridge.raise(Phase::Finished);
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        () = store_progress(&stream, journal) => {}
+        () = publishing => {}
+        () = capturing => {}
+    }
+    stream.bridge.raise(Phase::Ended);
+}
+
+/// Stores the progress whenever it has changed, and after the end of the stream.
+async fn store_progress(stream: &Stream, mut journal: Journal) {
+    let mut stored = stream.bridge.progress.lock().clone();
+    let mut ended = stream.stored.subscribe();
+    loop {
+        let progressed = async {
+            stream.bridge.has_progress.notified().await;
+            sleep(STORED_EVERY).await;
+        };
+        let (has_ended, is_needed) = tokio::select! {
+            _ = ended.wait_for(|stored| stored.has_ended) => (true, false),
+            () = stream.bridge.is_needed.notified() => (false, true),
+            () = progressed => (false, false),
+        };
+        let progress = stream.bridge.progress.lock().clone();
+        let mut is_stored = false;
+        if progress != stored || is_needed {
+            let record = progress.clone();
+            let writing = move || {
+                let written = record.write(&mut journal);
+                let written = written.and_then(|()| if is_needed { journal.sync() } else { Ok(()) });
+                (journal, written)
+            };
+            stream.copying.progressed.send_replace(());
+            let written;
+            (journal, written) = on_disk(&*stream.node.disk, writing).await;
+            match written {
+                Ok(()) => (stored, is_stored) = (progress, true),
+                Err(err) => {
+                    stream.node.wake_keeper();
+                    journal.want_rewrite();
+                    tracing::warn!(stream = %stream.name(), %err, "cannot store how far a stream has read its topics");
+                }
+            }
+        }
+        if is_needed {
+            stream.bridge.written.send_replace(is_stored.then(|| stored.clone()));
+        }
+        if stream.bridge.has_subscribed.load(Ordering::Relaxed) {
+            stream.bridge.raise(Phase::Live);
+        }
+        if has_ended {
+            return;
+        }
+    }
+}
+
+/// Publishes appended messages on their topics.
+async fn publish_appended(stream: &Arc<Stream>) {
+    let (mut stored, mut scan) = (stream.stored.subscribe(), None);
+    loop {
+        let last = stored.borrow_and_update().last;
+        let after = stream.bridge.progress.lock().published;
+        if after >= last {
+            scan.iter_mut().for_each(StreamScan::close);
+            if stored.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        let (messages, through) = match next_stored(stream, after, &mut scan).await {
+            Ok(next) => next,
+            Err(err) => {
+                tracing::warn!(stream = %stream.name(), %err, "appended messages cannot be read: they are published on their topics later");
+                sleep(PAUSE).await;
+                continue;
+            }
+        };
+        let name = stream.name();
+        for draft in republished(stream, &messages).await {
+            if !publish(stream, Instance::Events, &draft).await {
+                return;
+            }
+        }
+        for message in messages.iter().filter(|message| origin_of(message).is_none()) {
+            let mut draft = message.to_draft();
+            // The header fits: space for it was left when the append was checked.
+            let _ = draft.headers.push(APPENDED_AS, &format!("{name}/{}", message.seq()));
+            if !publish(stream, message.instance(), &draft).await {
+                return;
+            }
+            stream.bridge.set_published(message.seq());
+        }
+        stream.bridge.set_published(through);
+    }
+}
+
+/// Publishes a message, as soon as the disk takes it. Returns false if the node is stopping.
+async fn publish(stream: &Stream, instance: Instance, draft: &Draft) -> bool {
+    loop {
+        let published = {
+            // The lock is held until the seq is noted. The stream's own subscription may receive the message at
+            // once, and has to recognise it so as not to capture it.
+            let mut own = stream.bridge.published.lock();
+            let published = stream.node.broker.publish(instance, draft);
+            // Only the seqs of appended messages are noted. Republished messages do not come back to the stream's
+            // subscription, so their seqs would stay in the list.
+            if let (Ok(id), Some(own), Some(_)) = (&published, &mut *own, draft.headers.view().get(APPENDED_AS)) {
+                own.push_back(id.seq);
+            }
+            published
+        };
+        match published {
+            Ok(_) => return true,
+            Err(PublishError::Closed) => return false,
+            Err(PublishError::Storage(_)) => sleep(PAUSE).await,
+            Err(err) => {
+                tracing::warn!(stream = %stream.name(), topic = %draft.topic, %err, "an appended message cannot be published on its topic");
+                return true;
+            }
+        }
+    }
+}
+
+/// The next messages after a number, also those that were removed since, and the number up to which these are all.
+/// `scan` is kept from one call to the next while they are on disk: a new one reads its file from the beginning.
+async fn next_stored(stream: &Stream, after: u64, scan: &mut Option<StreamScan>) -> io::Result<(Vec<Envelope>, u64)> {
+    let continued = scan.take().filter(|scan| scan.next_number() == after + 1);
+    let in_memory = stream.with_state(|state| {
+        let has_next = state.tail.front()?.first_seq() <= after + 1;
+        let next = state.tail.iter().find(|batch| batch.last_seq() > after)?;
+        has_next.then(|| next.clone())
+    });
+    if let Some(batch) = in_memory {
+        let messages = batch.envelopes().filter(|message| message.seq() > after);
+        return Ok((messages.collect(), batch.last_seq()));
+    }
+    let mut reading = continued.unwrap_or_else(|| StreamScan::new(stream.log.clone(), after + 1));
+    let (next, reading) = on_disk(&*stream.node.disk, move || (reading.next_part(), reading)).await;
+    let next = next?;
+    *scan = next.is_some().then_some(reading);
+    Ok(match next {
+        Some(part) => {
+            let messages = part.messages.into_iter().map(|(message, _)| message);
+            (messages.filter(|message| !is_stub(message)).collect(), part.through)
+        }
+        // What follows was removed or is damaged.
+        None => (Vec::new(), stream.stored.borrow().last),
+    })
+}

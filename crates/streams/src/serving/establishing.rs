@@ -1,0 +1,40 @@
+//! A node that has won an election serves its stream only once a majority has its log.
+
+use std::sync::Arc;
+
+use super::Homed;
+use crate::log::Stream;
+use crate::requests::StreamError;
+
+impl Homed {
+    /// Waits until a majority has the log with which this node has won: until then, its end may still be dropped. If that
+    /// fails, the stream has ended.
+    pub(crate) async fn establish(self: &Arc<Self>, stream: &Arc<Stream>) -> Result<(), StreamError> {
+        let (mut changes, mut stored) = (self.directory.changes(), stream.stored.subscribe());
+        let is_outdated = || {
+            let is_gone = self.directory.is_stopping() || self.directory.home_of(stream.id).is_none();
+            is_gone || self.is_outdated_here(stream)
+        };
+        tokio::select! {
+            () = stream.copying.wait_until(|rule, now| {
+                rule.has_committed() || rule.missing_voters(now).is_some() || stream.is_ending()
+            }) => {}
+            _ = stored.wait_for(|stored| stored.has_ended) => {}
+            () = async { while !is_outdated() && changes.changed().await.is_ok() {} } => {}
+        }
+        if stream.copying.with_rule(|rule, _| rule.has_committed()) && !stream.is_ending() {
+            return Ok(());
+        }
+        let lacks_majority = stream.copying.confirmed.borrow().lacks_majority;
+        stream.bridge.skip();
+        stream.stop();
+        // The queue may be held for a commit that will not come. This releases it, so that the stop is served at once.
+        stream.on_overdue();
+        stream.ended().await;
+        drop(stream.claim.lock().take());
+        Err(match lacks_majority {
+            true => stream.too_few_copies(false).into(),
+            false => stream.gone(),
+        })
+    }
+}

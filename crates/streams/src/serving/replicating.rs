@@ -1,0 +1,123 @@
+//! The task that takes the steps of the [rule of replication](Replication) for an open stream.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bellwether_mesh::{Feature, Mesh};
+use bellwether_message::NodeId;
+use tokio_util::sync::DropGuard;
+
+use super::Homed;
+use crate::copies::{at, changed};
+use crate::directory::info;
+use crate::log::Stream;
+use crate::rules::replication::{Event, Replication, Step};
+use crate::rules::{Definition, StreamProblem};
+
+/// Type of the alert about missing copies.
+const MISSING: &str = "stream_copies_missing";
+
+/// Takes the steps of the rule until the stream ends.
+pub(crate) async fn replicate(serving: Arc<Homed>, stream: Arc<Stream>) {
+    let (copying, host) = (&stream.copying, serving.node.host());
+    let mut members = serving.node.mesh.as_ref().map(Mesh::watch_members);
+    let mut definition = copying.definition.subscribe();
+    let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
+    let (mut has_alert, mut lacked_majority) = (false, false);
+    rank_candidates(&serving, &stream);
+    while !stream.stored.borrow().has_ended {
+        let lacks_majority = copying.confirmed.borrow().lacks_majority;
+        if std::mem::replace(&mut lacked_majority, lacks_majority) != lacks_majority {
+            // The work groups of the stream watch the directory, and hand out no jobs while the majority is
+            // missing.
+            serving.directory.changed.send_replace(());
+        }
+        let steps = copying.take_steps();
+        for step in steps {
+            match step {
+                Step::Commit(_) => stream.on_commit(),
+                Step::Overdue => stream.on_overdue(),
+                Step::Store(next) => {
+                    list_holders(&serving, *next).await;
+                    copying.on(Event::StoreEnded);
+                }
+                Step::Start(sender) => drop(senders.insert(sender.to.clone(), serving.senders.spawn(&stream, sender))),
+                Step::Stop(node) => drop(senders.remove(&node)),
+                Step::BeginElections => {
+                    let beginning = serving.clone().begin_elections(stream.clone());
+                    serving.node.supervisor.spawn("first voters of a stream", beginning);
+                }
+                Step::RaiseAlert(missing) => {
+                    let Some(info) = info(&copying.definition.borrow()) else {
+                        continue;
+                    };
+                    let StreamProblem { words, remedy, .. } = info.examined().copies_missing(missing);
+                    host.raise_alert(MISSING, &info.name, &format!("{words}. To do: {remedy}"));
+                    has_alert = true;
+                }
+                Step::EndAlert => {
+                    let name = stream.name();
+                    host.end_alert(MISSING, &name, &format!("the stream {name} has all its copies"));
+                    has_alert = false;
+                }
+            }
+        }
+        if copying.is_disk_broken() && copying.has_elections() {
+            let leaving = leave_broken_disk(serving.clone(), stream.clone());
+            serving.node.supervisor.spawn("hand-over of a stream", leaving);
+        }
+        let look_at = copying.look_at_disk_at();
+        let tick_at = copying.tick_at();
+        let has_copies = definition.borrow().copies() > 0;
+        tokio::select! {
+            () = copying.wake.notified() => {}
+            () = at(look_at) => {}
+            _ = definition.changed() => rank_candidates(&serving, &stream),
+            () = changed(&mut members), if has_copies => rank_candidates(&serving, &stream),
+            () = at(tick_at), if tick_at.is_some() => copying.on(Event::Tick),
+        }
+    }
+    if has_alert && serving.directory.home_of(stream.id).is_none() {
+        host.end_alert(MISSING, &stream.name(), "the stream is deleted");
+    }
+}
+
+/// Has a holder elected. This needs no disk here: the other voters are a majority, and have all that was answered.
+async fn leave_broken_disk(serving: Arc<Homed>, stream: Arc<Stream>) {
+    let Ok(known) = serving.directory.own_definition(stream.id) else {
+        return;
+    };
+    tracing::error!(stream = %known.name, "the disk fails or hangs: another voter is asked to take the stream");
+    let current = |rule: &Replication, _| Vec::from_iter(rule.current_holders().cloned());
+    serving
+        .elections
+        .ask_to_stand(&known, &stream.copying.with_rule(current))
+        .await;
+}
+
+/// A stream without copies has no candidates, since it does not follow the members.
+fn rank_candidates(serving: &Homed, stream: &Stream) {
+    let known = stream.copying.definition.borrow().clone();
+    let mut candidates = match known.copies() {
+        0 => Vec::new(),
+        _ => serving.node.candidates(stream.id),
+    };
+    if !known.voters.is_empty() {
+        candidates.retain(|node| !serving.node.lacks(node, Feature::StreamElections));
+    }
+    let has_votes = known.has_elections() || (known.wanted_voters() > 1 && serving.node.may_vote());
+    let may_vote = |node: &NodeId| has_votes && serving.node.has(node, Feature::StreamVotes);
+    candidates.sort_by_key(|node| !may_vote(node));
+    let voting = candidates.iter().filter(|node| may_vote(node)).cloned().collect();
+    stream.copying.on(Event::MayVote(voting));
+    stream.copying.on(Event::Candidates(candidates));
+}
+
+async fn list_holders(serving: &Homed, next: Definition) {
+    let (name, holders) = (next.name.clone(), next.holders.clone());
+    match serving.directory.store(next).await {
+        Ok(true) => tracing::info!(stream = %name, ?holders, "other nodes keep the copies of a stream"),
+        Ok(false) => {}
+        Err(err) => tracing::warn!(stream = %name, %err, "cannot store which nodes keep the copies of a stream"),
+    }
+}
