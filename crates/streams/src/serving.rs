@@ -39,7 +39,7 @@ use crate::context::NodeContext;
 use crate::copies::{CopyError, GroupProgress, Holdings, Senders};
 use crate::directory::Directory;
 use crate::elections::Elections;
-use crate::log::{Erase, Listings, Stream, open_files};
+use crate::log::{Erase, Listings, Stream, open_files, run_expiry};
 use crate::questions::{OrRefused, Refused};
 use crate::requests::{PurgeError, StreamError, StreamFigures};
 use crate::rules::replication::Event;
@@ -220,7 +220,7 @@ impl Homed {
         let _runtime = self.runtime.enter();
         let supervisor = &self.node.supervisor;
         supervisor.spawn("topics of a stream", run_bridge(stream.clone()));
-        supervisor.spawn("expiry in a stream", stream.clone().run_expiry());
+        supervisor.spawn("expiry in a stream", run_expiry(stream.clone()));
         self.start_copying(stream);
         self.node.on_stored();
     }

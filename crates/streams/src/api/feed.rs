@@ -148,8 +148,8 @@ impl StreamFeed {
                 ..self.selection(patterns).after(next - 1).last_per_topic()
             });
             let counting = move || {
-                let newest = newest.map_or(Ok(0), |newest| stream.count(&newest))?;
-                Ok::<_, io::Error>(newest + stream.count(&later)?)
+                let newest = newest.map_or(Ok(0), |newest| stream.moment().count(&newest))?;
+                Ok::<_, io::Error>(newest + stream.moment().count(&later)?)
             };
             let counted = on_disk(&*self.stream.node.disk, counting).await;
             let counted = counted.map_err(|err| self.stream.storage_error(err))?;

@@ -35,66 +35,66 @@ impl Stream {
         }
         Ok(is_changed)
     }
+}
 
-    /// Purges the messages that the limit for each topic has replaced: a higher limit would show them again.
-    fn purge_replaced(&self, limit: u64) -> Result<(), SetStreamError> {
-        let purges = self.replaced_messages(limit).map_err(|err| self.storage_error(err))?;
-        let topics = purges.iter().filter_map(|purge| Some(purge.pattern.as_ref()?.as_str()));
-        if !self.moment().removed.has_space_for(topics) {
-            let name = self.name();
-            return Err(SetStreamError::MoreOnEachTopic { name, limit });
-        }
-        // The payloads are erased from all files now. The index may lack the rows of replaced messages, so a later
-        // purge would not find them.
-        let stored = self.erase(purges, Usage::default(), [(1, u64::MAX)].into_iter().collect());
-        Ok(stored.map_err(|err| self.storage_error(err))?)
+/// Purges the messages that the limit for each topic has replaced: a higher limit would show them again.
+fn purge_replaced(stream: &Stream, limit: u64) -> Result<(), SetStreamError> {
+    let purges = replaced_messages(stream, limit).map_err(|err| stream.storage_error(err))?;
+    let topics = purges.iter().filter_map(|purge| Some(purge.pattern.as_ref()?.as_str()));
+    if !stream.moment().removed.has_space_for(topics) {
+        let name = stream.name();
+        return Err(SetStreamError::MoreOnEachTopic { name, limit });
     }
+    // The payloads are erased from all files now. The index may lack the rows of replaced messages, so a later
+    // purge would not find them.
+    let stored = stream.erase(purges, Usage::default(), [(1, u64::MAX)].into_iter().collect());
+    Ok(stored.map_err(|err| stream.storage_error(err))?)
+}
 
-    /// A purge for each topic that has had more messages than the limit.
-    fn replaced_messages(&self, limit: u64) -> io::Result<Vec<Purge>> {
-        let (removed, mut purges) = (self.moment().removed, Vec::new());
-        for (topic, version) in self.topics_above(limit)? {
-            // After a pass, some versions of the topic may be missing. So the purge ends just before the oldest message
-            // that is within the limit and still in the index.
-            let mut staying = (1..=limit).map(|nth| self.topics.find_version(&topic, version + nth, limit));
-            let first = staying.find_map(Result::transpose).transpose()?;
-            let through = first.map(|row| row.number - 1);
-            let through = through.filter(|through| *through > removed.through_of(&topic));
-            purges.extend(through.zip(Topic::new(&topic).ok()).map(|(through, topic)| Purge {
-                pattern: Some(Pattern::from(topic)),
-                from: None,
-                through,
-            }));
-        }
-        Ok(purges)
+/// A purge for each topic that has had more messages than the limit.
+fn replaced_messages(stream: &Stream, limit: u64) -> io::Result<Vec<Purge>> {
+    let (removed, mut purges) = (stream.moment().removed, Vec::new());
+    for (topic, version) in topics_above(stream, limit)? {
+        // After a pass, some versions of the topic may be missing. So the purge ends just before the oldest message
+        // that is within the limit and still in the index.
+        let mut staying = (1..=limit).map(|nth| stream.topics.find_version(&topic, version + nth, limit));
+        let first = staying.find_map(Result::transpose).transpose()?;
+        let through = first.map(|row| row.number - 1);
+        let through = through.filter(|through| *through > removed.through_of(&topic));
+        purges.extend(through.zip(Topic::new(&topic).ok()).map(|(through, topic)| Purge {
+            pattern: Some(Pattern::from(topic)),
+            from: None,
+            through,
+        }));
     }
+    Ok(purges)
+}
 
-    /// Counts the messages that a lower limit for each topic removes.
-    fn count_above(&self, limit: u64) -> io::Result<Usage> {
-        let (moment, mut usage) = (self.moment(), Usage::default());
-        for (topic, through) in self.topics_above(limit)? {
-            moment.for_each_row(&topic, (moment.removed.through_of(&topic), moment.last), |row| {
-                if row.version <= through && moment.has(&topic, row.number, row.version)? {
-                    usage.add(row.bytes.into());
-                }
-                Ok(())
-            })?;
-        }
-        Ok(usage)
-    }
-
-    /// The topics that have had more messages than a limit, each with the last version that exceeds it.
-    fn topics_above(&self, limit: u64) -> io::Result<Vec<(Box<str>, u64)>> {
-        let mut topics = Vec::new();
-        self.topics.for_each_topic("", |topic, newest| {
-            if newest.version > limit {
-                topics.push((topic.into(), newest.version - limit));
+/// Counts the messages that a lower limit for each topic removes.
+fn count_above(stream: &Stream, limit: u64) -> io::Result<Usage> {
+    let (moment, mut usage) = (stream.moment(), Usage::default());
+    for (topic, through) in topics_above(stream, limit)? {
+        moment.for_each_row(&topic, (moment.removed.through_of(&topic), moment.last), |row| {
+            if row.version <= through && moment.has(&topic, row.number, row.version)? {
+                usage.add(row.bytes.into());
             }
+            Ok(())
         })?;
-        // The order of a hash table would make two runs of a simulation differ.
-        topics.sort_unstable();
-        Ok(topics)
     }
+    Ok(usage)
+}
+
+/// The topics that have had more messages than a limit, each with the last version that exceeds it.
+fn topics_above(stream: &Stream, limit: u64) -> io::Result<Vec<(Box<str>, u64)>> {
+    let mut topics = Vec::new();
+    stream.topics.for_each_topic("", |topic, newest| {
+        if newest.version > limit {
+            topics.push((topic.into(), newest.version - limit));
+        }
+    })?;
+    // The order of a hash table would make two runs of a simulation differ.
+    topics.sort_unstable();
+    Ok(topics)
 }
 
 impl Writer {
@@ -112,10 +112,10 @@ impl Writer {
         let had = stream.settings().max_messages_per_topic.unwrap_or(u64::MAX);
         let limit = settings.max_messages_per_topic.unwrap_or(u64::MAX);
         if limit > had {
-            stream.purge_replaced(had)?;
+            purge_replaced(stream, had)?;
         }
         let replaced = match limit < had {
-            true => stream.count_above(limit).map_err(storage)?,
+            true => count_above(stream, limit).map_err(storage)?,
             false => Usage::default(),
         };
         let name = definition.name.clone();

@@ -19,38 +19,7 @@ impl Stream {
             return Ok(());
         }
         // Boxed, because this future would otherwise enlarge the future of every read.
-        Box::pin(self.await_round()).await
-    }
-
-    async fn await_round(&self) -> Result<(), StreamError> {
-        self.copying.on(Event::Round);
-        let round = *self.copying.round.borrow();
-        let (mut confirmed, mut stored) = (self.copying.confirmed.subscribe(), self.stored.subscribe());
-        tokio::select! {
-            biased;
-            _ = confirmed.wait_for(|confirmed| confirmed.round >= round || confirmed.lacks_majority) => {}
-            _ = stored.wait_for(|stored| stored.has_ended) => {}
-            () = sleep(CONFIRMED_WITHIN) => {}
-        }
-        let (is_confirmed, has_ended) = (confirmed.borrow().round >= round, stored.borrow().has_ended);
-        match (is_confirmed, has_ended) {
-            (true, _) => Ok(()),
-            (false, true) => Err(self.gone()),
-            (false, false) => Err(self.too_few_copies(false).into()),
-        }
-    }
-
-    /// Confirms a page. Without a majority, its messages are still given, since they never change, but not as the last ones.
-    pub(crate) async fn confirm_page(&self, read: &ReadStream, page: Page) -> Result<Page, StreamError> {
-        if read.is_stale {
-            return Ok(page);
-        }
-        match self.confirm().await {
-            Err(StreamError::NoMajority(_)) if !read.last_per_topic && !page.messages.is_empty() => {
-                Ok(Page { is_end: false, ..page })
-            }
-            confirmed => confirmed.map(|()| page),
-        }
+        Box::pin(await_round(self)).await
     }
 
     /// The figures without a round, for a list of all streams. Fails if most voters are known to be missing.
@@ -65,5 +34,36 @@ impl Stream {
     pub(crate) async fn confirmed_figures(&self) -> Result<StreamFigures, StreamError> {
         let figures = self.figures();
         self.confirm().await.map(|()| figures)
+    }
+}
+
+async fn await_round(stream: &Stream) -> Result<(), StreamError> {
+    stream.copying.on(Event::Round);
+    let round = *stream.copying.round.borrow();
+    let (mut confirmed, mut stored) = (stream.copying.confirmed.subscribe(), stream.stored.subscribe());
+    tokio::select! {
+        biased;
+        _ = confirmed.wait_for(|confirmed| confirmed.round >= round || confirmed.lacks_majority) => {}
+        _ = stored.wait_for(|stored| stored.has_ended) => {}
+        () = sleep(CONFIRMED_WITHIN) => {}
+    }
+    let (is_confirmed, has_ended) = (confirmed.borrow().round >= round, stored.borrow().has_ended);
+    match (is_confirmed, has_ended) {
+        (true, _) => Ok(()),
+        (false, true) => Err(stream.gone()),
+        (false, false) => Err(stream.too_few_copies(false).into()),
+    }
+}
+
+/// Confirms a page. Without a majority, its messages are still given, since they never change, but not as the last ones.
+pub(crate) async fn confirm_page(stream: &Stream, read: &ReadStream, page: Page) -> Result<Page, StreamError> {
+    if read.is_stale {
+        return Ok(page);
+    }
+    match stream.confirm().await {
+        Err(StreamError::NoMajority(_)) if !read.last_per_topic && !page.messages.is_empty() => {
+            Ok(Page { is_end: false, ..page })
+        }
+        confirmed => confirmed.map(|()| page),
     }
 }

@@ -99,13 +99,6 @@ impl Stream {
         }
     }
 
-    /// Number of the messages that count as lost.
-    pub(crate) fn lost_messages(&self) -> u64 {
-        let holes = self.holes();
-        let attempts = self.damage.state.lock();
-        holes.iter().map(|(first, last)| attempts.lost.count(first, last)).sum()
-    }
-
     /// Why something is refused that needs these damaged messages.
     pub(crate) fn damaged(&self, (first, last): (u64, u64)) -> StreamError {
         let remedy = match self.damage.is_lost((first, last)) {
@@ -128,6 +121,13 @@ impl Stream {
         self.ask(Request::PurgeDamaged(answer));
         answered.await.unwrap_or_else(|_| Err(self.gone().into()))
     }
+}
+
+/// Number of the messages that count as lost.
+pub(crate) fn lost_messages(stream: &Stream) -> u64 {
+    let holes = stream.holes();
+    let attempts = stream.damage.state.lock();
+    holes.iter().map(|(first, last)| attempts.lost.count(first, last)).sum()
 }
 
 impl Moment<'_> {

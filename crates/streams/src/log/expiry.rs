@@ -32,43 +32,6 @@ pub(crate) const AGAIN_AFTER: Duration = Duration::from_millis(250);
 pub(crate) const MAX_MARKERS: usize = 1_024;
 
 impl Stream {
-    /// Asks the writer to remove messages whenever one has expired, until the stream ends.
-    pub(crate) async fn run_expiry(self: Arc<Self>) {
-        let (mut next, mut stored) = (self.next_expiry.subscribe(), self.stored.subscribe());
-        let asking = async {
-            loop {
-                let due = *next.borrow_and_update();
-                let left = due.map(|due| due.since(self.node.broker.timestamp()));
-                if left.is_some_and(|left| left.is_zero()) {
-                    // The writer answers by setting `next_expiry`. Waiting for that keeps further requests from piling
-                    // up in the queue.
-                    self.ask(Request::Expire);
-                    let _ = next.changed().await;
-                    sleep(PAUSE).await;
-                    continue;
-                }
-                tokio::select! {
-                    _ = next.changed() => {}
-                    () = sleep(left.unwrap_or_default().min(MAX_PAUSE)), if left.is_some() => {}
-                }
-            }
-        };
-        // Until the stream has a limit of age, this task waits only for changes of the settings. Waiting on `stored`,
-        // as below, would wake it for each append.
-        let mut settings = self.bridge.settings.subscribe();
-        while !self.with_state(|state| state.ages.has_limit()) {
-            tokio::select! {
-                _ = settings.changed() => {}
-                () = self.bridge.has_ended() => return,
-            }
-        }
-        self.ask(Request::Expire);
-        tokio::select! {
-            () = asking => {}
-            _ = stored.wait_for(|stored| stored.has_ended) => {}
-        }
-    }
-
     /// Has the writer look for messages that are too old at this time, or earlier.
     pub(crate) fn expire_by(&self, time: Timestamp) {
         self.next_expiry.send_if_modified(|next| {
@@ -79,16 +42,57 @@ impl Stream {
             is_earlier
         });
     }
+}
 
-    /// The newest message of a key, which has this number, unless it is still being stored.
-    pub(crate) fn stored_on(&self, topic: &Topic, number: u64) -> io::Result<Option<Envelope>> {
-        if number == 0 || number > self.moment().last {
-            return Ok(None);
+/// Asks the writer to remove messages whenever one has expired, until the stream ends.
+pub(crate) async fn run_expiry(stream: Arc<Stream>) {
+    let (mut next, mut stored) = (stream.next_expiry.subscribe(), stream.stored.subscribe());
+    let asking = async {
+        loop {
+            let due = *next.borrow_and_update();
+            let left = due.map(|due| due.since(stream.node.broker.timestamp()));
+            if left.is_some_and(|left| left.is_zero()) {
+                // The writer answers by setting `next_expiry`. Waiting for that keeps further requests from piling
+                // up in the queue.
+                stream.ask(Request::Expire);
+                let _ = next.changed().await;
+                sleep(PAUSE).await;
+                continue;
+            }
+            tokio::select! {
+                _ = next.changed() => {}
+                () = sleep(left.unwrap_or_default().min(MAX_PAUSE)), if left.is_some() => {}
+            }
         }
-        let row = self.topics.newest_before(topic.as_str(), number + 1)?;
-        self.node.wake_keeper();
-        Ok(self.log.read(row.as_slice())?.pop().filter(|message| !is_stub(message)))
+    };
+    // Until the stream has a limit of age, this task waits only for changes of the settings. Waiting on `stored`,
+    // as below, would wake it for each append.
+    let mut settings = stream.bridge.settings.subscribe();
+    while !stream.with_state(|state| state.ages.has_limit()) {
+        tokio::select! {
+            _ = settings.changed() => {}
+            () = stream.bridge.has_ended() => return,
+        }
     }
+    stream.ask(Request::Expire);
+    tokio::select! {
+        () = asking => {}
+        _ = stored.wait_for(|stored| stored.has_ended) => {}
+    }
+}
+
+/// The newest message of a key, which has this number, unless it is still being stored.
+pub(crate) fn stored_on(stream: &Stream, topic: &Topic, number: u64) -> io::Result<Option<Envelope>> {
+    if number == 0 || number > stream.moment().last {
+        return Ok(None);
+    }
+    let row = stream.topics.newest_before(topic.as_str(), number + 1)?;
+    stream.node.wake_keeper();
+    Ok(stream
+        .log
+        .read(row.as_slice())?
+        .pop()
+        .filter(|message| !is_stub(message)))
 }
 
 /// The request to append a marker, with its size in bytes.

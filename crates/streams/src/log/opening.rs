@@ -10,6 +10,7 @@ use bellwether_message::{Envelope, Timestamp};
 use bellwether_store::{FeedLog, StreamLog, StreamOrigin, StreamScan, StreamTopics};
 
 use super::bridge::Bridge;
+use super::index::{add_row, write_rows};
 use super::reading::Listings;
 use super::removing::{Snapshot, StoredPurge};
 use super::stream::{Opened, State, Stream};
@@ -101,7 +102,7 @@ pub(crate) fn open_files(
         first: last + 1,
     };
     let stream = Arc::new(Stream::new(definition, directory, listings, opened));
-    let has_gaps = stream.catch_up(rows_until, known.last)?;
+    let has_gaps = catch_up(&stream, rows_until, known.last)?;
     let has_limit = stream.with_state(|state| {
         state.last = last;
         state.settings.max_messages_per_topic.is_some()
@@ -112,7 +113,7 @@ pub(crate) fn open_files(
         let usage = stream.moment().count_all()?;
         stream.with_state(|state| state.usage = usage);
     }
-    stream.apply_limits();
+    stream.writer.lock().apply_limits(&stream);
     stream.stored.send_modify(|stored| stored.last = last);
     stream.copying.on(Event::Written(last));
     stream
@@ -157,40 +158,38 @@ fn choose_snapshot(
     Ok((known, rows_until))
 }
 
-impl Stream {
-    /// Adds the messages after `rows_until` to the index. Those up to `counted` are counted already. Returns whether any of
-    /// the others are missing.
-    fn catch_up(self: &Arc<Self>, rows_until: u64, counted: u64) -> io::Result<bool> {
-        let mut scan = StreamScan::new(self.log.clone(), rows_until + 1);
-        let note_blind = || {
-            let damaged = self.log.damaged().into_iter();
-            let unread = damaged.map(|(first, last)| (first.max(rows_until + 1), last));
-            self.with_state(|state| state.blind.extend(unread));
-        };
-        let mut added = 0;
-        while let Some(part) = scan.next_part()? {
-            note_blind();
-            for (message, place) in part.messages {
-                if !has_row(&message, |number| {
-                    self.with_state(|state| state.removed.single().contains(number))
-                }) {
-                    continue;
-                }
-                added += u64::from(message.seq() > counted);
-                let row = place.row(message.seq(), version_of(&message));
-                match row.number <= counted {
-                    true => self.with_state(|state| {
-                        self.topics.add(message.topic(), row);
-                        state.last = row.number;
-                    }),
-                    false => self.add(message.topic(), row)?,
-                }
-            }
-            self.write_rows()?;
-        }
+/// Adds the messages after `rows_until` to the index. Those up to `counted` are counted already. Returns whether any of
+/// the others are missing.
+fn catch_up(stream: &Arc<Stream>, rows_until: u64, counted: u64) -> io::Result<bool> {
+    let mut scan = StreamScan::new(stream.log.clone(), rows_until + 1);
+    let note_blind = || {
+        let damaged = stream.log.damaged().into_iter();
+        let unread = damaged.map(|(first, last)| (first.max(rows_until + 1), last));
+        stream.with_state(|state| state.blind.extend(unread));
+    };
+    let mut added = 0;
+    while let Some(part) = scan.next_part()? {
         note_blind();
-        Ok(added < (scan.next_number() - 1).saturating_sub(rows_until.max(counted)))
+        for (message, place) in part.messages {
+            if !has_row(&message, |number| {
+                stream.with_state(|state| state.removed.single().contains(number))
+            }) {
+                continue;
+            }
+            added += u64::from(message.seq() > counted);
+            let row = place.row(message.seq(), version_of(&message));
+            match row.number <= counted {
+                true => stream.with_state(|state| {
+                    stream.topics.add(message.topic(), row);
+                    state.last = row.number;
+                }),
+                false => add_row(stream, message.topic(), row)?,
+            }
+        }
+        write_rows(stream)?;
     }
+    note_blind();
+    Ok(added < (scan.next_number() - 1).saturating_sub(rows_until.max(counted)))
 }
 
 /// Whether the index has a row for a message. Of stubs, only one that was removed alone still gives its topic a version.

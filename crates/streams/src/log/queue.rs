@@ -1,5 +1,5 @@
 //! The requests that wait for a stream. While there are any, one thread serves them, so an idle stream has none. The senders
-//! limit their size (`Router::space_for`).
+//! limit their size (`space_for` in the router).
 //!
 //! While something is written that too few copies have, the queue is held. If that takes too long, it is served again, and
 //! appends and purges are refused.
@@ -229,33 +229,11 @@ impl Stream {
         if needs_thread {
             let this = self.clone();
             match self.node.disk.may_block() {
-                true => drop(spawn_blocking(move || this.serve())),
-                false => this.serve(),
+                true => drop(spawn_blocking(move || serve(&this))),
+                false => serve(&this),
             }
         }
         changed
-    }
-
-    /// Serves the queue until it is empty or held.
-    fn serve(self: &Arc<Self>) {
-        let next = || {
-            let mut queue = self.queue.lock();
-            let requests = queue.take_next();
-            queue.is_served = !requests.is_empty();
-            queue.is_served.then_some(requests)
-        };
-        let run = AssertUnwindSafe(|| {
-            let mut writer = self.writer.lock();
-            while let Some(requests) = next() {
-                writer.serve(self, requests);
-            }
-        });
-        if catch_unwind(run).is_err() {
-            self.close();
-            self.node
-                .supervisor
-                .fail(format!("the stream `{}` panicked", self.name()));
-        }
     }
 
     /// Ends the readers, and drops all requests.
@@ -270,5 +248,28 @@ impl Stream {
         self.watches.wake_all();
         self.copying.wake.notify_one();
         self.node.on_stored();
+    }
+}
+
+/// Serves the queue until it is empty or held.
+fn serve(stream: &Arc<Stream>) {
+    let next = || {
+        let mut queue = stream.queue.lock();
+        let requests = queue.take_next();
+        queue.is_served = !requests.is_empty();
+        queue.is_served.then_some(requests)
+    };
+    let run = AssertUnwindSafe(|| {
+        let mut writer = stream.writer.lock();
+        while let Some(requests) = next() {
+            writer.serve(stream, requests);
+        }
+    });
+    if catch_unwind(run).is_err() {
+        stream.close();
+        stream
+            .node
+            .supervisor
+            .fail(format!("the stream `{}` panicked", stream.name()));
     }
 }

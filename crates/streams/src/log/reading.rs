@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::listing::Listings;
+use super::confirming::confirm_page;
 use super::moment::Moment;
 use super::stream::Stream;
 use super::stub::is_stub;
@@ -76,68 +77,11 @@ impl Stream {
         let mut until = None;
         loop {
             let attempted = self.damage.attempted.subscribe();
-            let page = self.page_as_it_is(read).await?;
-            if self.may_be_returned(read, &page, attempted, &mut until).await? {
-                return self.confirm_page(read, page).await;
+            let page = page_as_it_is(self, read).await?;
+            if may_be_returned(self, read, &page, attempted, &mut until).await? {
+                return confirm_page(self, read, page).await;
             }
         }
-    }
-
-    /// Whether a page has all that is known. If it lacks damaged messages that a copy may give, waits for the next attempt,
-    /// but not beyond `until`.
-    async fn may_be_returned(
-        &self,
-        read: &ReadStream,
-        page: &Page,
-        mut attempted: watch::Receiver<()>,
-        until: &mut Option<Instant>,
-    ) -> Result<bool, StreamError> {
-        let Some((first, last)) = page.removed.and_then(|removed| removed.damaged) else {
-            return Ok(true);
-        };
-        let holes = self.holes();
-        let mut holes = holes.within(first, last).peekable();
-        if holes.peek().is_some() && holes.all(|hole| self.damage.is_lost(hole)) {
-            // The damaged messages are lost. Most readers get the page without them. But a read of the newest messages
-            // would take an earlier value for the present one, and a process would go on without an event.
-            return match read.last_per_topic || self.settings().process.is_some() {
-                true => Err(self.damaged((first, last))),
-                false => Ok(true),
-            };
-        }
-        self.node.hurry_keeper();
-        let until = *until.get_or_insert_with(|| Instant::now() + MENDED_WITHIN);
-        match timeout_at(until, attempted.changed()).await {
-            Ok(_) if !self.is_ending() => Ok(false),
-            _ => Err(self.damaged((first, last))),
-        }
-    }
-
-    async fn page_as_it_is(self: &Arc<Self>, read: &ReadStream) -> Result<Page, StreamError> {
-        let moment = self.moment_for(read);
-        moment.check_position(read)?;
-        let is_bug = is_planted(Planted::ReadAcrossWrite) && read.last_per_topic;
-        let quick = moment.page_in_memory(read).or_else(|| moment.page_in_cache(read));
-        if let Some(page) = quick.filter(|page| (page.is_end || !read.counts) && !is_bug) {
-            return Ok(moment.finish(read, page));
-        }
-        let (this, mut read) = (self.clone(), read.clone());
-        if is_bug {
-            read.until = read.until.min(moment.last);
-        }
-        drop(moment);
-        let reading = move || {
-            this.read_whole(&read, |moment, read| {
-                let known = moment.page_in_memory(read);
-                let mut page = known.map_or_else(|| moment.page_on_disk(read), Ok)?;
-                if read.counts {
-                    page.pending = moment.count(&read.clone().after(page.through))?;
-                }
-                Ok(page)
-            })
-        };
-        let page = on_disk(&*self.node.disk, reading).await;
-        page.map_err(|err| self.storage_error(err))
     }
 
     /// Reads the next of the newest messages of all topics. `found` has those that an earlier call has left: up to `topics`
@@ -151,14 +95,14 @@ impl Stream {
         self.moment().check_position(read)?;
         let (this, own) = (self.clone(), read.clone());
         let reading = move || {
-            let moment = this.moment_for(&own);
+            let moment = moment_for(&this, &own);
             if !found.rows.is_empty() && found.passes == moment.passes {
                 let page = moment.read_found(&own, &mut found)?;
                 if !moment.is_overtaken() {
                     return Ok((moment.finish(&own, page), found));
                 }
             }
-            let page = this.read_whole(&own, |moment, read| {
+            let page = read_whole(&this, &own, |moment, read| {
                 found = moment.newest_of_topics(read, topics)?;
                 found.pending = if read.counts { moment.count(read)? } else { 0 };
                 found.passes = moment.passes;
@@ -171,54 +115,8 @@ impl Stream {
             .map_err(|err| self.storage_error(err))?;
         match page.removed.is_some_and(|removed| removed.damaged.is_some()) {
             true => Ok((self.page(read).await?, Found::default())),
-            false => Ok((self.confirm_page(read, page).await?, found)),
+            false => Ok((confirm_page(self, read, page).await?, found)),
         }
-    }
-
-    /// Reads a page at one moment, and at a later one if files that it needs were deleted or rewritten meanwhile. May
-    /// block.
-    fn read_whole(
-        &self,
-        read: &ReadStream,
-        mut read_at: impl FnMut(&Moment<'_>, &ReadStream) -> io::Result<Page>,
-    ) -> io::Result<Page> {
-        let (mut attempts, mut read) = (0, Cow::Borrowed(read));
-        loop {
-            let moment = self.moment_for(&read);
-            if moment.lacks_state_of(&read) {
-                // A pass may have taken messages that were the newest when the listing began. So the listing is
-                // extended to the present, and gets the messages that have replaced them.
-                (read.to_mut().until, read.to_mut().is_as_of_until) = (u64::MAX, false);
-                continue;
-            }
-            let mut page = read_at(&moment, &read)?;
-            attempts += 1;
-            match moment.deleted_since(&read) {
-                // A pass has begun during the read, so the read is repeated. That rarely happens many times: passes
-                // begin a second apart, or more if the stream is so large that a read takes that long.
-                _ if moment.is_overtaken() && attempts < 10 * ATTEMPTS => continue,
-                _ if moment.is_overtaken() => return Err(io::Error::other("it is rewritten faster than it is read")),
-                Some(_) if attempts < ATTEMPTS => continue,
-                Some(through) => Removal::add(&mut page.removed, read.after + 1, through, false),
-                None => {}
-            }
-            return Ok(moment.finish(&read, page));
-        }
-    }
-
-    fn moment_for(&self, read: &ReadStream) -> Moment<'_> {
-        let mut moment = self.moment();
-        if read.is_as_of_until {
-            moment.last = moment.last.min(read.until);
-            let now = self.node.uptime();
-            self.with_state(|state| state.listed_at = Some(now));
-        }
-        moment
-    }
-
-    /// Counts the messages that a selection has after its number. May block.
-    pub(crate) fn count(&self, read: &ReadStream) -> io::Result<u64> {
-        self.moment().count(read)
     }
 
     /// The topics that match a pattern, or all, each with its number of messages.
@@ -251,6 +149,104 @@ impl Stream {
     pub(crate) fn remember(&self, scan: &StreamScan) {
         self.bookmarks.lock().add(scan.bookmark());
     }
+}
+
+/// Whether a page has all that is known. If it lacks damaged messages that a copy may give, waits for the next attempt,
+/// but not beyond `until`.
+async fn may_be_returned(
+    stream: &Stream,
+    read: &ReadStream,
+    page: &Page,
+    mut attempted: watch::Receiver<()>,
+    until: &mut Option<Instant>,
+) -> Result<bool, StreamError> {
+    let Some((first, last)) = page.removed.and_then(|removed| removed.damaged) else {
+        return Ok(true);
+    };
+    let holes = stream.holes();
+    let mut holes = holes.within(first, last).peekable();
+    if holes.peek().is_some() && holes.all(|hole| stream.damage.is_lost(hole)) {
+        // The damaged messages are lost. Most readers get the page without them. But a read of the newest messages
+        // would take an earlier value for the present one, and a process would go on without an event.
+        return match read.last_per_topic || stream.settings().process.is_some() {
+            true => Err(stream.damaged((first, last))),
+            false => Ok(true),
+        };
+    }
+    stream.node.hurry_keeper();
+    let until = *until.get_or_insert_with(|| Instant::now() + MENDED_WITHIN);
+    match timeout_at(until, attempted.changed()).await {
+        Ok(_) if !stream.is_ending() => Ok(false),
+        _ => Err(stream.damaged((first, last))),
+    }
+}
+
+async fn page_as_it_is(stream: &Arc<Stream>, read: &ReadStream) -> Result<Page, StreamError> {
+    let moment = moment_for(stream, read);
+    moment.check_position(read)?;
+    let is_bug = is_planted(Planted::ReadAcrossWrite) && read.last_per_topic;
+    let quick = moment.page_in_memory(read).or_else(|| moment.page_in_cache(read));
+    if let Some(page) = quick.filter(|page| (page.is_end || !read.counts) && !is_bug) {
+        return Ok(moment.finish(read, page));
+    }
+    let (this, mut read) = (stream.clone(), read.clone());
+    if is_bug {
+        read.until = read.until.min(moment.last);
+    }
+    drop(moment);
+    let reading = move || {
+        read_whole(&this, &read, |moment, read| {
+            let known = moment.page_in_memory(read);
+            let mut page = known.map_or_else(|| moment.page_on_disk(read), Ok)?;
+            if read.counts {
+                page.pending = moment.count(&read.clone().after(page.through))?;
+            }
+            Ok(page)
+        })
+    };
+    let page = on_disk(&*stream.node.disk, reading).await;
+    page.map_err(|err| stream.storage_error(err))
+}
+
+/// Reads a page at one moment, and at a later one if files that it needs were deleted or rewritten meanwhile. May
+/// block.
+fn read_whole(
+    stream: &Stream,
+    read: &ReadStream,
+    mut read_at: impl FnMut(&Moment<'_>, &ReadStream) -> io::Result<Page>,
+) -> io::Result<Page> {
+    let (mut attempts, mut read) = (0, Cow::Borrowed(read));
+    loop {
+        let moment = moment_for(stream, &read);
+        if moment.lacks_state_of(&read) {
+            // A pass may have taken messages that were the newest when the listing began. So the listing is
+            // extended to the present, and gets the messages that have replaced them.
+            (read.to_mut().until, read.to_mut().is_as_of_until) = (u64::MAX, false);
+            continue;
+        }
+        let mut page = read_at(&moment, &read)?;
+        attempts += 1;
+        match moment.deleted_since(&read) {
+            // A pass has begun during the read, so the read is repeated. That rarely happens many times: passes
+            // begin a second apart, or more if the stream is so large that a read takes that long.
+            _ if moment.is_overtaken() && attempts < 10 * ATTEMPTS => continue,
+            _ if moment.is_overtaken() => return Err(io::Error::other("it is rewritten faster than it is read")),
+            Some(_) if attempts < ATTEMPTS => continue,
+            Some(through) => Removal::add(&mut page.removed, read.after + 1, through, false),
+            None => {}
+        }
+        return Ok(moment.finish(&read, page));
+    }
+}
+
+fn moment_for<'a>(stream: &'a Stream, read: &ReadStream) -> Moment<'a> {
+    let mut moment = stream.moment();
+    if read.is_as_of_until {
+        moment.last = moment.last.min(read.until);
+        let now = stream.node.uptime();
+        stream.with_state(|state| state.listed_at = Some(now));
+    }
+    moment
 }
 
 impl Moment<'_> {
@@ -521,7 +517,7 @@ impl Moment<'_> {
     }
 
     /// Counts the messages that a selection has after its number.
-    fn count(&self, read: &ReadStream) -> io::Result<u64> {
+    pub(crate) fn count(&self, read: &ReadStream) -> io::Result<u64> {
         let (last, removed, single) = (self.end(read), self.removed.through(), self.removed.single());
         let after = read.after.max(removed);
         if after >= last {

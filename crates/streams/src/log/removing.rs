@@ -176,30 +176,6 @@ impl Stream {
         Ok(())
     }
 
-    /// Has no file keep any removed payload after the next pass.
-    pub(crate) fn erase_all(&self) -> io::Result<()> {
-        let all = [(1, u64::MAX)].into_iter().collect();
-        self.erase(vec![Purge::all_through(0)], Usage::default(), all)?;
-        self.with_state(|state| state.has_old_purges = false);
-        Ok(())
-    }
-
-    /// Forgets the purges of topics among `erased`, whose messages no file has any more. Only the writer calls this.
-    pub(crate) fn forget_purges(&self, erased: &Removed) -> io::Result<()> {
-        let mut journal = self.journal.lock();
-        let journal = journal.as_mut().ok_or_else(has_ended)?;
-        let (then, mut removed) = self.with_state(|state| (state.snapshot(), state.removed.clone()));
-        Arc::make_mut(&mut removed).forget(erased);
-        journal.want_rewrite();
-        StoredPurge::write(journal, (then, removed.erasures), |_| removed.purges().collect())?;
-        self.with_state(|state| {
-            // The newest messages in memory may include some that only the forgotten purges have hidden from readers.
-            state.drop_tail();
-            state.removed = removed;
-        });
-        Ok(())
-    }
-
     /// Stores what limits have removed. Otherwise it could be there again after a crash.
     pub(crate) fn note_removed(&self) -> io::Result<()> {
         let (through, noted) = self.with_state(|state| (state.removed.through(), state.noted));
@@ -208,29 +184,53 @@ impl Stream {
             false => Ok(()),
         }
     }
+}
 
-    /// Stores what limits have removed, and deletes the oldest files if all of their messages are removed.
-    pub(crate) fn delete_old_files(&self) -> io::Result<()> {
-        if self.is_ending() {
-            return Ok(());
-        }
-        self.note_removed()?;
-        if self.rewriting.schedule.lock().is_running() {
-            return Ok(());
-        }
-        // Idempotency keys that still count stay until a pass puts stubs in place of their messages.
-        let keys_from = if self.node.space.is_short() {
-            u64::MAX
-        } else {
-            self.keys_from()
-        };
-        let noted = self.with_state(|state| state.noted).min(keys_from.saturating_sub(1));
-        while let Some((_, last)) = self.log.oldest_file().filter(|(_, last)| *last <= noted) {
-            self.with_state(|state| state.note_deleted(last));
-            self.log.delete_oldest_file(noted)?;
-        }
-        Ok(())
+/// Has no file keep any removed payload after the next pass.
+pub(crate) fn erase_all(stream: &Stream) -> io::Result<()> {
+    let all = [(1, u64::MAX)].into_iter().collect();
+    stream.erase(vec![Purge::all_through(0)], Usage::default(), all)?;
+    stream.with_state(|state| state.has_old_purges = false);
+    Ok(())
+}
+
+/// Forgets the purges of topics among `erased`, whose messages no file has any more. Only the writer calls this.
+pub(crate) fn forget_purges(stream: &Stream, erased: &Removed) -> io::Result<()> {
+    let mut journal = stream.journal.lock();
+    let journal = journal.as_mut().ok_or_else(has_ended)?;
+    let (then, mut removed) = stream.with_state(|state| (state.snapshot(), state.removed.clone()));
+    Arc::make_mut(&mut removed).forget(erased);
+    journal.want_rewrite();
+    StoredPurge::write(journal, (then, removed.erasures), |_| removed.purges().collect())?;
+    stream.with_state(|state| {
+        // The newest messages in memory may include some that only the forgotten purges have hidden from readers.
+        state.drop_tail();
+        state.removed = removed;
+    });
+    Ok(())
+}
+
+/// Stores what limits have removed, and deletes the oldest files if all of their messages are removed.
+pub(crate) fn delete_old_files(stream: &Stream) -> io::Result<()> {
+    if stream.is_ending() {
+        return Ok(());
     }
+    stream.note_removed()?;
+    if stream.rewriting.schedule.lock().is_running() {
+        return Ok(());
+    }
+    // Idempotency keys that still count stay until a pass puts stubs in place of their messages.
+    let keys_from = if stream.node.space.is_short() {
+        u64::MAX
+    } else {
+        stream.keys_from()
+    };
+    let noted = stream.with_state(|state| state.noted).min(keys_from.saturating_sub(1));
+    while let Some((_, last)) = stream.log.oldest_file().filter(|(_, last)| *last <= noted) {
+        stream.with_state(|state| state.note_deleted(last));
+        stream.log.delete_oldest_file(noted)?;
+    }
+    Ok(())
 }
 
 fn has_ended() -> io::Error {

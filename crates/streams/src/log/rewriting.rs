@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
@@ -18,9 +17,10 @@ use bellwether_store::{Row, RowFilter, StreamRewriter, StreamTopics};
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 
+use super::index::write_index;
 use super::pass::Pass;
 use super::queue::Request;
-use super::removing::Oldest;
+use super::removing::{Oldest, erase_all, forget_purges};
 use super::stream::Stream;
 use super::writer::{AwaitingCopies, Writer};
 use crate::context::random;
@@ -73,7 +73,7 @@ impl Writer {
         if self.awaiting_copies.is_some() {
             return;
         }
-        let erased = if erases_all { stream.erase_all() } else { Ok(()) };
+        let erased = if erases_all { erase_all(stream) } else { Ok(()) };
         if let Err(err) = erased.and_then(|()| stream.note_removed()) {
             return drop(answer.send(Err(err)));
         }
@@ -99,158 +99,151 @@ impl Writer {
 
     /// Forgets purges whose messages no file has any more.
     pub(crate) fn forget(&mut self, stream: &Stream, erased: &Removed) {
-        if let Err(err) = stream.forget_purges(erased) {
+        if let Err(err) = forget_purges(stream, erased) {
             tracing::warn!(stream = %stream.name(), %err, "the purges of a stream cannot be stored");
         }
         self.oldest = Oldest::default();
     }
 }
 
-impl Stream {
-    /// Begins a pass if one is due. Returns when to look again, at the latest.
-    pub(crate) fn rewrite_if_due(self: &Arc<Self>) -> Option<Duration> {
-        let (now, rewrites) = (self.node.uptime(), self.log.rewrites());
-        let (files, first) = (self.log.bytes(), self.log.first_in_files().unwrap_or(u64::MAX));
-        let (fill, has_many) = self.with_state(|state| {
-            let fill = Fill {
-                files,
-                kept: state.usage.bytes,
-                has_removed: state.usage.messages < (state.last + 1).saturating_sub(first),
-                owes_erasure: state.removed.erasures.round > rewrites.erased || rewrites.is_unfinished,
-                is_short: self.node.space.is_short(),
-            };
-            (fill, state.removed.has_many(state.usage.messages))
-        });
-        let forget_at = self.forget_if_due(now);
-        // Earlier releases have purged messages without erasing their payloads. A pass over all files makes up for
-        // that.
-        let has_old_purges = fill.has_removed && self.with_state(|state| state.has_old_purges);
-        let forgets = has_many && forget_at.is_none() && self.may_forget();
-        let mut schedule = self.rewriting.schedule.lock();
-        if (forgets || has_old_purges) && !schedule.is_running() {
-            schedule.want();
-        }
-        let is_whole = match schedule.take(fill, now) {
-            Due::Nothing => return forget_at,
-            Due::At(time) => return Some(forget_at.map_or(time, |other| other.min(time))),
-            due => due == Due::Whole,
+/// Begins a pass if one is due. Returns when to look again, at the latest.
+pub(crate) fn rewrite_if_due(stream: &Arc<Stream>) -> Option<Duration> {
+    let (now, rewrites) = (stream.node.uptime(), stream.log.rewrites());
+    let (files, first) = (stream.log.bytes(), stream.log.first_in_files().unwrap_or(u64::MAX));
+    let (fill, has_many) = stream.with_state(|state| {
+        let fill = Fill {
+            files,
+            kept: state.usage.bytes,
+            has_removed: state.usage.messages < (state.last + 1).saturating_sub(first),
+            owes_erasure: state.removed.erasures.round > rewrites.erased || rewrites.is_unfinished,
+            is_short: stream.node.space.is_short(),
         };
-        let rewriting = self.clone().rewrite(is_whole, forgets || has_old_purges);
-        self.node.supervisor.spawn("rewriting of a stream", rewriting);
-        forget_at
+        (fill, state.removed.has_many(state.usage.messages))
+    });
+    let forget_at = forget_if_due(stream, now);
+    // Earlier releases have purged messages without erasing their payloads. A pass over all files makes up for
+    // that.
+    let has_old_purges = fill.has_removed && stream.with_state(|state| state.has_old_purges);
+    let forgets = has_many && forget_at.is_none() && may_forget(stream);
+    let mut schedule = stream.rewriting.schedule.lock();
+    if (forgets || has_old_purges) && !schedule.is_running() {
+        schedule.want();
     }
+    let is_whole = match schedule.take(fill, now) {
+        Due::Nothing => return forget_at,
+        Due::At(time) => return Some(forget_at.map_or(time, |other| other.min(time))),
+        due => due == Due::Whole,
+    };
+    let rewriting = rewrite(stream.clone(), is_whole, forgets || has_old_purges);
+    stream.node.supervisor.spawn("rewriting of a stream", rewriting);
+    forget_at
+}
 
-    /// Whether all nodes know that purges can be forgotten. Others cannot keep a copy from then on.
-    fn may_forget(&self) -> bool {
-        let members = self.node.members();
-        !members
-            .iter()
-            .any(|member| self.node.lacks(&member.node, Feature::StreamRewrites))
+/// Whether all nodes know that purges can be forgotten. Others cannot keep a copy from then on.
+fn may_forget(stream: &Stream) -> bool {
+    let members = stream.node.members();
+    !members
+        .iter()
+        .any(|member| stream.node.lacks(&member.node, Feature::StreamRewrites))
+}
+
+/// Has the writer forget purges that all holders have erased. Returns when to look again, if any wait for that.
+fn forget_if_due(stream: &Arc<Stream>, now: Duration) -> Option<Duration> {
+    let (removed, at) = stream.rewriting.to_forget.lock().clone()?;
+    let holders = stream.copying.definition.borrow().holders.clone();
+    let has_erased = |node| stream.rewriting.erased.lock().get(node) >= Some(&removed.erasures.round);
+    if now >= at && holders.iter().all(has_erased) && may_forget(stream) {
+        *stream.rewriting.to_forget.lock() = None;
+        stream.ask(Request::Forget(removed));
     }
+    Some(at.max(now + FORGOTTEN_AFTER / 4))
+}
 
-    /// Has the writer forget purges that all holders have erased. Returns when to look again, if any wait for that.
-    fn forget_if_due(self: &Arc<Self>, now: Duration) -> Option<Duration> {
-        let (removed, at) = self.rewriting.to_forget.lock().clone()?;
-        let holders = self.copying.definition.borrow().holders.clone();
-        let has_erased = |node| self.rewriting.erased.lock().get(node) >= Some(&removed.erasures.round);
-        if now >= at && holders.iter().all(has_erased) && self.may_forget() {
-            *self.rewriting.to_forget.lock() = None;
-            self.ask(Request::Forget(removed));
+async fn rewrite(stream: Arc<Stream>, is_whole: bool, erases_all: bool) {
+    let _permit = stream.node.permit_to_rewrite(is_whole).await;
+    let (began, before) = (stream.node.uptime(), stream.log.bytes());
+    let passed = try_rewrite(&stream, is_whole, erases_all).await;
+    let now = stream.node.uptime();
+    match passed {
+        Ok(overhead) => {
+            tracing::debug!(stream = %stream.name(), before, after = stream.log.bytes(), took = ?now - began, "the files of a stream were rewritten");
+            let overhead = Some(overhead).filter(|_| is_whole);
+            let window = stream.with_state(|state| state.protections.duplicate_window);
+            let mut schedule = stream.rewriting.schedule.lock();
+            schedule.set_duplicate_window(window.unwrap_or_default());
+            schedule.on_end(overhead, now - began, now);
         }
-        Some(at.max(now + FORGOTTEN_AFTER / 4))
-    }
-
-    async fn rewrite(self: Arc<Self>, is_whole: bool, erases_all: bool) {
-        let _permit = self.node.permit_to_rewrite(is_whole).await;
-        let (began, before) = (self.node.uptime(), self.log.bytes());
-        let passed = self.try_rewrite(is_whole, erases_all).await;
-        let now = self.node.uptime();
-        match passed {
-            Ok(overhead) => {
-                tracing::debug!(stream = %self.name(), before, after = self.log.bytes(), took = ?now - began, "the files of a stream were rewritten");
-                let overhead = Some(overhead).filter(|_| is_whole);
-                let window = self.with_state(|state| state.protections.duplicate_window);
-                let mut schedule = self.rewriting.schedule.lock();
-                schedule.set_duplicate_window(window.unwrap_or_default());
-                schedule.on_end(overhead, now - began, now);
+        Err(err) => {
+            if err.kind() != ErrorKind::Interrupted && !stream.is_ending() {
+                tracing::warn!(stream = %stream.name(), %err, "the files of a stream cannot be rewritten, and keep what is removed: this is tried again");
             }
-            Err(err) => {
-                if err.kind() != ErrorKind::Interrupted && !self.is_ending() {
-                    tracing::warn!(stream = %self.name(), %err, "the files of a stream cannot be rewritten, and keep what is removed: this is tried again");
-                }
-                self.with_state(|state| state.dirty.insert(1, u64::MAX));
-                self.rewriting.schedule.lock().on_failure(is_whole, now);
-            }
+            stream.with_state(|state| state.dirty.insert(1, u64::MAX));
+            stream.rewriting.schedule.lock().on_failure(is_whole, now);
         }
-        self.node.wake_keeper();
     }
+    stream.node.wake_keeper();
+}
 
-    /// Returns the bytes that are left beside the kept messages, and whether some are needed only for a time.
-    async fn try_rewrite(self: &Arc<Self>, is_whole: bool, erases_all: bool) -> io::Result<(u64, bool)> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(Request::Seal { erases_all, answer });
-        let sealed = answered.await.map_err(|_| ErrorKind::Interrupted)??;
-        let until = self.node.uptime() + WAIT;
-        while self.is_awaited_by_readers(sealed.horizon) && self.node.uptime() < until && !self.is_ending() {
-            sleep(LOOK_AFTER).await;
-        }
-        let (published, captured) = self.bridge.store().await.ok_or(ErrorKind::Interrupted)?;
-        let horizon = Horizon {
-            published,
-            captured,
-            ..sealed.horizon
+/// Returns the bytes that are left beside the kept messages, and whether some are needed only for a time.
+async fn try_rewrite(stream: &Arc<Stream>, is_whole: bool, erases_all: bool) -> io::Result<(u64, bool)> {
+    let (answer, answered) = oneshot::channel();
+    stream.ask(Request::Seal { erases_all, answer });
+    let sealed = answered.await.map_err(|_| ErrorKind::Interrupted)??;
+    let until = stream.node.uptime() + WAIT;
+    while is_awaited_by_readers(stream, sealed.horizon) && stream.node.uptime() < until && !stream.is_ending() {
+        sleep(LOOK_AFTER).await;
+    }
+    let (published, captured) = stream.bridge.store().await.ok_or(ErrorKind::Interrupted)?;
+    let horizon = Horizon {
+        published,
+        captured,
+        ..sealed.horizon
+    };
+    stream.with_state(|state| state.on_rewrite(horizon.last));
+    let earlier = stream.rewriting.order.borrow().as_ref().map_or(0, |last| last.number);
+    let issued = Arc::new(Issued {
+        number: earlier + 1,
+        order: Order {
+            horizon,
+            is_whole,
+            dirty: sealed.dirty.iter().collect(),
+            since: stream.log.rewrites().erased,
+            round: sealed.removed.erasures.round,
+        },
+        removed: sealed.removed,
+    });
+    stream.rewriting.order.send_replace(Some(issued.clone()));
+    let this = stream.clone();
+    let passed = on_disk(&*stream.node.disk, move || {
+        let pass = Pass {
+            rewriter: &sealed.rewriter,
+            order: &issued.order,
+            removed: &issued.removed,
+            max_bytes: this.settings().max_bytes,
+            is_short: this.node.space.make_room(),
+            now: this.node.broker.timestamp(),
         };
-        self.with_state(|state| state.on_rewrite(horizon.last));
-        let earlier = self.rewriting.order.borrow().as_ref().map_or(0, |last| last.number);
-        let issued = Arc::new(Issued {
-            number: earlier + 1,
-            order: Order {
-                horizon,
-                is_whole,
-                dirty: sealed.dirty.iter().collect(),
-                since: self.log.rewrites().erased,
-                round: sealed.removed.erasures.round,
-            },
-            removed: sealed.removed,
-        });
-        self.rewriting.order.send_replace(Some(issued.clone()));
-        let this = self.clone();
-        let passed = on_disk(&*self.node.disk, move || {
-            let pass = Pass {
-                rewriter: &sealed.rewriter,
-                order: &issued.order,
-                removed: &issued.removed,
-                max_bytes: this.settings().max_bytes,
-                is_short: this.node.space.make_room(),
-                now: this.node.broker.timestamp(),
-            };
-            let passed = pass.run()?;
-            if is_whole {
-                this.write_index()?;
-                compact_rows(&this.topics, horizon, &issued.removed)?;
-            }
-            pass.finish()?;
-            if erases_all && issued.removed.has_many(sealed.usage.messages) {
-                let at = this.node.uptime() + FORGOTTEN_AFTER;
-                *this.rewriting.to_forget.lock() = Some((issued.removed.clone(), at));
-            }
-            Ok::<_, io::Error>(passed)
-        });
-        let passed = passed.await?;
-        Ok((passed.bytes.saturating_sub(sealed.usage.bytes), passed.has_left_some))
-    }
+        let passed = pass.run()?;
+        if is_whole {
+            write_index(&this)?;
+            compact_rows(&this.topics, horizon, &issued.removed)?;
+        }
+        pass.finish()?;
+        if erases_all && issued.removed.has_many(sealed.usage.messages) {
+            let at = this.node.uptime() + FORGOTTEN_AFTER;
+            *this.rewriting.to_forget.lock() = Some((issued.removed.clone(), at));
+        }
+        Ok::<_, io::Error>(passed)
+    });
+    let passed = passed.await?;
+    Ok((passed.bytes.saturating_sub(sealed.usage.bytes), passed.has_left_some))
+}
 
-    /// Whether somebody is about to read messages that a pass would take.
-    fn is_awaited_by_readers(&self, horizon: Horizon) -> bool {
-        let listed_at = self.with_state(|state| state.listed_at);
-        let is_listed = listed_at.is_some_and(|at| self.node.uptime() < at + LISTING_PAUSE);
-        self.bridge.published() < horizon.last || (is_listed && horizon.limit.is_some())
-    }
-
-    /// The number from which the files have to keep idempotency keys.
-    pub(crate) fn keys_from(&self) -> u64 {
-        self.keys_from.load(Ordering::Relaxed)
-    }
+/// Whether somebody is about to read messages that a pass would take.
+fn is_awaited_by_readers(stream: &Stream, horizon: Horizon) -> bool {
+    let listed_at = stream.with_state(|state| state.listed_at);
+    let is_listed = listed_at.is_some_and(|at| stream.node.uptime() < at + LISTING_PAUSE);
+    stream.bridge.published() < horizon.last || (is_listed && horizon.limit.is_some())
 }
 
 /// Takes the rows of removed messages out of an index.

@@ -3,19 +3,18 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Batch, Epoch, Timestamp};
-use bellwether_store::{Journal, Row, StreamLog, StreamTopics};
+use bellwether_store::{Journal, StreamLog, StreamTopics};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::bridge::Bridge;
 use super::claim::Claim;
 use super::copying::Copying;
-use super::damage::Damage;
+use super::damage::{Damage, lost_messages};
 use super::queue::Queue;
 use super::reading::{Bookmarks, Listings};
 use super::removing::Snapshot;
@@ -30,10 +29,6 @@ use crate::rules::{
     Usage,
 };
 
-/// Rows of the index in memory from which on they are written. A row takes some 100 bytes.
-pub(crate) const WRITTEN_ROWS: usize = 65_536;
-/// Maximum number of rows that may be in memory while others are being written. Then appending waits for that.
-pub(crate) const MAX_UNWRITTEN: usize = 262_144;
 /// Size in bytes of the newest messages that are kept in memory for readers, until the stream is idle.
 const TAIL_BYTES: usize = 256 * 1024;
 
@@ -237,85 +232,9 @@ impl Stream {
             file_bytes,
             home_file_bytes: Some(self.node.stream_bytes()),
             missing_copies,
-            damaged_messages: self.lost_messages(),
+            damaged_messages: lost_messages(self),
             free_bytes: Some(self.node.free_bytes()),
         }
-    }
-
-    /// Adds a stored message, with its row of the index.
-    pub(crate) fn add(&self, topic: &str, row: Row) -> io::Result<()> {
-        let limit = self.settings().max_messages_per_topic.unwrap_or(u64::MAX);
-        let replaced = match row.version.checked_sub(limit).filter(|version| *version > 0) {
-            Some(version) => self.topics.find_version(topic, version, limit)?,
-            None => None,
-        };
-        self.with_state(|state| {
-            if let Some(replaced) = replaced.filter(|replaced| !state.removed.has(topic, replaced.number)) {
-                state.usage.remove(replaced.bytes.into());
-            }
-            self.topics.add(topic, row);
-            if !state.removed.has(topic, row.number) {
-                state.usage.add(row.bytes.into());
-            }
-            state.last = row.number;
-        });
-        Ok(())
-    }
-
-    /// Writes new rows of the index once there are many, on another thread. If that falls behind, waits for it.
-    ///
-    /// # Errors
-    /// The index cannot be written, and there are too many rows in memory.
-    pub(crate) fn write_rows(self: &Arc<Self>) -> io::Result<()> {
-        let (rows, is_writing) = self.topics.unwritten();
-        if rows >= MAX_UNWRITTEN {
-            self.topics.write()?;
-        } else if rows < WRITTEN_ROWS || is_writing {
-            return Ok(());
-        }
-        self.freeze();
-        let this = self.clone();
-        let write = move || {
-            // `Interrupted` means that the stream has ended meanwhile, which needs no warning.
-            if let Err(err) = this.write_frozen()
-                && err.kind() != io::ErrorKind::Interrupted
-            {
-                tracing::warn!(stream = %this.name(), %err, "the index of a stream cannot be written, and stays in memory");
-            }
-        };
-        match self.node.disk.may_block() {
-            true => drop(spawn_blocking(write)),
-            false => write(),
-        }
-        Ok(())
-    }
-
-    /// Passes the new rows to the next write of the index.
-    fn freeze(&self) {
-        self.with_state(|state| {
-            // Numbers can always be encoded.
-            let snapshot = serde_json::to_vec(&state.snapshot()).unwrap_or_default();
-            self.topics.freeze(state.last, snapshot)
-        });
-    }
-
-    /// Writes all rows of the index that are in memory.
-    pub(crate) fn write_index(&self) -> io::Result<()> {
-        // Rows that were frozen earlier are written first: until then, `freeze` does nothing.
-        self.topics.write()?;
-        self.freeze();
-        self.topics.write()
-    }
-
-    pub(crate) fn write_frozen(&self) -> io::Result<()> {
-        self.topics.write()?;
-        let removed = self.with_state(|state| state.note_deleted(state.removed.through()));
-        self.topics.merge(removed)
-    }
-
-    /// Removes what exceeds a limit.
-    pub(crate) fn apply_limits(self: &Arc<Self>) {
-        self.writer.lock().apply_limits(self);
     }
 
     /// Why the stream has dropped a request.
@@ -365,6 +284,11 @@ impl Stream {
             last: self.copying.written.borrow().last,
             epochs: self.log.epochs(),
         }
+    }
+
+    /// The number from which the files have to keep idempotency keys.
+    pub(crate) fn keys_from(&self) -> u64 {
+        self.keys_from.load(Ordering::Relaxed)
     }
 }
 

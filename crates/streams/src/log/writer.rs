@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use self::admission::Admission;
+use super::index::{add_row, write_index, write_rows};
 use super::queue::{Request, Waiting};
 use super::removing::Oldest;
 use super::rewriting::Sealed;
@@ -274,7 +275,7 @@ impl Writer {
         let write = || {
             match stream.topics.is_damaged() || stream.with_state(|state| state.is_blind()) {
                 true => stream.topics.clear(1)?,
-                false => stream.write_index()?,
+                false => write_index(stream)?,
             }
             stream.note_removed()
         };
@@ -425,7 +426,7 @@ impl Writer {
         if batch.sealed.is_empty() {
             return Ok(Vec::new());
         }
-        if let Err(err) = stream.write_rows() {
+        if let Err(err) = write_rows(stream) {
             tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be written; appending fails");
             return Err(StorageProblem::Unwritable);
         }
@@ -465,7 +466,7 @@ impl Writer {
         stream.with_state(|state| state.before_batch = Some(state.readable()));
         for ((topic, placed), place) in batch.placed.iter().zip(places) {
             let row = place.row(placed.number, placed.version);
-            if let Err(err) = stream.add(topic.as_str(), row) {
+            if let Err(err) = add_row(stream, topic.as_str(), row) {
                 tracing::error!(stream = %stream.name(), %err, "the index of streams cannot be read: the stream stops until it is made again, or the node is restarted");
                 self.has_failed = true;
                 stream.node.wake_keeper();

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::Homed;
 use super::mending::mend_if_due;
 use crate::context::NodeContext;
-use crate::log::{State, Stream};
+use crate::log::{State, Stream, delete_old_files, rewrite_if_due};
 use crate::rules::StreamId;
 
 /// Pause between two rounds while messages are appended.
@@ -29,7 +29,7 @@ pub(crate) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
         let (has_open_files, damaged) = on_disk(&*node.disk, move || tidy(&this, &open, &idle)).await;
         let mut next = homed.holdings.mend_if_due(damaged);
         for stream in streams.into_iter().filter(|stream| !stream.is_ending()) {
-            let times = [next, mend_if_due(&homed, &stream), stream.rewrite_if_due()];
+            let times = [next, mend_if_due(&homed, &stream), rewrite_if_due(&stream)];
             next = times.into_iter().flatten().min();
         }
         drop(homed);
@@ -74,7 +74,7 @@ fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, 
     }
     let mut has_open_files = copies.has_open_files;
     for stream in streams {
-        if let Err(err) = stream.delete_old_files() {
+        if let Err(err) = delete_old_files(stream) {
             tracing::warn!(stream = %stream.name(), %err, "the oldest files of a stream cannot be deleted");
         }
         has_open_files |= stream.log.close_unused() | stream.topics.close_unused();

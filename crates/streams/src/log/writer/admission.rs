@@ -13,7 +13,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{BatchBuilder, Draft, EXPIRES_AT};
 
 use super::{WriteBatch, Writer};
-use crate::log::expiry::marker_append;
+use crate::log::expiry::{marker_append, stored_on};
 use crate::log::stream::Stream;
 use crate::requests::{Append, AppendError, HOME_BYTES, ReadStream, STREAM_VERSION, StreamError, version_of};
 use crate::rules::{Ages, Appended, Expect, KEY_WINDOW, KeysIncomplete, Limit, Marker, Newest, StreamSettings, Usage};
@@ -184,7 +184,7 @@ impl Admission<'_> {
     /// marker of which the publisher need not know. Before the `next` value, a value that has ended gets its marker.
     fn end_key(&mut self, next: &Draft, expected: u64, ages: Ages) -> Result<(), AppendError> {
         let (topic, time) = (&next.topic, self.batch.time);
-        let newest = self.stream.stored_on(topic, self.batch.numbering.newest(topic).number);
+        let newest = stored_on(self.stream, topic, self.batch.numbering.newest(topic).number);
         let Some(newest) = self.stored(newest)? else {
             return Ok(());
         };
