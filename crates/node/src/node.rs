@@ -17,7 +17,7 @@ use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, Supervisor};
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
-use bellwether_streams::Home;
+use bellwether_streams::NodeStreams;
 use bellwether_work::Groups;
 
 pub use self::starting::StartError;
@@ -67,7 +67,7 @@ struct Inner {
     later: LaterMessages,
     elsewhere: Arc<Elsewhere>,
     groups: Groups,
-    streams: Arc<Home>,
+    streams: Arc<NodeStreams>,
     processes: Processes,
     witness: Witness,
 }
@@ -329,7 +329,7 @@ impl Node {
         self.inner.processes.clone()
     }
 
-    pub(crate) fn streams_state(&self) -> &Arc<Home> {
+    pub(crate) fn streams_state(&self) -> &Arc<NodeStreams> {
         &self.inner.streams
     }
 }

@@ -29,7 +29,7 @@ use std::time::Duration;
 use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Envelope, MessageId, NodeId, Timestamp};
 use bellwether_processes::Inboxes;
-use bellwether_streams::{Home, StreamName};
+use bellwether_streams::{NodeStreams, StreamName};
 use bellwether_work::Messages;
 use bellwether_work::rules::Selection;
 
@@ -256,7 +256,7 @@ impl Node {
 }
 
 /// What groups need to know about the messages of a node with these streams.
-pub(crate) fn messages(streams: &Arc<Home>, inboxes: &Arc<Inboxes>) -> Messages {
+pub(crate) fn messages(streams: &Arc<NodeStreams>, inboxes: &Arc<Inboxes>) -> Messages {
     Messages {
         streams: streams.clone(),
         steps: inboxes.clone(),

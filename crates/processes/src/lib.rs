@@ -38,7 +38,8 @@ pub use self::rules::settings::{
 };
 use self::runner::Runner;
 use bellwether_streams::{
-    Home, Keeps, ReadStream, SetOptions, SetStreamError, StreamError, StreamId, StreamInfo, StreamName, StreamSettings,
+    Keeps, NodeStreams, ReadStream, SetOptions, SetStreamError, StreamError, StreamId, StreamInfo, StreamName,
+    StreamSettings,
 };
 use bellwether_work::rules::{GroupError, GroupName};
 
@@ -66,7 +67,7 @@ pub struct NodeParts {
     /// Runs the tasks.
     pub supervisor: Supervisor,
     /// Has the events and the logs.
-    pub home: Arc<Home>,
+    pub home: Arc<NodeStreams>,
     /// Hand out the jobs.
     pub groups: Groups,
     /// The same inboxes that `groups` was started with.

@@ -300,7 +300,7 @@ impl Runner {
             if self
                 .node()
                 .home
-                .homed()
+                .served()
                 .last_number(self.log)
                 .is_some_and(|last| last > state.last)
             {
@@ -413,10 +413,10 @@ impl Runner {
 
     async fn remove_ended_before(&self, time: Timestamp, needed: u64) -> Result<(), Problem> {
         let home = &self.node().home;
-        let last = home.homed().last_before(self.log, time).await?;
+        let last = home.served().last_before(self.log, time).await?;
         // An append ends with the position, which says where the runs begin that were open then.
         if let Some(Logged::Position(position)) = self.read(last).await?.as_ref().and_then(Logged::read) {
-            home.homed().trim_log(self.log, position.from.min(needed)).await?;
+            home.served().trim_log(self.log, position.from.min(needed)).await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The tasks that keep streams on disk and copy them, and [`Streams`], by which programs use them.
+//! [`Streams`], by which programs use streams, and what the other parts of a node call.
 
 mod adopting;
 mod alerts;
@@ -25,7 +25,7 @@ pub use self::alerts::{KnownAlerts, ProblemAlert, ProblemWatch};
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::examining::Examination;
 pub use self::feed::{JobRemoval, Removals, StreamFeed, StreamPart};
-pub use self::node_streams::Home;
+pub use self::node_streams::NodeStreams;
 pub use self::reader::{StreamItem, StreamReader};
 pub use self::served::ServedStreams;
 pub use self::stored::{StoredFindings, StoredStream};
@@ -45,7 +45,7 @@ pub fn is_of_stream(message: &Envelope) -> bool {
 
 /// The streams of the mesh, as a node uses them. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Streams(Arc<Home>);
+pub struct Streams(Arc<NodeStreams>);
 
 impl Streams {
     /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new.
@@ -167,7 +167,7 @@ impl Streams {
 
     /// Number of elections that this node has won since its start.
     pub fn elections_won(&self) -> u64 {
-        self.0.homed.elections.won()
+        self.0.serving.elections.won()
     }
 
     /// Fails if an empty [list](Self::list) says nothing about the mesh, because this node has not joined it. Waits for a
@@ -247,7 +247,7 @@ impl Streams {
     /// [`StreamError`]
     pub async fn figures(&self, name: &StreamName) -> Result<StreamFigures, StreamError> {
         let stream = self.0.directory.find(name).await?;
-        if let Some(open) = self.0.homed.here(&stream).await? {
+        if let Some(open) = self.0.serving.here(&stream).await? {
             match open.confirmed_figures().await {
                 Err(StreamError::HomeAway { .. }) => {}
                 figures => return figures,
@@ -259,7 +259,7 @@ impl Streams {
 
     /// What the streams have that this node keeps, as far as they are open.
     pub fn kept_here(&self) -> Vec<(StreamName, StreamFigures)> {
-        let open = self.0.homed.all_open().into_iter();
+        let open = self.0.serving.all_open().into_iter();
         open.map(|stream| (stream.name(), stream.figures())).collect()
     }
 
@@ -319,7 +319,7 @@ impl Streams {
     /// [`StreamError`]
     pub async fn topics(&self, name: &StreamName, pattern: Option<Pattern>) -> Result<Vec<(Topic, u64)>, StreamError> {
         let stream = self.0.directory.find(name).await?;
-        if let Some(open) = self.0.homed.here(&stream).await? {
+        if let Some(open) = self.0.serving.here(&stream).await? {
             match open.topics_of(pattern.clone()).await {
                 Err(StreamError::HomeAway { .. }) => {}
                 topics => return topics,
@@ -359,7 +359,7 @@ impl Streams {
     /// [`StreamError`]
     pub async fn captured(&self, name: &StreamName, message: &MessageId) -> Result<bool, StreamError> {
         let stream = self.0.directory.find(name).await?;
-        match self.0.homed.here(&stream).await? {
+        match self.0.serving.here(&stream).await? {
             Some(open) => Ok(open.bridge.captured(message).await),
             None => {
                 self.0

@@ -1,8 +1,8 @@
-//! Copies of a stream on other nodes, and how a stream gets another home.
+//! Copies of a stream on other nodes: how its home sends it, and how a holder keeps it.
 //!
 //! The home writes a batch of messages, [sends](sending) it to the holders, and commits it when half of them have synced
 //! it. Until then it writes nothing more. A [holder](holding) has the log, the purges and the progress of the bridge in
-//! the formats of the home, so to [become the home](moving) it only opens them. `protocol/README.md` has the order of steps.
+//! the formats of the home, so to become the home it only opens them. `protocol/README.md` has the order of steps.
 //!
 //! ```text
 //! question, answer = length of the head (u32 LE) ‖ head, as JSON ‖ batches, see `bellwether_store::StreamCopy`
@@ -11,7 +11,7 @@
 //! A [survey](Survey) begins a session with a holder, and ends any earlier one. So neither a late update nor
 //! a home that was replaced can change a copy.
 //!
-//! With several voters, a node is the home only after an [election](electing). A [vote](voting) begins a session, too, in
+//! With several voters, a node is the home only after an election. A vote begins a session, too, in
 //! which the winner fetches what it lacks.
 
 mod fetching;
@@ -37,7 +37,7 @@ pub(crate) use self::fetching::Source;
 pub(crate) use self::files::CopyState;
 pub(crate) use self::groups::GroupProgress;
 pub use self::groups::WorkGroups;
-pub use self::holding::Holdings;
+pub use self::holding::Copies;
 pub(crate) use self::holding::storage;
 pub(crate) use self::mending::Mending;
 pub(crate) use self::sending::{Senders, Session, at, changed};

@@ -1,7 +1,7 @@
 //! A node stands for election: when it starts as the home of a stream, when the home asks it to, and when the home is lost.
 //! The [rules](crate::election) make any election safe. What is here only keeps needless ones from happening.
 //!
-//! A candidate first polls the voters, which store nothing for that. Then it collects votes, [fetches](super::best_log) what it lacks, and
+//! A candidate first polls the voters, which store nothing for that. Then it collects votes, [fetches](best_log) what it lacks, and
 //! stores the definition of its term.
 
 mod best_log;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::context::{NodeContext, random};
 use crate::copies::{
-    CopyError, Elect, GroupProgress, Holdings, Keep, OwnStreams, Poll, Polled, Stand, ask_about_copy, changed,
+    Copies, CopyError, Elect, GroupProgress, Keep, OwnStreams, Poll, Polled, Stand, ask_about_copy, changed,
 };
 use crate::directory::Directory;
 use crate::questions::ELECTED_WITHIN;
@@ -47,7 +47,7 @@ const AT_ONCE: usize = 32;
 pub(crate) struct Elections {
     node: Arc<NodeContext>,
     directory: Arc<Directory>,
-    holdings: Arc<Holdings>,
+    copies: Arc<Copies>,
     groups: Arc<GroupProgress>,
     own_streams: Weak<dyn OwnStreams>,
     state: Mutex<State>,
@@ -68,14 +68,14 @@ struct State {
 impl Elections {
     pub(crate) fn new(
         directory: &Arc<Directory>,
-        holdings: &Arc<Holdings>,
+        copies: &Arc<Copies>,
         groups: &Arc<GroupProgress>,
         own_streams: Weak<dyn OwnStreams>,
     ) -> Self {
         Self {
             node: directory.node.clone(),
             directory: directory.clone(),
-            holdings: holdings.clone(),
+            copies: copies.clone(),
             groups: groups.clone(),
             own_streams,
             state: Mutex::default(),

@@ -27,7 +27,7 @@ use crate::directory::Directory;
 use crate::questions::{AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read, STREAM, frame, outdated, unframe};
 use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Definition, StreamId, StreamName};
-use crate::serving::Homed;
+use crate::serving::Serving;
 
 /// Longest wait for a former home. One that has handed its stream over answers in this time, and nothing is sent twice.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_millis(50);
@@ -37,7 +37,7 @@ const LAST_ANSWER_WITHIN: Duration = Duration::from_millis(50);
 pub(crate) struct Router {
     node: Arc<NodeContext>,
     pub(crate) directory: Arc<Directory>,
-    homed: Arc<Homed>,
+    serving: Arc<Serving>,
     /// Space for appends that wait, in KiB.
     waiting: Arc<Semaphore>,
     /// Appends to streams of other nodes.
@@ -50,14 +50,14 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(homed: &Arc<Homed>) -> Self {
+    pub(crate) fn new(serving: &Arc<Serving>) -> Self {
         Self {
-            node: homed.node.clone(),
-            directory: homed.directory.clone(),
-            homed: homed.clone(),
+            node: serving.node.clone(),
+            directory: serving.directory.clone(),
+            serving: serving.clone(),
             waiting: Arc::new(Semaphore::new(WAITING_KIB as usize)),
             forwarding: Mutex::default(),
-            keys: (random(&homed.node.cluster), AtomicU64::new(1)),
+            keys: (random(&serving.node.cluster), AtomicU64::new(1)),
             followed: Mutex::default(),
             newly_followed: Notify::new(),
         }
@@ -65,7 +65,7 @@ impl Router {
 
     /// Finds where a stream is read.
     pub(crate) async fn place(self: &Arc<Self>, name: &StreamName) -> Result<(Place, Instance), StreamError> {
-        if let Some(stream) = self.homed.serving(name) {
+        if let Some(stream) = self.serving.opened_by_name(name) {
             let instance = stream.settings().instance;
             return Ok((Place::Here(stream), instance));
         }
@@ -78,7 +78,7 @@ impl Router {
     }
 
     pub(crate) async fn place_of(self: &Arc<Self>, stream: Definition) -> Result<Place, StreamError> {
-        Ok(match self.homed.here(&stream).await? {
+        Ok(match self.serving.here(&stream).await? {
             Some(open) => Place::Here(open),
             None => Place::Elsewhere(self.clone(), Box::new(stream)),
         })

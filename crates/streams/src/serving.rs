@@ -36,7 +36,7 @@ use self::outages::Outages;
 use self::replicating::replicate;
 use self::restoring::become_complete;
 use crate::context::NodeContext;
-use crate::copies::{CopyError, GroupProgress, Holdings, Senders};
+use crate::copies::{Copies, CopyError, GroupProgress, Senders};
 use crate::directory::Directory;
 use crate::elections::Elections;
 use crate::log::{Erase, Listings, Stream, open_files, run_expiry};
@@ -50,11 +50,11 @@ const FINISH_WITHIN: Duration = Duration::from_secs(1);
 
 /// The streams whose home is this node.
 #[derive(Debug)]
-pub(crate) struct Homed {
+pub(crate) struct Serving {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) directory: Arc<Directory>,
     /// Has the files of a stream before it is opened, and after it has ended.
-    pub(crate) holdings: Arc<Holdings>,
+    pub(crate) copies: Arc<Copies>,
     /// Opened when they are first used: that takes some milliseconds each. Locked before the directory.
     open: Mutex<BTreeMap<StreamId, Arc<OnceCell<Arc<Stream>>>>>,
     pub(crate) outages: Outages,
@@ -67,21 +67,21 @@ pub(crate) struct Homed {
     runtime: Handle,
 }
 
-impl Homed {
+impl Serving {
     pub(crate) fn new(directory: &Arc<Directory>) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
-            let holdings = Arc::new(Holdings::open(directory, this.clone()));
+            let copies = Arc::new(Copies::open(directory, this.clone()));
             let groups = Arc::<GroupProgress>::default();
             Self {
                 node: directory.node.clone(),
                 directory: directory.clone(),
                 open: Mutex::default(),
                 outages: Outages::default(),
-                elections: Arc::new(Elections::new(directory, &holdings, &groups, this.clone())),
+                elections: Arc::new(Elections::new(directory, &copies, &groups, this.clone())),
                 senders: Arc::new(Senders::new(directory, &groups, this.clone())),
                 listings: Arc::default(),
                 has_keeper: AtomicBool::new(false),
-                holdings,
+                copies,
                 groups,
                 runtime: Handle::current(),
             }
@@ -89,7 +89,7 @@ impl Homed {
     }
 
     /// A stream that this node serves and has opened. Quicker than [`open`](Self::open), which needs a definition.
-    pub(crate) fn serving(&self, name: &StreamName) -> Option<Arc<Stream>> {
+    pub(crate) fn opened_by_name(&self, name: &StreamName) -> Option<Arc<Stream>> {
         let id = self.directory.with_table(|table| {
             let known = table.check_running().ok().and(table.definitions.get(name))?;
             (known.home == *self.node.own()).then_some(known.id)
@@ -172,13 +172,13 @@ impl Homed {
     /// The streams and the copies of which this node has files.
     fn with_files(&self) -> BTreeSet<StreamId> {
         let open = self.all_open().into_iter().map(|stream| stream.id);
-        open.chain(self.holdings.all()).collect()
+        open.chain(self.copies.all()).collect()
     }
 
     fn open_first(self: &Arc<Self>, id: StreamId) -> BoxFuture<'_, Result<Arc<Stream>, StreamError>> {
         Box::pin(async move {
             let definition = become_complete(self, id).await?;
-            let (claim, own_copy) = self.holdings.begin_serving(&definition).await?;
+            let (claim, own_copy) = self.copies.begin_serving(&definition).await?;
             let stream = loop {
                 let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());
                 let opened = on_disk(&*self.node.disk, move || {
@@ -243,7 +243,7 @@ impl Homed {
         let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
         drop(stream.claim.lock().take());
         self.open.lock().retain(|_, cell| !is_it(cell));
-        self.holdings.add(stream.id);
+        self.copies.add(stream.id);
         self.directory.changed.send_replace(());
         self.node.on_stored();
     }

@@ -15,7 +15,7 @@ use bellwether_processes::{self as processes, Inboxes};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Disk, OsDisk};
-use bellwether_streams::{Home, NodeParts};
+use bellwether_streams::{NodeParts, NodeStreams};
 use bellwether_work::Groups;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -149,7 +149,7 @@ impl Node {
             }
             let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
             let folder = (disk.clone(), StateFolder::groups(&data_dir, &config.name));
-            let streams = Home::new(NodeParts {
+            let streams = NodeStreams::new(NodeParts {
                 cluster: &config.cluster,
                 disk,
                 data_dir: &data_dir,
@@ -165,7 +165,7 @@ impl Node {
             let inboxes = Arc::new(Inboxes::default());
             let messages = work::messages(&streams, &inboxes);
             let groups = Groups::start(&broker, mesh.as_ref(), work_streams, &supervisor, folder, messages);
-            streams.homed().set_groups(groups.states());
+            streams.served().set_groups(groups.states());
             let parts = processes::NodeParts {
                 broker: broker.clone(),
                 mesh: mesh.clone(),

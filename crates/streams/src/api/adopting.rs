@@ -57,7 +57,7 @@ impl Streams {
     /// that.
     #[doc(hidden)]
     pub async fn caught_up(&self, name: &StreamName) -> Result<bool, StreamError> {
-        let stream = self.0.homed.open(&self.0.directory.find(name).await?).await?;
+        let stream = self.0.serving.open(&self.0.directory.find(name).await?).await?;
         let mut has_caught_up = stream.bridge.has_caught_up.subscribe();
         loop {
             let last = stream.stored.borrow().last;

@@ -36,7 +36,7 @@ impl Streams {
     /// Waits until a restored stream can be read, and captures what is published on its topics.
     #[doc(hidden)]
     pub async fn open_restored(&self, name: &StreamName) -> Result<(), StreamError> {
-        if let Some(stream) = self.0.homed.here(&self.0.directory.find(name).await?).await? {
+        if let Some(stream) = self.0.serving.here(&self.0.directory.find(name).await?).await? {
             stream.bridge.live().await;
         }
         Ok(())

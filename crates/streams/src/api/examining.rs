@@ -49,13 +49,13 @@ impl Streams {
     /// Examines all streams, without waiting for a disk or another node.
     #[doc(hidden)]
     pub fn examine(&self) -> Vec<Examination> {
-        let (node, homed) = (&self.0.node, &self.0.homed);
+        let (node, serving) = (&self.0.node, &self.0.serving);
         let all: Vec<(StreamId, StreamInfo)> = self.0.directory.with_table(|table| {
             let present = table.definitions.present();
             present.filter_map(|known| Some((known.id, info(known)?))).collect()
         });
         let homes: BTreeMap<StreamId, &NodeId> = all.iter().map(|(id, info)| (*id, &info.home)).collect();
-        let mut outages = homed.outages.of_own(|id| homes.get(id) == Some(&node.own()));
+        let mut outages = serving.outages.of_own(|id| homes.get(id) == Some(&node.own()));
         if all.is_empty() {
             return Vec::new();
         }
@@ -67,7 +67,7 @@ impl Streams {
         let may_be_out_of_sight = zones.into_iter().any(|zone| zone.never_reached);
         let examine = |(id, info): (StreamId, StreamInfo)| {
             let (figures, outage) = match info.home == *node.own() {
-                true => match homed.opened(id) {
+                true => match serving.opened(id) {
                     Some(stream) if stream.copying.with_rule(|rule, now| rule.missing_voters(now).is_some()) => {
                         (None, outage_of(&stream.too_few_copies(false).into()))
                     }

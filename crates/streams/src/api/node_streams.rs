@@ -12,40 +12,40 @@ use super::adopting::Views;
 use super::served::ServedStreams;
 use crate::backup::Restores;
 use crate::context::{Host, NodeContext, NodeParts};
-use crate::copies::Holdings;
+use crate::copies::Copies;
 use crate::directory::Directory;
 use crate::requests::{Append, AppendError, StreamError};
 use crate::router::Router;
 use crate::rules::{Expect, StreamName};
-use crate::serving::Homed;
+use crate::serving::Serving;
 
 /// The streams of a node. Without any, it has no thread or file.
 #[derive(Debug)]
-pub struct Home {
+pub struct NodeStreams {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) directory: Arc<Directory>,
     served: ServedStreams,
-    pub(crate) homed: Arc<Homed>,
+    pub(crate) serving: Arc<Serving>,
     pub(crate) router: Arc<Router>,
     pub(crate) restores: Arc<Restores>,
     /// The listener for NATS clients, if there is one.
     pub(crate) views: Mutex<Option<Weak<dyn Views>>>,
 }
 
-impl Home {
+impl NodeStreams {
     /// Reads which streams there are.
     pub fn new(parts: NodeParts<'_>) -> Arc<Self> {
         let folder = StateFolder::streams(parts.data_dir, &parts.broker.source().node);
         let node = Arc::new(NodeContext::new(parts, folder.path.clone()));
         let directory = Arc::new(Directory::open(&node, folder));
-        let homed = Homed::new(&directory);
+        let serving = Serving::new(&directory);
         Arc::new(Self {
-            restores: Arc::new(Restores::open(&homed)),
+            restores: Arc::new(Restores::open(&serving)),
             node,
             directory,
-            served: ServedStreams(homed.clone()),
-            router: Arc::new(Router::new(&homed)),
-            homed,
+            served: ServedStreams(serving.clone()),
+            router: Arc::new(Router::new(&serving)),
+            serving,
             views: Mutex::default(),
         })
     }
@@ -59,31 +59,31 @@ impl Home {
             self.router.answer_about_copies(mesh);
             let sharing = self.directory.clone().share(mesh.clone());
             self.node.supervisor.spawn_forever("definitions of streams", sharing);
-            let succeeding = self.homed.elections.clone().succeed_lost_homes();
+            let succeeding = self.serving.elections.clone().succeed_lost_homes();
             self.node.supervisor.spawn_forever("elections of streams", succeeding);
             if !mesh.has_joined() && self.directory.list().is_empty() {
                 let asking = self.directory.clone().ask_what_is_kept_here(mesh.clone());
                 self.node.supervisor.spawn("streams of an empty node", asking);
             }
         }
-        let following = self.homed.clone().follow_definitions();
+        let following = self.serving.clone().follow_definitions();
         self.node.supervisor.spawn_forever("homes of streams", following);
     }
 
     /// Before a stop: waits for copies that are being filled, and hands streams with elections to other voters. Returns the
     /// streams of this node whose copies are incomplete.
     pub async fn hand_over_all(&self, within: Duration) -> Vec<StreamName> {
-        self.homed.hand_over_all(within).await
+        self.serving.hand_over_all(within).await
     }
 
     /// A stream whose files this node is still getting since its start, as long as that makes progress.
     pub fn filling(&self) -> Option<StreamName> {
-        self.homed.filling()
+        self.serving.filling()
     }
 
     /// Refuses further requests, and ends all streams once the earlier requests are served.
     pub async fn stop(&self) {
-        self.homed.stop().await;
+        self.serving.stop().await;
     }
 
     /// Which streams there are.
@@ -92,13 +92,13 @@ impl Home {
     }
 
     /// The streams whose home is this node.
-    pub fn homed(&self) -> &ServedStreams {
+    pub fn served(&self) -> &ServedStreams {
         &self.served
     }
 
     /// The copies that this node keeps.
-    pub fn holdings(&self) -> &Holdings {
-        &self.homed.holdings
+    pub fn copies(&self) -> &Copies {
+        &self.serving.copies
     }
 
     /// The event types and the alerts of the node.

@@ -11,11 +11,11 @@ use crate::copies::WorkGroups;
 use crate::log::{Erase, Stream};
 use crate::requests::{PurgeError, StreamError};
 use crate::rules::{Purge, StreamId};
-use crate::serving::Homed;
+use crate::serving::Serving;
 
 /// The streams whose home is this node, for its work groups and processes.
 #[derive(Debug)]
-pub struct ServedStreams(pub(super) Arc<Homed>);
+pub struct ServedStreams(pub(super) Arc<Serving>);
 
 impl ServedStreams {
     /// Tells the streams where they get the progress of their work groups, for their copies.
@@ -55,7 +55,7 @@ impl ServedStreams {
 
     /// The progress of a work group has changed, or the group is deleted.
     pub fn on_group_change(&self, id: StreamId, group: &str) {
-        if let Some(stream) = self.0.holdings.served(id).and_then(|stream| stream.upgrade()) {
+        if let Some(stream) = self.0.copies.served(id).and_then(|stream| stream.upgrade()) {
             let changed = &stream.copying.changed_groups;
             changed.send_modify(|changed| changed.on_change(group, false));
         }
@@ -90,7 +90,7 @@ impl ServedStreams {
 
     /// Whether most voters of a stream are missing; `None` unless it is open in `term`. The directory reports a change.
     pub fn lacks_majority(&self, id: StreamId, term: u64) -> Option<bool> {
-        let stream = self.0.holdings.served(id)?.upgrade()?;
+        let stream = self.0.copies.served(id)?.upgrade()?;
         let is_of_term = stream.copying.definition.borrow().term == term;
         is_of_term.then(|| stream.copying.confirmed.borrow().lacks_majority)
     }

@@ -23,7 +23,7 @@ use crate::log::{Snapshot, StoredPurge};
 use crate::questions::{BackupCursor, RETRY_AFTER};
 use crate::requests::{HOME_BYTES, SetStreamError, StreamError};
 use crate::rules::{Definition, Erasures, MAX_PURGES, Purge, Removed, StreamId, StreamName};
-use crate::serving::Homed;
+use crate::serving::Serving;
 
 /// Number of streams that a node restores at once. For a further one, the restore that has waited longest is given up.
 const MAX_RESTORES: usize = 16;
@@ -41,7 +41,7 @@ const FOLDER: &str = "restoring-";
 pub(crate) struct Restores {
     node: Arc<NodeContext>,
     directory: Arc<Directory>,
-    homed: Arc<Homed>,
+    serving: Arc<Serving>,
     /// Locked by a thread that may wait for the disk.
     all: Mutex<BTreeMap<StreamId, Restore>>,
 }
@@ -109,8 +109,8 @@ impl From<StreamError> for RestoreError {
 
 impl Restores {
     /// Deletes what the last run of the node has left of restores.
-    pub(crate) fn open(homed: &Arc<Homed>) -> Self {
-        let node = &homed.node;
+    pub(crate) fn open(serving: &Arc<Serving>) -> Self {
+        let node = &serving.node;
         let (folders, mut all) = (
             node.disk.list_folders(&node.folder).unwrap_or_default(),
             BTreeMap::new(),
@@ -123,8 +123,8 @@ impl Restores {
         }
         Self {
             node: node.clone(),
-            directory: homed.directory.clone(),
-            homed: homed.clone(),
+            directory: serving.directory.clone(),
+            serving: serving.clone(),
             all: Mutex::new(all),
         }
     }
@@ -174,7 +174,7 @@ impl Restores {
     }
 
     fn is_being_deleted(&self, id: StreamId) -> bool {
-        let has_files = self.homed.has_files_open(id) || self.homed.holdings.all().contains(&id);
+        let has_files = self.serving.has_files_open(id) || self.serving.copies.all().contains(&id);
         has_files && self.directory.by_id(id).is_some()
     }
 
@@ -218,7 +218,7 @@ impl Restores {
             }
             all.insert(id, Restore::begin(node, id).map_err(|err| storage(part, err))?);
         }
-        let open = self.homed.all_open().into_iter().map(|stream| stream.log.bytes());
+        let open = self.serving.all_open().into_iter().map(|stream| stream.log.bytes());
         let used: u64 = open.chain(all.values().map(|restore| restore.log.log().bytes())).sum();
         let restore = all.get_mut(&id).filter(|restore| restore.cursor == head.after);
         let restore = restore.ok_or_else(|| out_of_order(part))?;
@@ -266,7 +266,7 @@ impl Restores {
         let exists = || RestoreError::Exists {
             name: saved.name.clone(),
         };
-        self.homed.holdings.close(id, || {
+        self.serving.copies.close(id, || {
             let deleted = self.directory.by_id(id);
             if deleted.as_ref().is_some_and(|known| known.settings.is_some())
                 || self.directory.get(&saved.name).is_some()
@@ -291,7 +291,7 @@ impl Restores {
             let may_be_stored = matches!(stored, Err(RestoreError::Set(SetStreamError::Stream(_))));
             if stored.is_err() && !may_be_stored {
                 // If the files cannot be deleted now, the next restore of the stream deletes them.
-                let _ = self.homed.holdings.remove_files(id);
+                let _ = self.serving.copies.remove_files(id);
             }
             stored
         })
@@ -314,8 +314,8 @@ impl Restores {
         log.finish()?;
         drop(log);
 
-        self.homed.holdings.remove_files(id)?;
-        self.homed.holdings.mark_as_home(id, term)?;
+        self.serving.copies.remove_files(id)?;
+        self.serving.copies.mark_as_home(id, term)?;
         let (from, to) = (folder_of(node, id), node.folder_of(id));
         node.disk.create_folder(&to)?;
         for (name, _) in node.disk.list(&from)? {

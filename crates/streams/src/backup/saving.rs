@@ -13,14 +13,14 @@ use crate::questions::{BackupCursor, End, Head};
 use crate::requests::{GroupStates, StreamError, version_of};
 use crate::rules::rewriting::keeps_version;
 use crate::rules::{Purge, StreamId};
-use crate::serving::Homed;
+use crate::serving::Serving;
 
 /// A part has what stays of this many bytes of the files, and of one group more.
 const PART_BYTES: usize = 2 * 1024 * 1024;
 
 /// Reads a part of a stream of this node. Also returns its groups.
 pub(crate) async fn save_part(
-    serving: &Arc<Homed>,
+    serving: &Arc<Serving>,
     id: StreamId,
     after: Option<BackupCursor>,
 ) -> Result<(Head, Vec<u8>), StreamError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bellwether_message::NodeId;
 use bytes::Bytes;
 
-use super::holding::Holdings;
+use super::holding::Copies;
 use super::{CopyError, CopyUpdate, Fetch, Surveyed, ask_about_copy};
 use crate::log::Progress;
 use crate::requests::GroupStates;
@@ -29,7 +29,7 @@ impl Source {
     }
 }
 
-impl Holdings {
+impl Copies {
     /// Cuts the copy of this node in a session, gives it these purges and this progress, and adds the rest of `source`.
     pub(crate) async fn fetch(
         self: &Arc<Self>,

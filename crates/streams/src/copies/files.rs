@@ -134,7 +134,7 @@ pub(crate) fn has_folder(node: &NodeContext, id: StreamId) -> io::Result<bool> {
 
 /// The open files of a copy. All methods may block. After an error, it has to be opened again.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct CopyFiles {
     node: Arc<NodeContext>,
     id: StreamId,
     log: StreamCopy,
@@ -155,7 +155,7 @@ pub(crate) struct Held {
     is_used: bool,
 }
 
-impl Held {
+impl CopyFiles {
     /// Opens the files, or begins an empty copy.
     pub(crate) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
         let (mut states, mut state) = CopyState::read(node, id)?;

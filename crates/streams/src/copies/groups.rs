@@ -1,6 +1,6 @@
 //! The progress of work groups at the voters of a stream. A session sends all groups once, and then those that change.
 //!
-//! An acknowledgement is confirmed by a [round](super::confirming) whose updates have its group. So one vote of any
+//! An acknowledgement is confirmed by a [round](Stream::confirm) whose updates have its group. So one vote of any
 //! majority has it, and the winner of an election joins the progress of all votes.
 
 use std::collections::BTreeMap;

@@ -12,7 +12,7 @@ use bellwether_store::{Journal, StreamLog, StreamScan};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::files::{CopyState, Held, has_folder};
+use super::files::{CopyFiles, CopyState, has_folder};
 use super::fills::Fills;
 use super::mending::Mending;
 use super::{Compare, CopyError, CopyUpdate, OwnStreams, Polled, Surveyed, ask_about_copy};
@@ -28,7 +28,7 @@ const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The streams of which a node has files that it has not opened as their home.
 #[derive(Debug)]
-pub struct Holdings {
+pub struct Copies {
     pub(crate) node: Arc<NodeContext>,
     pub(super) directory: Arc<Directory>,
     own_streams: Weak<dyn OwnStreams>,
@@ -56,14 +56,14 @@ pub(crate) struct Tidied {
 #[derive(Debug, Default)]
 struct Slot {
     /// `None` before the first use, and after an error.
-    held: Option<Held>,
+    files: Option<CopyFiles>,
     /// The present session, and the definition with which it has begun.
     session: Option<(u64, Definition)>,
     /// Whether messages are being saved that the home does not have. No session begins meanwhile.
     is_branching: bool,
 }
 
-impl Holdings {
+impl Copies {
     /// Looks of which streams there are files.
     pub(crate) fn open(directory: &Arc<Directory>, own_streams: Weak<dyn OwnStreams>) -> Self {
         let node = directory.node.clone();
@@ -96,7 +96,7 @@ impl Holdings {
     pub(crate) fn close<T>(&self, id: StreamId, then: impl FnOnce() -> T) -> T {
         let slot = self.slot(id);
         let mut slot = slot.lock();
-        (slot.held, slot.session) = (None, None);
+        (slot.files, slot.session) = (None, None);
         then()
     }
 
@@ -144,18 +144,18 @@ impl Holdings {
     /// The log of a copy that is open. May block.
     pub(crate) fn open_log(&self, id: StreamId) -> Option<(StreamLog, LogOutline)> {
         let slot = self.slots.lock().get(&id)?.clone();
-        slot.lock().held.as_ref().map(|held| (held.log(), held.outline()))
+        slot.lock().files.as_ref().map(|files| (files.log(), files.outline()))
     }
 
     /// Closes the files of idle copies. May block.
     pub(crate) fn tidy(&self) -> Tidied {
         let (slots, mut tidied) = (self.slots.lock().clone(), Tidied::default());
         for (id, slot) in slots {
-            if let Some(held) = &mut slot.lock().held {
-                let log = held.log();
+            if let Some(files) = &mut slot.lock().files {
+                let log = files.log();
                 tidied.bytes.push((id, log.bytes()));
-                tidied.has_open_files |= held.rest();
-                let is_damaged = !held.removed.others_among(log.damaged()).is_empty();
+                tidied.has_open_files |= files.rest();
+                let is_damaged = !files.removed.others_among(log.damaged()).is_empty();
                 tidied.damaged.extend(is_damaged.then_some(id));
             }
         }
@@ -186,13 +186,13 @@ impl Holdings {
         let open = slot.clone();
         let found = on_disk(&*self.node.disk, move || {
             let slot = open.lock();
-            let held = slot.held.as_ref()?;
+            let files = slot.files.as_ref()?;
             let mending = Mending {
                 id,
                 name: stream.name,
-                log: held.log(),
-                outline: held.outline(),
-                removed: held.removed.clone(),
+                log: files.log(),
+                outline: files.outline(),
+                removed: files.removed.clone(),
             };
             Some((mending, slot.session.as_ref()?.0))
         });
@@ -201,8 +201,8 @@ impl Holdings {
             let slot = &mut *slot.lock();
             // A later session may have cut the copy.
             let is_same = slot.session.as_ref().is_some_and(|(present, _)| *present == session);
-            let held = slot.held.as_mut().filter(|_| is_same);
-            held.ok_or(io::ErrorKind::Interrupted)?.seal()
+            let files = slot.files.as_mut().filter(|_| is_same);
+            files.ok_or(io::ErrorKind::Interrupted)?.seal()
         };
         Some(mending.fetch_from(&self.directory, &sources, seal).await)
     }
@@ -214,7 +214,7 @@ impl Holdings {
         }
         self.accept_definition(&stream).await?;
         let own = self.node.own().clone();
-        self.begin_session_if(stream, move |held, stream, _| match held.standing() {
+        self.begin_session_if(stream, move |files, stream, _| match files.standing() {
             standing if standing.may_follow(&own, stream) => Ok(()),
             standing => Err(CopyError::Promised(standing.promised)),
         })
@@ -235,13 +235,13 @@ impl Holdings {
             let slot = this.slot(id);
             let mut slot = slot.lock();
             let serves = this.served(id).is_some();
-            if !serves && slot.held.is_none() && has_folder(&this.node, id)? {
-                slot.held = Some(Held::open(&this.node, id)?);
+            if !serves && slot.files.is_none() && has_folder(&this.node, id)? {
+                slot.files = Some(CopyFiles::open(&this.node, id)?);
             }
-            let polled = slot.held.as_ref().map(|held| Polled {
-                standing: held.standing(),
-                last: held.end(),
-                is_whole: held.is_whole(),
+            let polled = slot.files.as_ref().map(|files| Polled {
+                standing: files.standing(),
+                last: files.end(),
+                is_whole: files.is_whole(),
                 ..Polled::default()
             });
             Ok(Polled {
@@ -282,7 +282,7 @@ impl Holdings {
     pub(crate) async fn begin_session_if(
         self: &Arc<Self>,
         stream: Definition,
-        admit: impl FnOnce(&mut Held, &Definition, &Definition) -> Result<(), CopyError> + Send + 'static,
+        admit: impl FnOnce(&mut CopyFiles, &Definition, &Definition) -> Result<(), CopyError> + Send + 'static,
     ) -> Result<Surveyed, CopyError> {
         let this = self.clone();
         on_disk(&*self.node.disk, move || {
@@ -303,33 +303,33 @@ impl Holdings {
                 ));
             }
             this.add(stream.id);
-            let mut held = match slot.held.take() {
-                Some(held) => held,
+            let mut files = match slot.files.take() {
+                Some(files) => files,
                 None => {
                     this.node.space.make_room();
-                    Held::open(&this.node, stream.id)?
+                    CopyFiles::open(&this.node, stream.id)?
                 }
             };
-            match admit(&mut held, &stream, &known) {
+            match admit(&mut files, &stream, &known) {
                 Ok(()) => {}
-                // The disk may have failed, so `held` is dropped, and the next session opens the files again.
+                // The disk may have failed, so `files` is dropped, and the next session opens the files again.
                 Err(err @ CopyError::Failed(_)) => {
                     slot.session = None;
                     return Err(err);
                 }
                 Err(err) => {
-                    slot.held = Some(held);
+                    slot.files = Some(files);
                     return Err(err);
                 }
             }
             let surveyed = Surveyed {
-                standing: held.standing(),
+                standing: files.standing(),
                 session: random(stream.id.0),
-                log: held.outline(),
-                is_whole: held.is_whole(),
-                rewritten: held.rewritten(),
+                log: files.outline(),
+                is_whole: files.is_whole(),
+                rewritten: files.rewritten(),
             };
-            (slot.held, slot.session) = (Some(held), Some((surveyed.session, stream)));
+            (slot.files, slot.session) = (Some(files), Some((surveyed.session, stream)));
             Ok(surveyed)
         })
         .await
@@ -339,18 +339,18 @@ impl Holdings {
     pub(crate) async fn in_session<T: Send + 'static>(
         self: &Arc<Self>,
         (id, session): (StreamId, u64),
-        work: impl FnOnce(&mut Held, &mut bool, &Definition) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&mut CopyFiles, &mut bool, &Definition) -> io::Result<T> + Send + 'static,
     ) -> Result<T, CopyError> {
         let this = self.clone();
         on_disk(&*self.node.disk, move || {
             let slot = this.slot(id);
             let slot = &mut *slot.lock();
             let begun = slot.session.as_ref().filter(|(present, _)| *present == session);
-            let Some(((_, stream), held)) = begun.zip(slot.held.as_mut()) else {
+            let Some(((_, stream), files)) = begun.zip(slot.files.as_mut()) else {
                 return Err(CopyError::failed("the session is over"));
             };
-            let done = work(held, &mut slot.is_branching, &this.present_term(stream)?);
-            Ok(done.inspect_err(|_| (slot.held, slot.session) = (None, None))?)
+            let done = work(files, &mut slot.is_branching, &this.present_term(stream)?);
+            Ok(done.inspect_err(|_| (slot.files, slot.session) = (None, None))?)
         })
         .await
     }
@@ -370,17 +370,17 @@ impl Holdings {
             self.branch_after(id, session, last).await?;
         }
         let (is_whole, own) = (update.is_whole, self.node.own().clone());
-        let applied = self.in_session((id, session), move |held, _, stream| {
+        let applied = self.in_session((id, session), move |files, _, stream| {
             // The session may have begun with a definition in which this node was no voter, so that its vote did not matter.
-            if update.copied_in.is_some() && !held.standing().may_follow(&own, stream) {
-                return Ok(Err(CopyError::Promised(held.standing().promised)));
+            if update.copied_in.is_some() && !files.standing().may_follow(&own, stream) {
+                return Ok(Err(CopyError::Promised(files.standing().promised)));
             }
             let (max_bytes, before) = (
                 stream.settings.as_ref().and_then(|settings| settings.max_bytes),
-                held.last(),
+                files.last(),
             );
-            held.apply(update, batches, max_bytes)?;
-            Ok(Ok((held.last(), held.last() > before, held.standing().copy)))
+            files.apply(update, batches, max_bytes)?;
+            Ok(Ok((files.last(), files.last() > before, files.standing().copy)))
         });
         let (last, has_grown, copy) = applied.await??;
         self.fills
@@ -395,7 +395,7 @@ impl Holdings {
     }
 
     pub(crate) async fn state_of_copy(self: &Arc<Self>, id: StreamId, session: u64) -> Result<CopyUpdate, CopyError> {
-        self.in_session((id, session), |held, _, _| Ok(held.state())).await
+        self.in_session((id, session), |files, _, _| Ok(files.state())).await
     }
 
     pub(crate) async fn read_copy(
@@ -404,7 +404,8 @@ impl Holdings {
         session: u64,
         from: u64,
     ) -> Result<(bool, Vec<u8>), CopyError> {
-        self.in_session((id, session), move |held, _, _| held.read(from)).await
+        self.in_session((id, session), move |files, _, _| files.read(from))
+            .await
     }
 
     /// The progress of the work groups of a stream, as it came from the previous home. May block.
@@ -434,7 +435,7 @@ impl Holdings {
             return Ok(false);
         }
         self.branch_after(id, session, agreed).await?;
-        self.in_session((id, session), |held, _, _| held.empty()).await?;
+        self.in_session((id, session), |files, _, _| files.empty()).await?;
         let this = self.clone();
         on_disk(&*self.node.disk, move || {
             let slot = this.slot(id);
@@ -442,7 +443,7 @@ impl Holdings {
             // If the session is no longer the one begun above, the home has begun to fill the copy again.
             let is_unused = slot.session.take_if(|(present, _)| *present == session).is_some();
             if is_unused {
-                slot.held = None;
+                slot.files = None;
                 this.remove_files(id)?;
                 this.with_files.lock().remove(&id);
             }
@@ -455,15 +456,15 @@ impl Holdings {
     async fn branch_after(self: &Arc<Self>, id: StreamId, session: u64, last: u64) -> Result<(), CopyError> {
         let this = self.clone();
         let branching = async move {
-            let found = this.in_session((id, session), move |held, is_branching, stream| {
-                if held.last() > last && !*is_branching && held.is_unanswered_after(last, stream)? {
-                    let messages = held.last() - last;
+            let found = this.in_session((id, session), move |files, is_branching, stream| {
+                if files.last() > last && !*is_branching && files.is_unanswered_after(last, stream)? {
+                    let messages = files.last() - last;
                     tracing::info!(stream = %stream.name, messages, "messages that were never answered are dropped after an election");
-                    held.cut(last)?;
+                    files.cut(last)?;
                 }
-                let has_more = held.last() > last;
+                let has_more = files.last() > last;
                 let begins = has_more && !std::mem::replace(is_branching, true);
-                Ok(begins.then(|| (stream.clone(), held.log(), held.removed.clone())))
+                Ok(begins.then(|| (stream.clone(), files.log(), files.removed.clone())))
             });
             let Some((stream, log, removed)) = found.await? else {
                 return Ok(());
@@ -474,8 +475,8 @@ impl Holdings {
                 let slot = &mut *slot.lock();
                 slot.is_branching = false;
                 saved.map_err(|err| CopyError::failed(bellwether_text::with_causes(&err)))?;
-                let cut = slot.held.as_mut().map_or(Ok(()), |held| held.cut(last));
-                Ok(cut.inspect_err(|_| (slot.held, slot.session) = (None, None))?)
+                let cut = slot.files.as_mut().map_or(Ok(()), |files| files.cut(last));
+                Ok(cut.inspect_err(|_| (slot.files, slot.session) = (None, None))?)
             })
             .await
         };

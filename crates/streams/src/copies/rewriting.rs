@@ -9,7 +9,7 @@ use bellwether_mesh::on_disk;
 use bellwether_store::StreamRewriter;
 use tokio::time::Instant;
 
-use super::holding::Holdings;
+use super::holding::Copies;
 use super::indexing::Rows;
 use super::{CopyError, Rewritten};
 use crate::log::{Issued, Pass};
@@ -85,7 +85,7 @@ impl Drop for Begun {
     }
 }
 
-impl Holdings {
+impl Copies {
     /// Begins a pass over a copy, unless one runs.
     pub(crate) async fn rewrite_copy(
         self: &Arc<Self>,
@@ -94,9 +94,9 @@ impl Holdings {
         order: Option<(Order, Vec<Purge>)>,
     ) -> Result<Rewritten, CopyError> {
         let begins = order.is_some();
-        let looked = self.in_session((id, session), move |held, _, stream| {
-            let has = held.rewritten();
-            let begun = (begins && !has.was_running).then(|| held.begin_pass());
+        let looked = self.in_session((id, session), move |files, _, stream| {
+            let has = files.rewritten();
+            let begun = (begins && !has.was_running).then(|| files.begin_pass());
             Ok((has, begun.transpose()?, stream.clone()))
         });
         let (has, begun, stream) = looked.await?;

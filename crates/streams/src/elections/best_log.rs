@@ -73,14 +73,14 @@ impl Elections {
             if lacks_beginning || !mine.surveyed.fits(cut, last, removed.erasures) {
                 return Ok(None);
             }
-            self.holdings
+            self.copies
                 .fetch(session, cut, source, (&removed, progress.clone(), None))
                 .await?;
         }
-        let becoming = self.holdings.in_session(session, move |held, _, _| {
+        let becoming = self.copies.in_session(session, move |files, _, _| {
             // Damaged parts of the source's log are left out and mended later, but the end of the log must be here.
-            let has_all = held.end() >= last;
-            has_all.then(|| held.become_home(term, progress, groups)).transpose()
+            let has_all = files.end() >= last;
+            has_all.then(|| files.become_home(term, progress, groups)).transpose()
         });
         let has_all = becoming.await?.is_some();
         Ok(has_all.then(|| (last.max(removed.through()), source.offer.node.clone())))
@@ -114,15 +114,15 @@ impl Elections {
         let going_on = async move {
             // Keeps this node from standing for election meanwhile, which would end the session begun below.
             let _candidacy = this.hold(id).await;
-            this.step_down(id).await?;
+            this.stop_serving(id).await?;
             let groups = this.groups.states(id, stream.term).filter(|_| stream.home == own);
-            let surveyed = this.holdings.begin_session(stream.clone()).await?;
+            let surveyed = this.copies.begin_session(stream.clone()).await?;
             let term = next_term(&stream, [surveyed.standing]) + TERMS_AFTER_LOSS;
             let progress = this.groups.clone();
-            let becoming = this.holdings.in_session((id, surveyed.session), move |held, _, _| {
-                let groups = groups.map(|own| progress.join(vec![held.groups(), own]));
-                held.become_home(term, None, groups)?;
-                Ok(held.end())
+            let becoming = this.copies.in_session((id, surveyed.session), move |files, _, _| {
+                let groups = groups.map(|own| progress.join(vec![files.groups(), own]));
+                files.become_home(term, None, groups)?;
+                Ok(files.end())
             });
             let alone = stream.moved(own, Vec::new(), becoming.await?).in_term(term);
             if !this.directory.store(alone.clone()).await.map_err(CopyError::failed)? {

@@ -50,7 +50,7 @@ impl Elections {
     /// Tells a node that is about to stand what this one has. It agrees unless it has a home, or waits for another candidate.
     pub(crate) async fn on_poll(self: &Arc<Self>, stream: Definition, candidate: &NodeId) -> Result<Polled, CopyError> {
         self.check_definition(&stream)?;
-        let polled = self.holdings.look_at(stream.id).await?;
+        let polled = self.copies.look_at(stream.id).await?;
         let has_home = *candidate != stream.home
             && self
                 .reached(&[MemberState::Own, MemberState::Alive])
@@ -79,7 +79,7 @@ impl Elections {
         if *candidate != own {
             self.give_way(id, candidate, self.node.uptime());
         }
-        self.step_down(id).await?;
+        self.stop_serving(id).await?;
         if let Some(own_streams) = self.own_streams.upgrade() {
             own_streams.start_keeper();
         }
@@ -88,19 +88,19 @@ impl Elections {
             .flatten();
         let has_own_groups = groups.is_some();
         let this = self.clone();
-        let voting = self.holdings.begin_session_if(stream, move |held, stream, known| {
+        let voting = self.copies.begin_session_if(stream, move |files, stream, known| {
             // After a crash, the work groups of this node may have read their progress from before the last election,
             // so it is joined with the progress that is stored with the copy.
-            let groups = groups.map(|own| this.groups.join(vec![held.groups(), own]));
-            match held.standing().check_vote(&own, known, stream, term) {
-                Ok(()) => Ok(held.promise(term, groups)?),
+            let groups = groups.map(|own| this.groups.join(vec![files.groups(), own]));
+            match files.standing().check_vote(&own, known, stream, term) {
+                Ok(()) => Ok(files.promise(term, groups)?),
                 Err(Objection::LaterDefinition) => Err(CopyError::Outdated(Box::new(known.clone()))),
                 Err(Objection::Promised(term)) => Err(CopyError::Promised(term)),
                 Err(Objection::NoVoter) => Err(CopyError::failed("its copy was begun again, and is no voter")),
             }
         });
         let surveyed = voting.await.inspect_err(|_| self.stop_giving_way(id, candidate))?;
-        let state = self.holdings.state_of_copy(id, surveyed.session).await?;
+        let state = self.copies.state_of_copy(id, surveyed.session).await?;
         Ok(Voted {
             surveyed,
             state,
@@ -109,10 +109,10 @@ impl Elections {
     }
 
     /// Ends a stream if this node serves it, and waits until its files are closed.
-    pub(crate) async fn step_down(self: &Arc<Self>, id: StreamId) -> Result<(), CopyError> {
+    pub(crate) async fn stop_serving(self: &Arc<Self>, id: StreamId) -> Result<(), CopyError> {
         let began = Instant::now();
         loop {
-            match self.holdings.served(id) {
+            match self.copies.served(id) {
                 // Also waits until the work groups are read from disk, or their progress would be missing from a vote.
                 None if self.groups.are_known() => return Ok(()),
                 _ if began.elapsed() > ENDED_WITHIN => {

@@ -50,7 +50,7 @@ impl Router {
                     !is_known || matches!(self.directory.known(&name), Ok(Some(_))),
                 );
                 let set = match is_there {
-                    true => self.homed.set_here(&name, None, wanted).await.map_err(Refused::from),
+                    true => self.serving.set_here(&name, None, wanted).await.map_err(Refused::from),
                     false => Err(Refused::Unknown),
                 };
                 reply::<Set>(set.map(|set| answer_to_set(&name, keeps, set)))
@@ -60,7 +60,7 @@ impl Router {
                 let set = self.set(&name, wanted, true).await;
                 outcome::<Create, _>(set.map(|set| answer_to_set(&name, keeps, set)), &[])
             }
-            Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.homed.allow_ages(id).await, &[]),
+            Question::AllowAges(AllowAges(id)) => outcome::<AllowAges, _>(self.serving.allow_ages(id).await, &[]),
             Question::WasHome(WasHome(name)) => {
                 let was_home = self
                     .directory
@@ -71,25 +71,25 @@ impl Router {
                 reply::<Deleted>(self.directory.with_table(|table| table.definitions.deleted(&name)))
             }
             Question::Delete(Delete(id)) => {
-                let deleted = self.homed.delete_here(id, false).await;
+                let deleted = self.serving.delete_here(id, false).await;
                 outcome::<Delete, _>(
                     deleted.map(|was_there| self.directory.by_id(id).filter(|_| was_there)),
                     &[],
                 )
             }
-            Question::Figures => reply::<Figures>(self.homed.figures_here().await),
+            Question::Figures => reply::<Figures>(self.serving.figures_here().await),
             Question::Purge(Purge(id, purge)) => outcome::<Purge, _>(
-                async { self.homed.purge(&self.homed.open_own(id).await?, purge).await }.await,
+                async { self.serving.purge(&self.serving.open_own(id).await?, purge).await }.await,
                 &[],
             ),
             Question::PurgeDamaged(PurgeDamaged(id)) => outcome::<PurgeDamaged, _>(
-                async { self.homed.open_own(id).await?.purge_damaged().await }.await,
+                async { self.serving.open_own(id).await?.purge_damaged().await }.await,
                 &[],
             ),
             Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
             Question::Read(Read(id, read)) => {
                 let (page, mut messages) = (
-                    async { self.homed.open_own(id).await?.page(&read).await }.await,
+                    async { self.serving.open_own(id).await?.page(&read).await }.await,
                     Vec::new(),
                 );
                 let head = page.map(|page| {
@@ -106,20 +106,20 @@ impl Router {
                 outcome::<Read, _>(head, &messages)
             }
             Question::Topics(Topics(id, pattern)) => outcome::<Topics, _>(
-                async { self.homed.open_own(id).await?.topics_of(pattern).await }.await,
+                async { self.serving.open_own(id).await?.topics_of(pattern).await }.await,
                 &[],
             ),
-            Question::Captured(Captured(id, message)) => match self.homed.open_own(id).await {
+            Question::Captured(Captured(id, message)) => match self.serving.open_own(id).await {
                 Ok(stream) => reply::<Captured>(stream.bridge.captured(&message).await),
                 Err(StreamError::HomeAway { .. }) => None,
                 Err(_) => reply::<Captured>(false),
             },
-            Question::Save(Save(id, after)) => match save_part(&self.homed, id, after).await {
+            Question::Save(Save(id, after)) => match save_part(&self.serving, id, after).await {
                 Ok((head, groups)) => Some(Raw([reply::<Save>(Ok(head))?.0, groups].concat())),
                 Err(err) => outcome::<Save, _>(Err(err), &[]),
             },
             Question::News(News(known)) => reply::<News>(self.wait_for_news(known).await),
-            Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.homed.hand_over(id, to).await, &[]),
+            Question::HandOver(HandOver(id, to)) => outcome::<HandOver, _>(self.serving.hand_over(id, to).await, &[]),
             Question::TakeOver(TakeOver(id)) => outcome::<TakeOver, _>(self.take_over(id).await, &[]),
             Question::AcceptLoss(AcceptLoss(id)) => outcome::<AcceptLoss, _>(self.accept_loss(id).await, &[]),
             Question::KeptBy(KeptBy(node)) => reply::<KeptBy>(self.directory.with_table(|table| {
@@ -127,7 +127,7 @@ impl Router {
                 table.definitions.present().filter(is_kept).cloned().collect()
             })),
             Question::FiguresOf(FiguresOf(id)) => outcome::<FiguresOf, _>(
-                async { self.homed.open_own(id).await?.confirmed_figures().await }.await,
+                async { self.serving.open_own(id).await?.confirmed_figures().await }.await,
                 &[],
             ),
         }
@@ -146,24 +146,24 @@ impl Router {
                 let batches = question.slice_ref(batches);
                 Some(match head {
                     CopyQuestion::Survey(Survey(stream)) => {
-                        reply::<Survey>(this.homed.holdings.on_survey(*stream).await)
+                        reply::<Survey>(this.serving.copies.on_survey(*stream).await)
                     }
                     CopyQuestion::Update(Update(id, session, update)) => {
-                        reply::<Update>(this.homed.holdings.update_copy(id, session, *update, batches).await)
+                        reply::<Update>(this.serving.copies.update_copy(id, session, *update, batches).await)
                     }
                     CopyQuestion::State(State(id, session)) => {
-                        reply::<State>(this.homed.holdings.state_of_copy(id, session).await)
+                        reply::<State>(this.serving.copies.state_of_copy(id, session).await)
                     }
                     CopyQuestion::Fetch(Fetch(id, session, from)) => {
-                        match this.homed.holdings.read_copy(id, session, from).await {
+                        match this.serving.copies.read_copy(id, session, from).await {
                             Ok((is_end, batches)) => Raw([reply::<Fetch>(Ok(is_end)).0, batches].concat()),
                             Err(err) => reply::<Fetch>(Err(err)),
                         }
                     }
                     CopyQuestion::Rewrite(Rewrite(id, session, order)) => {
-                        reply::<Rewrite>(this.homed.holdings.rewrite_copy(id, session, order).await)
+                        reply::<Rewrite>(this.serving.copies.rewrite_copy(id, session, order).await)
                     }
-                    CopyQuestion::Part(Part(id, wanted)) => match this.homed.part_for(id, wanted).await {
+                    CopyQuestion::Part(Part(id, wanted)) => match this.serving.part_for(id, wanted).await {
                         Ok(batches) => Raw([reply::<Part>(Ok(())).0, batches].concat()),
                         Err(err) => reply::<Part>(Err(err)),
                     },
@@ -171,21 +171,23 @@ impl Router {
                         // For a stream with voters, only an earlier release asks this. It is told that the copy is not
                         // whole, or it would take the stream over without an election.
                         let has_voters = this.directory.by_id(id).is_some_and(|known| !known.voters.is_empty());
-                        let is_whole = this.homed.holdings.has_whole_copy(id).await;
+                        let is_whole = this.serving.copies.has_whole_copy(id).await;
                         reply::<IsWhole>(is_whole.map(|is_whole| is_whole && !has_voters))
                     }
                     CopyQuestion::Poll(Poll(stream, candidate)) => {
-                        reply::<Poll>(this.homed.elections.on_poll(*stream, &candidate).await)
+                        reply::<Poll>(this.serving.elections.on_poll(*stream, &candidate).await)
                     }
                     CopyQuestion::Elect(Elect(stream, candidate, term)) => {
-                        reply::<Elect>(this.homed.elections.vote(*stream, &candidate, term).await)
+                        reply::<Elect>(this.serving.elections.vote(*stream, &candidate, term).await)
                     }
-                    CopyQuestion::Stand(Stand(stream)) => reply::<Stand>(this.homed.elections.on_stand(*stream).await),
+                    CopyQuestion::Stand(Stand(stream)) => {
+                        reply::<Stand>(this.serving.elections.on_stand(*stream).await)
+                    }
                     CopyQuestion::Keep(Keep(stream)) => {
-                        reply::<Keep>(this.homed.holdings.keep_definition(*stream).await)
+                        reply::<Keep>(this.serving.copies.keep_definition(*stream).await)
                     }
                     CopyQuestion::Compare(Compare(id, node, log)) => {
-                        reply::<Compare>(this.homed.on_compare(id, &node, &log))
+                        reply::<Compare>(this.serving.on_compare(id, &node, &log))
                     }
                 })
             }
@@ -199,7 +201,7 @@ impl Router {
         appends: Vec<AppendHead>,
         messages: Vec<Envelope>,
     ) -> Outcomes {
-        let stream = match self.homed.open_own(id).await {
+        let stream = match self.serving.open_own(id).await {
             Ok(stream) => stream,
             Err(err) => {
                 let refused = Refused::from(err);

@@ -39,7 +39,7 @@ impl Router {
         if let Some(age) = append.max_age {
             Box::pin(self.allow_age(name, age)).await?;
         }
-        let (id, answered, invalid) = match self.homed.serving(name) {
+        let (id, answered, invalid) = match self.serving.opened_by_name(name) {
             Some(stream) => {
                 let (bytes, invalid) = self.admit(name, &stream.settings(), &mut append)?;
                 let space = self.space_for(bytes).await;
@@ -98,7 +98,7 @@ impl Router {
         let space = self.space_for(bytes).await;
         let (waiting, answered) = self.waiting(append, bytes, space);
         let id = stream.id;
-        let refused = match self.homed.here(&stream).await? {
+        let refused = match self.serving.here(&stream).await? {
             Some(open) => open.try_ask(Request::Append(waiting)),
             None => Some(Request::Append(waiting)),
         };

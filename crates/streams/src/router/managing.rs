@@ -62,13 +62,13 @@ impl Router {
                     self.continue_revisions(name, &mut wanted).await;
                     let id = new_id(name);
                     match self.directory.reserve(name, id).await {
-                        None => return self.homed.set_here(name, Some(id), wanted).await,
+                        None => return self.serving.set_here(name, Some(id), wanted).await,
                         Some(home) => (home, false),
                     }
                 }
             };
             let set = match home == *self.node.own() {
-                true => self.homed.set_here(name, None, wanted.clone()).await,
+                true => self.serving.set_here(name, None, wanted.clone()).await,
                 false => {
                     let question = |wanted| Set(name.clone(), wanted, is_known);
                     self.set_at(&home, name, wanted.clone(), question).await
@@ -139,7 +139,7 @@ impl Router {
             let has_no_home =
                 || !self.node.running().contains(&stream.home) && self.node.check_voters(&stream).is_err();
             if (is_gone || (stream.has_elections() && has_no_home())) && stream.home != *self.node.own() {
-                return self.homed.delete_here(stream.id, true).await;
+                return self.serving.delete_here(stream.id, true).await;
             }
             let deleted = self.ask_home(&stream.home, Delete(stream.id)).await?;
             let deleted = deleted.map_err(|refused| refused.of_stream(name, &stream.home))?;
@@ -181,7 +181,7 @@ impl Router {
 
     /// Makes this node the home of a stream whose home is lost.
     pub(crate) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
-        let stream = self.homed.take_over(id).await?;
+        let stream = self.serving.take_over(id).await?;
         if !stream.has_elections() {
             return Ok(stream);
         }
@@ -198,7 +198,7 @@ impl Router {
         let opened = async {
             let stream = self.take_over(id).await?;
             self.directory.learn([stream.clone()]);
-            self.homed.open_own(id).await?.confirm().await?;
+            self.serving.open_own(id).await?.confirm().await?;
             Ok(stream)
         };
         match opened.await {
@@ -210,6 +210,6 @@ impl Router {
             },
             moved => return moved,
         }
-        self.homed.elections.go_on_alone(id).await
+        self.serving.elections.go_on_alone(id).await
     }
 }

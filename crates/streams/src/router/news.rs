@@ -218,7 +218,7 @@ impl Router {
 
     fn news_since(&self, known: &BTreeMap<StreamId, u64>) -> Changes {
         let present = known.iter().map(|(id, last)| {
-            let stored = self.homed.opened(*id).map(|stream| *stream.stored.borrow());
+            let stored = self.serving.opened(*id).map(|stream| *stream.stored.borrow());
             // A stream that is not open yet counts as unchanged until it is open. While this node stops, no stream is
             // reported as gone: readers are to find the home away, and go on later.
             let is_gone =

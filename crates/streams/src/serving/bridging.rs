@@ -1,4 +1,4 @@
-//! What passes between a stream and its topics, at the home of the stream.
+//! The bridge: what passes between a stream and its topics, at the home of the stream.
 //!
 //! - **Capture.** The home subscribes to the patterns of the stream, and adds each message that is published there. The
 //!   publisher's own node delivers it at once and needs no answer, so it goes on while the home is away. The home then

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bellwether_mesh::on_disk;
 use tokio::time::timeout;
 
-use super::Homed;
+use super::Serving;
 use crate::context::new_id;
 use crate::questions::{AWAY_WITHIN, Wanted};
 use crate::requests::{SetOutcome, SetStreamError, StreamError};
 use crate::rules::election::FIRST_TERM;
 use crate::rules::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
 
-impl Homed {
+impl Serving {
     /// Creates a stream of this node with this id, or changes the settings of one.
     pub(crate) async fn set_here(
         self: &Arc<Self>,
@@ -171,18 +171,18 @@ impl Homed {
         self.open.lock().remove(&deleted.id);
         let (this, id) = (self.clone(), deleted.id);
         let removed = on_disk(&*self.node.disk, move || {
-            this.holdings.close(id, || this.holdings.remove_files(id))
+            this.copies.close(id, || this.copies.remove_files(id))
         });
         if let Err(err) = removed.await {
             let folder = self.node.folder_of(id);
             tracing::warn!(folder = %folder.display(), %err, "the files of a deleted stream cannot be deleted: the next start tries again");
         }
-        self.holdings.forget(id);
+        self.copies.forget(id);
         self.node.on_stored();
     }
 }
 
-fn first_settings(serving: &Homed, wanted: &Wanted) -> StreamSettings {
+fn first_settings(serving: &Serving, wanted: &Wanted) -> StreamSettings {
     let mut settings = wanted.settings.clone();
     if wanted.has_default_copies {
         settings.copies = serving.node.default_copies();
@@ -192,7 +192,7 @@ fn first_settings(serving: &Homed, wanted: &Wanted) -> StreamSettings {
 
 /// The settings that a stream has after a request, with all that stays as it was `before`.
 fn next_settings(
-    serving: &Homed,
+    serving: &Serving,
     name: &StreamName,
     wanted: &Wanted,
     before: &StreamSettings,
@@ -215,7 +215,7 @@ fn next_settings(
 
 /// Lets new settings keep the process of a stream. Whoever does not set the process can only change the copies.
 pub(crate) fn keep_process(
-    serving: &Homed,
+    serving: &Serving,
     name: &StreamName,
     settings: &mut StreamSettings,
     before: &StreamSettings,

@@ -8,7 +8,7 @@ use bellwether_mesh::on_disk;
 use bellwether_store::{StreamLog, StreamScan};
 use tokio::time::sleep;
 
-use super::Homed;
+use super::Serving;
 use crate::context::NodeContext;
 
 /// Bytes that are read in a second.
@@ -22,20 +22,20 @@ const PAUSE_FACTOR: u32 = 20;
 const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
 
 /// Reads everything again and again. The logs and indexes note what is damaged, and the keeper has it mended.
-pub(crate) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
+pub(crate) async fn run(serving: Weak<Serving>, node: Arc<NodeContext>) {
     sleep(FIRST_AFTER).await;
     loop {
         let began = node.uptime();
-        let Some(ids) = homed.upgrade().map(|homed| homed.with_files()) else {
+        let Some(ids) = serving.upgrade().map(|serving| serving.with_files()) else {
             return;
         };
         for id in ids {
-            let Some(homed) = homed.upgrade() else { return };
-            let found = on_disk(&*node.disk, move || match homed.opened(id) {
+            let Some(serving) = serving.upgrade() else { return };
+            let found = on_disk(&*node.disk, move || match serving.opened(id) {
                 // An error of the check is ignored: the index notes damage itself, and the next reader meets any other
                 // error.
                 Some(stream) => Some((stream.log.clone(), stream.topics.check().unwrap_or_default())),
-                None => homed.holdings.open_log(id).map(|(log, _)| (log, 0)),
+                None => serving.copies.open_log(id).map(|(log, _)| (log, 0)),
             });
             let Some((log, index_bytes)) = found.await else {
                 continue;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::Homed;
+use super::Serving;
 use crate::log::Stream;
 use crate::requests::StreamError;
 
-impl Homed {
+impl Serving {
     /// Waits until a majority has the log with which this node has won: until then, its end may still be dropped. If that
     /// fails, the stream has ended.
     pub(crate) async fn establish(self: &Arc<Self>, stream: &Arc<Stream>) -> Result<(), StreamError> {

@@ -8,7 +8,7 @@ use bellwether_mesh::Mesh;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Homed;
+use super::Serving;
 use crate::copies::changed;
 use crate::log::Stream;
 use crate::requests::StreamError;
@@ -24,7 +24,7 @@ const AT_ONCE: usize = 8;
 const MANY_STREAMS: usize = 100;
 const PAUSE_PER_STREAM: Duration = Duration::from_micros(50);
 
-impl Homed {
+impl Serving {
     /// Makes what this node has agree with the definitions, forever: opens the streams that it has become the home of, ends
     /// those that have another one, and deletes copies that are no longer needed.
     pub(crate) async fn follow_definitions(self: Arc<Self>) {
@@ -58,13 +58,13 @@ impl Homed {
             }
             // Each turn of this loop looks at all streams, and each election causes another turn. With many streams, a
             // pause lets several changes share one turn.
-            let streams = self.holdings.all().len();
+            let streams = self.copies.all().len();
             if streams >= MANY_STREAMS {
                 sleep(PAUSE_PER_STREAM * streams as u32).await;
             }
             pause = tokio::select! {
                 _ = changes.changed() => PAUSES.0,
-                () = self.holdings.added.notified() => PAUSES.0,
+                () = self.copies.added.notified() => PAUSES.0,
                 () = changed(&mut members), if !is_done => PAUSES.0,
                 () = sleep(pause), if !is_done => longest.min(pause * 2),
             };
@@ -85,7 +85,7 @@ impl Homed {
     /// The streams of this node that are not open, and those whose files it may no longer need.
     fn unsettled(&self) -> Vec<Definition> {
         let own = self.own_streams().into_iter().filter(|id| self.opened(*id).is_none());
-        let copies = self.holdings.all().into_iter().filter(|id| {
+        let copies = self.copies.all().into_iter().filter(|id| {
             self.directory.with_table(|table| {
                 table.definitions.by_id(*id).is_some_and(|known| {
                     known.settings.is_none()
@@ -107,7 +107,7 @@ impl Homed {
                 opened => opened.map(|_| true),
             }
         } else {
-            Ok(self.holdings.give_up_copy(stream.clone()).await.unwrap_or(false))
+            Ok(self.copies.give_up_copy(stream.clone()).await.unwrap_or(false))
         };
         (stream, settled)
     }

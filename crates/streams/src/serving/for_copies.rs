@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bellwether_mesh::BoxFuture;
 use bellwether_message::Envelope;
 
-use super::Homed;
+use super::Serving;
 use super::capture::add_from_other_stream;
 use crate::copies::OwnStreams;
 use crate::log::Stream;
 use crate::requests::StreamError;
 use crate::rules::{Definition, StreamId};
 
-impl OwnStreams for Homed {
+impl OwnStreams for Serving {
     fn start_keeper(self: Arc<Self>) {
         Self::start_keeper(&self);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bellwether_mesh::on_disk;
 use tokio::time::{sleep, timeout};
 
-use super::Homed;
+use super::Serving;
 use super::mending::mend_if_due;
 use crate::context::NodeContext;
 use crate::log::{State, Stream, delete_old_files, rewrite_if_due};
@@ -18,21 +18,21 @@ use crate::rules::StreamId;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Goes through the open streams and copies whenever something has changed.
-pub(crate) async fn run(homed: Weak<Homed>, node: Arc<NodeContext>) {
+pub(crate) async fn run(serving: Weak<Serving>, node: Arc<NodeContext>) {
     let mut seen = BTreeMap::new();
     loop {
-        let Some(homed) = homed.upgrade() else { return };
-        let streams = homed.all_open();
+        let Some(serving) = serving.upgrade() else { return };
+        let streams = serving.all_open();
         let idle = idle_among(&streams, &mut seen);
         let is_busy = idle.len() < streams.len();
-        let (this, open) = (homed.clone(), streams.clone());
+        let (this, open) = (serving.clone(), streams.clone());
         let (has_open_files, damaged) = on_disk(&*node.disk, move || tidy(&this, &open, &idle)).await;
-        let mut next = homed.holdings.mend_if_due(damaged);
+        let mut next = serving.copies.mend_if_due(damaged);
         for stream in streams.into_iter().filter(|stream| !stream.is_ending()) {
-            let times = [next, mend_if_due(&homed, &stream), rewrite_if_due(&stream)];
+            let times = [next, mend_if_due(&serving, &stream), rewrite_if_due(&stream)];
             next = times.into_iter().flatten().min();
         }
-        drop(homed);
+        drop(serving);
         let _ = timeout(PAUSE, node.is_needed_at_once()).await;
         if !is_busy && !has_open_files {
             let due = next.map(|next| next.saturating_sub(node.uptime()));
@@ -53,8 +53,8 @@ fn idle_among(streams: &[Arc<Stream>], seen: &mut BTreeMap<StreamId, u64>) -> Ve
 }
 
 /// Returns whether files are left open, and the copies that are damaged.
-fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, Vec<StreamId>) {
-    let (node, copies) = (&homed.node, homed.holdings.tidy());
+fn tidy(serving: &Serving, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, Vec<StreamId>) {
+    let (node, copies) = (&serving.node, serving.copies.tidy());
     let sizes = || {
         let own = streams.iter().map(|stream| (stream.id, stream.log.bytes()));
         own.chain(copies.bytes.iter().copied())
@@ -80,7 +80,7 @@ fn tidy(homed: &Homed, streams: &[Arc<Stream>], idle: &[Arc<Stream>]) -> (bool, 
         has_open_files |= stream.log.close_unused() | stream.topics.close_unused();
     }
     let sizes: Vec<(StreamId, u64)> = sizes().collect();
-    node.set_stream_bytes(homed.directory.with_table(|table| {
+    node.set_stream_bytes(serving.directory.with_table(|table| {
         let share = |(id, bytes)| Some(table.definitions.by_id(id)?.share_of(node.own(), bytes));
         sizes.into_iter().filter_map(share).sum()
     }));

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bellwether_mesh::on_disk;
 
-use super::Homed;
+use super::Serving;
 use crate::context::random;
 use crate::copies::{CopyError, Mending, PartWanted, SENT_BYTES};
 use crate::log::{Request, Stream, end_attempt};
 use crate::rules::{Ranges, StreamId};
 
 /// Begins to mend what is damaged in a stream. Returns when to look again, at the latest.
-pub(crate) fn mend_if_due(serving: &Arc<Homed>, stream: &Arc<Stream>) -> Option<Duration> {
+pub(crate) fn mend_if_due(serving: &Arc<Serving>, stream: &Arc<Stream>) -> Option<Duration> {
     if stream.topics.is_damaged() && !stream.is_ending() {
         tracing::warn!(stream = %stream.name(), "the index of a stream is damaged, and is made again");
         serving.reopen(stream);
@@ -29,7 +29,7 @@ pub(crate) fn mend_if_due(serving: &Arc<Homed>, stream: &Arc<Stream>) -> Option<
     })
 }
 
-async fn mend(serving: Arc<Homed>, stream: Arc<Stream>) {
+async fn mend(serving: Arc<Serving>, stream: Arc<Stream>) {
     let before = stream.holes();
     let have_answered = fetch_holes(&serving, &stream).await;
     let (now, holes) = (serving.node.uptime(), stream.holes());
@@ -44,7 +44,7 @@ async fn mend(serving: Arc<Homed>, stream: Arc<Stream>) {
 }
 
 /// Fetches the holes of a stream from its holders. Returns whether all of these have said what they have.
-pub(crate) async fn fetch_holes(serving: &Homed, stream: &Arc<Stream>) -> bool {
+pub(crate) async fn fetch_holes(serving: &Serving, stream: &Arc<Stream>) -> bool {
     let mut sources = stream.copying.definition.borrow().holders.clone();
     sources.retain(|node| node != serving.node.own());
     let this = stream.clone();
@@ -60,7 +60,7 @@ pub(crate) async fn fetch_holes(serving: &Homed, stream: &Arc<Stream>) -> bool {
 }
 
 /// Mends a stream that is not served yet. Returns whether it has to be opened again, so that its index is complete.
-pub(crate) async fn mend_opened(serving: &Arc<Homed>, stream: &Arc<Stream>) -> bool {
+pub(crate) async fn mend_opened(serving: &Arc<Serving>, stream: &Arc<Stream>) -> bool {
     let before = stream.holes();
     if !before.is_empty() {
         fetch_holes(serving, stream).await;
@@ -73,7 +73,7 @@ pub(crate) async fn mend_opened(serving: &Arc<Homed>, stream: &Arc<Stream>) -> b
     true
 }
 
-impl Homed {
+impl Serving {
     /// Answers with a part of a stream, as far as this node has the same history as the one that asks.
     pub(crate) async fn part_for(self: &Arc<Self>, id: StreamId, wanted: PartWanted) -> Result<Vec<u8>, CopyError> {
         let this = self.clone();
@@ -81,7 +81,7 @@ impl Homed {
             let (log, outline) = match this.opened(id) {
                 Some(stream) => (stream.log.clone(), stream.outline()),
                 None => this
-                    .holdings
+                    .copies
                     .open_log(id)
                     .ok_or_else(|| CopyError::failed("its copy is not open"))?,
             };

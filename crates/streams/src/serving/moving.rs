@@ -4,7 +4,7 @@
 //! has everything. A node that takes over stores it first, and then [restores](super::restoring) the stream from the
 //! copies, like a home that has lost its disk: the holders that it asks answer the old home no more.
 //!
-//! With several voters, a move is an [election](super::electing) in which the home asks its successor to stand.
+//! With several voters, a move is an [election](crate::elections) in which the home asks its successor to stand.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use bellwether_mesh::{Feature, living, on_disk};
 use bellwether_message::NodeId;
 use tokio::time::sleep;
 
-use super::Homed;
+use super::Serving;
 use super::restoring::too_few;
 use crate::copies::{CopyError, CopyState, IsWhole, Session, Stand, ask_about_copy, storage};
 use crate::log::Stream;
@@ -25,7 +25,7 @@ use crate::rules::{Definition, StreamId, majority};
 /// Pause before the definitions are written again after an error.
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
-impl Homed {
+impl Serving {
     /// Hands a stream of this node over to another one. It is served until the successor has nearly everything.
     pub(crate) async fn hand_over(self: &Arc<Self>, id: StreamId, to: NodeId) -> Result<Definition, MoveError> {
         let (this, stream) = (self.clone(), self.open_own(id).await?);
@@ -205,7 +205,7 @@ impl Homed {
             let mut present = 0;
             for node in &stream.holders {
                 let is_whole = match node == self.node.own() {
-                    true => self.holdings.has_whole_copy(id).await,
+                    true => self.copies.has_whole_copy(id).await,
                     false if !stream.voters.is_empty() => {
                         self.elections.poll(node, &stream).await.map(|polled| polled.is_whole)
                     }
@@ -222,7 +222,7 @@ impl Homed {
             // A move that was not completed may have left the files marked as those of the next home.
             let unmark = move || {
                 let node = &this.node;
-                this.holdings
+                this.copies
                     .close(id, || CopyState::change(node, id, |state| state.home_in = None))
             };
             on_disk(&*node.disk, unmark)

@@ -7,7 +7,7 @@ use bellwether_mesh::{Feature, Mesh};
 use bellwether_message::NodeId;
 use tokio_util::sync::DropGuard;
 
-use super::Homed;
+use super::Serving;
 use crate::copies::{at, changed};
 use crate::directory::info;
 use crate::log::Stream;
@@ -18,7 +18,7 @@ use crate::rules::{Definition, StreamProblem};
 const MISSING: &str = "stream_copies_missing";
 
 /// Takes the steps of the rule until the stream ends.
-pub(crate) async fn replicate(serving: Arc<Homed>, stream: Arc<Stream>) {
+pub(crate) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
     let (copying, host) = (&stream.copying, serving.node.host());
     let mut members = serving.node.mesh.as_ref().map(Mesh::watch_members);
     let mut definition = copying.definition.subscribe();
@@ -83,7 +83,7 @@ pub(crate) async fn replicate(serving: Arc<Homed>, stream: Arc<Stream>) {
 }
 
 /// Has a holder elected. This needs no disk here: the other voters are a majority, and have all that was answered.
-async fn leave_broken_disk(serving: Arc<Homed>, stream: Arc<Stream>) {
+async fn leave_broken_disk(serving: Arc<Serving>, stream: Arc<Stream>) {
     let Ok(known) = serving.directory.own_definition(stream.id) else {
         return;
     };
@@ -96,7 +96,7 @@ async fn leave_broken_disk(serving: Arc<Homed>, stream: Arc<Stream>) {
 }
 
 /// A stream without copies has no candidates, since it does not follow the members.
-fn rank_candidates(serving: &Homed, stream: &Stream) {
+fn rank_candidates(serving: &Serving, stream: &Stream) {
     let known = stream.copying.definition.borrow().clone();
     let mut candidates = match known.copies() {
         0 => Vec::new(),
@@ -113,7 +113,7 @@ fn rank_candidates(serving: &Homed, stream: &Stream) {
     stream.copying.on(Event::Candidates(candidates));
 }
 
-async fn list_holders(serving: &Homed, next: Definition) {
+async fn list_holders(serving: &Serving, next: Definition) {
     let (name, holders) = (next.name.clone(), next.holders.clone());
     match serving.directory.store(next).await {
         Ok(true) => tracing::info!(stream = %name, ?holders, "other nodes keep the copies of a stream"),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::Homed;
+use super::Serving;
 use crate::copies::{CopyError, CopyState, CopyUpdate, Source, State, Survey, Surveyed, ask_about_copy, storage};
 use crate::questions::{AWAY_WITHIN, RETRY_AFTER};
 use crate::requests::StreamError;
@@ -22,7 +22,7 @@ const SURVEY_WITHIN: Duration = Duration::from_secs(5);
 
 /// Makes sure that the files of a stream of this node have everything, before they are opened. Returns its definition
 /// then.
-pub(crate) async fn become_complete(serving: &Arc<Homed>, id: StreamId) -> Result<Definition, StreamError> {
+pub(crate) async fn become_complete(serving: &Arc<Serving>, id: StreamId) -> Result<Definition, StreamError> {
     let mut stream = serving.directory.own_definition(id)?;
     if !stream.has_elections() {
         stream = compare_with_copies(serving, stream).await?;
@@ -34,10 +34,10 @@ pub(crate) async fn become_complete(serving: &Arc<Homed>, id: StreamId) -> Resul
 }
 
 /// Does that for a home that is the only voter. Does nothing if other nodes know of more voters.
-async fn compare_with_copies(serving: &Arc<Homed>, stream: Definition) -> Result<Definition, StreamError> {
+async fn compare_with_copies(serving: &Arc<Serving>, stream: Definition) -> Result<Definition, StreamError> {
     let id = stream.id;
     let (this, known) = (serving.clone(), stream.clone());
-    let look = move || this.holdings.close(id, || CopyState::is_home(&this.node, &known));
+    let look = move || this.copies.close(id, || CopyState::is_home(&this.node, &known));
     let is_home = on_disk(&*serving.node.disk, look).await;
     let mut removed = Removed::default();
     if is_home.map_err(|source| storage(&stream, source))? {
@@ -99,7 +99,7 @@ async fn compare_with_copies(serving: &Arc<Homed>, stream: Definition) -> Result
 
 /// What the holders of a stream have, as far as they answer and their copies are whole. A node that has just started
 /// waits a moment for its links.
-async fn collect_offers(serving: &Arc<Homed>, stream: &Definition) -> Vec<Source> {
+async fn collect_offers(serving: &Arc<Serving>, stream: &Definition) -> Vec<Source> {
     let mut asked = JoinSet::new();
     for node in stream.holders.clone() {
         let (this, stream) = (serving.clone(), stream.clone());
@@ -119,9 +119,9 @@ async fn collect_offers(serving: &Arc<Homed>, stream: &Definition) -> Vec<Source
 }
 
 /// Begins a session with a node, which may be this one, and asks what it has.
-async fn ask_for_offer(serving: &Arc<Homed>, node: NodeId, stream: &Definition) -> Result<Source, CopyError> {
+async fn ask_for_offer(serving: &Arc<Serving>, node: NodeId, stream: &Definition) -> Result<Source, CopyError> {
     let surveyed: Surveyed = match node == *serving.node.own() {
-        true => serving.holdings.begin_session(stream.clone()).await?,
+        true => serving.copies.begin_session(stream.clone()).await?,
         false => {
             ask_about_copy(&serving.directory, &node, Survey(Box::new(stream.clone())), &[])
                 .await?
@@ -129,7 +129,7 @@ async fn ask_for_offer(serving: &Arc<Homed>, node: NodeId, stream: &Definition) 
         }
     };
     let state: CopyUpdate = match node == *serving.node.own() {
-        true => serving.holdings.state_of_copy(stream.id, surveyed.session).await?,
+        true => serving.copies.state_of_copy(stream.id, surveyed.session).await?,
         false => {
             ask_about_copy(&serving.directory, &node, State(stream.id, surveyed.session), &[])
                 .await?
@@ -139,14 +139,14 @@ async fn ask_for_offer(serving: &Arc<Homed>, node: NodeId, stream: &Definition) 
     Ok(Source::new(node, surveyed, state))
 }
 
-async fn close_copy(serving: &Arc<Homed>, id: StreamId) {
+async fn close_copy(serving: &Arc<Serving>, id: StreamId) {
     let this = serving.clone();
-    on_disk(&*serving.node.disk, move || this.holdings.close(id, || ())).await;
+    on_disk(&*serving.node.disk, move || this.copies.close(id, || ())).await;
 }
 
 /// Completes the files of this node from the longest copy, with the purges of all, and begins the next term.
 async fn restore(
-    serving: &Arc<Homed>,
+    serving: &Arc<Serving>,
     stream: &Definition,
     offers: Vec<Source>,
     plan: Restoration,
@@ -157,20 +157,20 @@ async fn restore(
     let source = offers.into_iter().find(|holder| holder.offer.node == plan.source);
     let source = source.ok_or_else(|| CopyError::failed("there is no copy"))?;
 
-    let own = serving.holdings.begin_session(stream.clone()).await?;
+    let own = serving.copies.begin_session(stream.clone()).await?;
     let cut = Cut::of_home(&own.log, &source.offer.log, plan.removed.through());
     let cut = Cut {
         empties: cut.empties || !own.fits(cut, plan.last, plan.removed.erasures),
         ..cut
     };
     let beside = (&plan.removed, progress, source.state.groups.clone());
-    serving.holdings.fetch((id, own.session), cut, &source, beside).await?;
+    serving.copies.fetch((id, own.session), cut, &source, beside).await?;
     let end = CopyUpdate {
         is_whole: true,
         home_in: Some(stream.term + 1),
         ..CopyUpdate::default()
     };
-    serving.holdings.update_copy(id, own.session, end, Bytes::new()).await?;
+    serving.copies.update_copy(id, own.session, end, Bytes::new()).await?;
     close_copy(serving, id).await;
     match serving
         .directory

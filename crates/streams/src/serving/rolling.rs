@@ -7,15 +7,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::Homed;
+use super::Serving;
 use crate::log::Stream;
 use crate::rules::{Definition, StreamName};
 
-impl Homed {
+impl Serving {
     /// A stream whose files this node is still getting since its start, as long as that makes progress.
     pub(crate) fn filling(&self) -> Option<StreamName> {
         let (own, now) = (self.node.own(), self.node.uptime());
-        let whole = self.holdings.fills.lock().whole()?;
+        let whole = self.copies.fills.lock().whole()?;
         let (running, listed) = (
             self.node.running(),
             self.directory.with_table(|table| {
@@ -41,7 +41,7 @@ impl Homed {
             false => !whole.contains_key(&known.id) && running.contains(&known.home),
         };
         let behind = listed.into_iter().find(is_behind);
-        let goes_on = self.holdings.fills.lock().goes_on(behind.is_some(), now);
+        let goes_on = self.copies.fills.lock().goes_on(behind.is_some(), now);
         Some(behind.filter(|_| goes_on)?.name)
     }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, TopicWatch};
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Instance, NodeId, Place, Source};
-use bellwether_streams::{Home, StreamFeed, StreamId, StreamWatch};
+use bellwether_streams::{NodeStreams, StreamFeed, StreamId, StreamWatch};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -67,7 +67,7 @@ pub(super) struct Surroundings {
     /// Notified when a group is added or removed, gets its first worker or loses its last.
     pub(super) changes: Arc<watch::Sender<()>>,
     pub(super) disk: Arc<Disk>,
-    pub(super) streams: Arc<Home>,
+    pub(super) streams: Arc<NodeStreams>,
     pub(super) steps: Arc<dyn Steps>,
     pub(super) select: fn(&GroupSettings) -> Selection,
 }
@@ -180,7 +180,7 @@ impl Group {
     }
 
     /// The stream on which it works, if it works on one.
-    pub(super) fn stream(&self) -> Option<(&Arc<Home>, StreamId)> {
+    pub(super) fn stream(&self) -> Option<(&Arc<NodeStreams>, StreamId)> {
         Some((&self.node.streams, self.stream?))
     }
 
@@ -224,7 +224,7 @@ impl Group {
                 .filter(|_| state.term.is_some() && now.elapsed >= state.reports_at)
             {
                 state.reports_at = now.elapsed + REPORT_INTERVAL;
-                self.node.streams.homed().on_group_progress(stream);
+                self.node.streams.served().on_group_progress(stream);
             }
             (changed, state.wakes_task(), state.pool.has_workers() != had_workers)
         };
@@ -248,7 +248,7 @@ impl Group {
             && state.dispatcher.has_changes()
         {
             state.is_reported = true;
-            self.node.streams.homed().on_group_change(stream, self.name.as_str());
+            self.node.streams.served().on_group_change(stream, self.name.as_str());
         }
         if !state.is_listed && state.dispatcher.has_changes() {
             state.is_listed = true;
@@ -321,7 +321,7 @@ impl Group {
             Some((stream, term)) => self
                 .node
                 .streams
-                .homed()
+                .served()
                 .feed(stream, term)
                 .await
                 .map_err(io::Error::other),
@@ -352,7 +352,7 @@ impl Group {
     /// Hands out no jobs while its stream lacks a majority in `term`.
     pub(super) fn follow_majority(&self, term: Option<u64>) {
         let of_term = self.stream.zip(term);
-        let lacks = of_term.and_then(|(stream, term)| self.node.streams.homed().lacks_majority(stream, term));
+        let lacks = of_term.and_then(|(stream, term)| self.node.streams.served().lacks_majority(stream, term));
         if let Some(lacks) = lacks.filter(|lacks| *lacks != self.lock().dispatcher.lacks_majority) {
             self.change(|state, _| state.dispatcher.lacks_majority = lacks);
         }
@@ -384,7 +384,7 @@ impl Group {
     pub(super) fn end(&self) {
         self.lock().is_deleted = true;
         if let Some(stream) = self.stream {
-            self.node.streams.homed().on_group_change(stream, self.name.as_str());
+            self.node.streams.served().on_group_change(stream, self.name.as_str());
         }
         self.set_stream_watch(None);
         self.node
@@ -404,7 +404,7 @@ impl Group {
         metrics.dead_kept = self.node.disk.letters.lock().count_of(&self.name);
         let oldest = state.dispatcher.oldest();
         metrics.retention_used = oldest.map(|oldest| match self.stream {
-            Some(stream) => self.node.streams.homed().limit_used(stream, oldest),
+            Some(stream) => self.node.streams.served().limit_used(stream, oldest),
             None => retention_used(&self.node.broker, oldest),
         });
         metrics

@@ -18,7 +18,7 @@ use bellwether_mesh::{Lane, Mesh, Supervisor, WorkStream};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Instance, Timestamp};
 use bellwether_store::states::StateFolder;
-use bellwether_streams::{Home, StreamId};
+use bellwether_streams::{NodeStreams, StreamId};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ pub struct Groups(pub(super) Arc<Inner>);
 #[derive(Debug)]
 pub struct Messages {
     /// The streams on which groups can work.
-    pub streams: Arc<Home>,
+    pub streams: Arc<NodeStreams>,
     /// The processes whose steps are groups.
     pub steps: Arc<dyn Steps>,
     /// Selects the messages of a group.
@@ -177,7 +177,7 @@ impl Groups {
         &self.0.node.broker
     }
 
-    pub(super) fn streams(&self) -> &Arc<Home> {
+    pub(super) fn streams(&self) -> &Arc<NodeStreams> {
         &self.0.node.streams
     }
 

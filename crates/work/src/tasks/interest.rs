@@ -82,7 +82,7 @@ impl Groups {
 
     /// Returns false if the stream cannot be opened or written.
     async fn remove_unneeded_here(&self, id: StreamId, term: u64) -> bool {
-        let Ok(Some(feed)) = self.streams().homed().feed(id, term).await else {
+        let Ok(Some(feed)) = self.streams().served().feed(id, term).await else {
             return false;
         };
         // Get the messages before listing the groups. Then the list has every group that was created before one of

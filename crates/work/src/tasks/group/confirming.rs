@@ -60,7 +60,7 @@ impl Default for Confirming {
 impl Group {
     /// Confirms that the messages with these numbers are done. Ready at once unless its stream has elections.
     pub(crate) async fn confirm(self: &Arc<Self>, numbers: Vec<u64>) -> Confirmed {
-        let has_elections = |id| self.node.streams.homed().has_elections(id);
+        let has_elections = |id| self.node.streams.served().has_elections(id);
         if numbers.is_empty() || !self.stream.is_some_and(has_elections) {
             return Confirmed::AllBut(Vec::new());
         }
@@ -124,7 +124,7 @@ impl Group {
         let copying = self
             .node
             .streams
-            .homed()
+            .served()
             .confirm_group(stream, term, self.name.as_str());
         match tokio::join!(copying, self.node.disk.store_state(self, term)) {
             (Ok(()), true) => Confirmed::AllBut(numbers),

@@ -115,7 +115,7 @@ impl Groups {
                 continue;
             }
             let restored = term.and_then(|_| {
-                let states = states.entry(id).or_insert_with(|| streams.holdings().copied_groups(id));
+                let states = states.entry(id).or_insert_with(|| streams.copies().copied_groups(id));
                 copied(states, &group.name, started.change)
             });
             let start = self.start_of((group.instance, Some(id)), started, ChangeFrom::Mesh);
@@ -152,7 +152,7 @@ impl Groups {
         // The stream may have moved to this node before the node knew the group. Then continue from the progress that
         // was copied from the previous home.
         if let (None, Some(stream)) = (&restored, settings.stream_id.filter(|_| term > Some(1))) {
-            restored = copied(&self.streams().holdings().copied_groups(stream), name, started.change);
+            restored = copied(&self.streams().copies().copied_groups(stream), name, started.change);
         }
         let start = self.start_of(feed, started, from);
         let group = Group::new(
@@ -194,7 +194,7 @@ impl Groups {
             // The last number of a stream is `None` until the stream is open.
             Some(stream) => self
                 .streams()
-                .homed()
+                .served()
                 .last_number(stream)
                 .map(|seq| Place { seq, ..Place::FIRST }),
             None => Some(Place {
