@@ -168,7 +168,7 @@ impl Surveyed {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Rewritten {
-    pub(crate) through: u64,
+    through: u64,
     pub(crate) erased: u64,
     is_unfinished: bool,
     /// Whether a pass had begun before the question, and has not ended.

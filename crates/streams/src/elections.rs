@@ -1,3 +1,5 @@
+//! A node is elected as the home of a stream: it stands, and it [votes](voting) for others.
+//!
 //! A node stands for election: when it starts as the home of a stream, when the home asks it to, and when the home is lost.
 //! The [rules](crate::election) make any election safe. What is here only keeps needless ones from happening.
 //!
@@ -31,7 +33,7 @@ use crate::rules::{Definition, StreamId};
 /// Longest wait for the other voters once a majority has answered. One of them may have what a damaged disk has lost.
 const ALL_WITHIN: Duration = Duration::from_secs(1);
 /// Longest wait for a majority. A voter may have to end the stream and open its files.
-pub(crate) const MAJORITY_WITHIN: Duration = Duration::from_secs(5);
+const MAJORITY_WITHIN: Duration = Duration::from_secs(5);
 /// A node that has voted for another one does not stand for this long, unless the home asks it to.
 const GIVES_WAY_FOR: Duration = Duration::from_millis(1_500);
 /// Mean pause before the second attempt. It grows with each one, up to [`MAX_PAUSES`] times this.
@@ -93,7 +95,7 @@ impl Elections {
         self.is_leaving.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
+    fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::Relaxed)
     }
 
@@ -110,7 +112,7 @@ impl Elections {
     }
 
     /// The candidate that this node gives way to.
-    pub(crate) fn awaited(&self, id: StreamId, now: Duration) -> Option<NodeId> {
+    fn awaited(&self, id: StreamId, now: Duration) -> Option<NodeId> {
         let awaited = &mut self.state.lock().awaited;
         let (node, until) = awaited.get(&id)?.clone();
         if now >= until {
@@ -120,7 +122,7 @@ impl Elections {
     }
 
     /// Waits until this node does not stand for a stream, and keeps it from doing so.
-    pub(crate) async fn hold(&self, id: StreamId) -> Candidacy<'_> {
+    async fn hold(&self, id: StreamId) -> Candidacy<'_> {
         loop {
             match Candidacy::begin(self, id) {
                 Ok(candidacy) => return candidacy,
@@ -131,7 +133,7 @@ impl Elections {
 }
 
 /// Until it is dropped, this node begins no other election for the stream.
-pub(crate) struct Candidacy<'a>(&'a Elections, StreamId);
+struct Candidacy<'a>(&'a Elections, StreamId);
 
 impl<'a> Candidacy<'a> {
     fn begin(elections: &'a Elections, id: StreamId) -> Result<Self, Defeat> {

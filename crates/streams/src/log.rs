@@ -1,6 +1,6 @@
 //! One open stream on this disk: writes, reads, removes and rewrites it.
 //!
-//! Sends nothing to other nodes. It reports what it has written to [`Copying`], and waits there for the commit.
+//! Sends nothing to other nodes. It reports what it has written to [`Copying`](copying::Copying), and waits there for the commit.
 
 mod bridge;
 mod changing;

@@ -195,7 +195,7 @@ impl Router {
     }
 
     /// Sends a question with its messages once, and waits as long as the link is up.
-    pub(crate) async fn ask_with<Q: Asks<Question>>(
+    async fn ask_with<Q: Asks<Question>>(
         self: &Arc<Self>,
         node: &NodeId,
         question: Q,

@@ -160,7 +160,7 @@ impl Serving {
     }
 
     /// Starts the tasks that look after files, unless they run.
-    pub(crate) fn start_keeper(self: &Arc<Self>) {
+    fn start_keeper(self: &Arc<Self>) {
         if !self.has_keeper.swap(true, Ordering::Relaxed) {
             let _runtime = self.runtime.enter();
             let (this, supervisor) = (Arc::downgrade(self), &self.node.supervisor);
@@ -227,7 +227,7 @@ impl Serving {
 
     /// Whether an open stream has to be closed, because its definition has changed elsewhere: it has another home, or this
     /// node was started from an older backup.
-    pub(crate) fn is_outdated_here(&self, stream: &Stream) -> bool {
+    fn is_outdated_here(&self, stream: &Stream) -> bool {
         self.directory.with_table(|table| {
             let known = table
                 .definitions
@@ -239,7 +239,7 @@ impl Serving {
     }
 
     /// Forgets a stream that has ended, so that its files can be opened again: by the home, or as a copy.
-    pub(crate) fn forget_open(&self, stream: &Arc<Stream>) {
+    fn forget_open(&self, stream: &Arc<Stream>) {
         let is_it = |cell: &Arc<OnceCell<Arc<Stream>>>| cell.get().is_some_and(|open| Arc::ptr_eq(open, stream));
         drop(stream.claim.lock().take());
         self.open.lock().retain(|_, cell| !is_it(cell));
@@ -268,7 +268,7 @@ impl Serving {
     }
 
     /// The streams that this node keeps.
-    pub(crate) fn own_streams(&self) -> Vec<StreamId> {
+    fn own_streams(&self) -> Vec<StreamId> {
         self.directory.with_table(|table| {
             let own = table
                 .definitions

@@ -22,14 +22,14 @@ use crate::serving::Serving;
 /// The streams of a node. Without any, it has no thread or file.
 #[derive(Debug)]
 pub struct NodeStreams {
-    pub(crate) node: Arc<NodeContext>,
-    pub(crate) directory: Arc<Directory>,
+    pub(super) node: Arc<NodeContext>,
+    pub(super) directory: Arc<Directory>,
     served: ServedStreams,
-    pub(crate) serving: Arc<Serving>,
-    pub(crate) router: Arc<Router>,
-    pub(crate) restores: Arc<Restores>,
+    pub(super) serving: Arc<Serving>,
+    pub(super) router: Arc<Router>,
+    pub(super) restores: Arc<Restores>,
     /// The listener for NATS clients, if there is one.
-    pub(crate) views: Mutex<Option<Weak<dyn Views>>>,
+    pub(super) views: Mutex<Option<Weak<dyn Views>>>,
 }
 
 impl NodeStreams {

@@ -52,7 +52,7 @@ pub struct StreamReader {
 }
 
 impl StreamReader {
-    pub(crate) fn new(router: Weak<Router>, place: Place, read: ReadStream) -> Self {
+    pub(super) fn new(router: Weak<Router>, place: Place, read: ReadStream) -> Self {
         let mut this = Self::for_pages(place, read);
         this.router = router;
         this.watch_place();
@@ -60,7 +60,7 @@ impl StreamReader {
     }
 
     /// A reader that is only asked for [pages](Self::page). It does not follow its stream to another home.
-    pub(crate) fn for_pages(place: Place, read: ReadStream) -> Self {
+    pub(super) fn for_pages(place: Place, read: ReadStream) -> Self {
         Self {
             router: Weak::new(),
             watch: None,
@@ -198,14 +198,14 @@ impl StreamReader {
     }
 
     /// Reads on without waiting. `None` if nothing was appended since.
-    pub(crate) async fn page(&mut self, max: usize) -> Result<Option<Page>, StreamError> {
+    pub(super) async fn page(&mut self, max: usize) -> Result<Option<Page>, StreamError> {
         let stored = *self.stored.borrow_and_update();
         (self.read.max, self.seen) = (max, Some(stored.last));
         self.page_of(stored).await
     }
 
     /// All messages up to this number were read.
-    pub(crate) fn after(&self) -> u64 {
+    pub(super) fn after(&self) -> u64 {
         self.read.after
     }
 

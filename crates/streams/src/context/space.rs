@@ -44,7 +44,7 @@ fn room_in(space: DiskSpace, takes_half: bool) -> u64 {
 }
 
 impl Space {
-    pub(crate) fn new(disk: Arc<dyn Disk>, folder: PathBuf) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>, folder: PathBuf) -> Self {
         Self {
             disk,
             folder,
@@ -71,7 +71,7 @@ impl Space {
     }
 
     /// Bytes that could be appended at the last look. 0 while the last append that was refused would not fit.
-    pub(crate) fn known_room(&self) -> u64 {
+    pub(super) fn known_room(&self) -> u64 {
         let room = self.known.lock().map_or(u64::MAX, |space| room_in(space, false));
         match room > self.refused.load(Ordering::Relaxed) {
             true => room,

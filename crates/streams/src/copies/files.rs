@@ -39,16 +39,16 @@ pub(crate) struct CopyState {
     #[serde(skip_serializing_if = "is_unused")]
     is_partial: bool,
     #[serde(skip_serializing_if = "is_unused")]
-    pub(crate) standing: Standing,
+    pub(super) standing: Standing,
 }
 
-pub(crate) fn is_unused<T: Default + PartialEq>(field: &T) -> bool {
+pub(super) fn is_unused<T: Default + PartialEq>(field: &T) -> bool {
     *field == T::default()
 }
 
 impl CopyState {
     /// Reads the state, if there is one. May block.
-    pub(crate) fn read(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
+    pub(super) fn read(node: &NodeContext, id: StreamId) -> io::Result<(Journal, Option<Self>)> {
         let understand = |record: &[u8]| serde_json::from_slice::<Self>(record).ok();
         let folder = StateFolder::stream_copies(&node.folder);
         let (journal, mut records) = Journal::open_if_there(node.disk.clone(), folder, &id.to_string(), understand)?;
@@ -102,7 +102,7 @@ impl CopyState {
     }
 
     /// Whether this node has a copy of a stream that has caught up. May block.
-    pub(crate) fn is_whole(node: &NodeContext, id: StreamId) -> io::Result<bool> {
+    pub(super) fn is_whole(node: &NodeContext, id: StreamId) -> io::Result<bool> {
         Ok(has_folder(node, id)? && Self::read(node, id)?.1.is_some_and(|state| state.is_whole))
     }
 
@@ -125,7 +125,7 @@ impl CopyState {
     }
 }
 
-pub(crate) fn has_folder(node: &NodeContext, id: StreamId) -> io::Result<bool> {
+pub(super) fn has_folder(node: &NodeContext, id: StreamId) -> io::Result<bool> {
     match node.disk.list(&node.folder_of(id)) {
         Err(err) if err.kind() == ErrorKind::NotFound => Ok(false),
         listed => listed.map(|_| true),
@@ -138,7 +138,7 @@ pub(crate) struct CopyFiles {
     node: Arc<NodeContext>,
     id: StreamId,
     log: StreamCopy,
-    pub(crate) removed: Arc<Removed>,
+    pub(super) removed: Arc<Removed>,
     purges: Journal,
     /// What was stored with the last purge. This node numbers the purges itself: each home begins with a number of its own.
     counted: Snapshot,
@@ -157,7 +157,7 @@ pub(crate) struct CopyFiles {
 
 impl CopyFiles {
     /// Opens the files, or begins an empty copy.
-    pub(crate) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
+    pub(super) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
         let (mut states, mut state) = CopyState::read(node, id)?;
         // The state is stored before the folder is created: a folder without a state would be mistaken for the files of
         // the stream's first home.
@@ -189,7 +189,7 @@ impl CopyFiles {
         })
     }
 
-    pub(crate) fn log(&self) -> StreamLog {
+    pub(super) fn log(&self) -> StreamLog {
         self.log.log()
     }
 
@@ -198,18 +198,18 @@ impl CopyFiles {
         self.last().max(self.removed.through())
     }
 
-    pub(crate) fn outline(&self) -> LogOutline {
+    pub(super) fn outline(&self) -> LogOutline {
         LogOutline {
             epochs: self.log().epochs(),
             last: self.log.last(),
         }
     }
 
-    pub(crate) fn last(&self) -> u64 {
+    pub(super) fn last(&self) -> u64 {
         self.log.last()
     }
 
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(super) fn is_whole(&self) -> bool {
         self.state.as_ref().is_some_and(|state| state.is_whole)
     }
 
@@ -259,7 +259,7 @@ impl CopyFiles {
 
     /// Whether the messages after the number `last` are what an election can have left over: one group, which was never
     /// answered. The home writes the next one only after a majority has it.
-    pub(crate) fn is_unanswered_after(&self, last: u64, stream: &Definition) -> io::Result<bool> {
+    pub(super) fn is_unanswered_after(&self, last: u64, stream: &Definition) -> io::Result<bool> {
         if !stream.has_elections() || stream.term.saturating_sub(self.standing().copied_in) >= TERMS_AFTER_LOSS {
             return Ok(false);
         }
@@ -267,7 +267,7 @@ impl CopyFiles {
         scan.copy_next(&mut Vec::new(), 1, self.last())
     }
 
-    pub(crate) fn rewritten(&self) -> Rewritten {
+    pub(super) fn rewritten(&self) -> Rewritten {
         // The flag is read before the rewrites of the log. A pass stores its result before it clears the flag, so a
         // pass that is reported as ended is also reported with its result.
         let was_running = self.is_rewritten.load(Ordering::Acquire);
@@ -281,11 +281,11 @@ impl CopyFiles {
     }
 
     /// Ends the present file, so that all can be replaced.
-    pub(crate) fn seal(&mut self) -> io::Result<StreamRewriter> {
+    pub(super) fn seal(&mut self) -> io::Result<StreamRewriter> {
         self.log.seal(random(self.id.0))
     }
 
-    pub(crate) fn begin_pass(&mut self) -> io::Result<Begun> {
+    pub(super) fn begin_pass(&mut self) -> io::Result<Begun> {
         // The pass removes ids of captured messages, by which the bridge knows what it has captured already. So the
         // bridge's positions in the feeds have to be on disk first.
         self.bridge.sync()?;
@@ -300,7 +300,7 @@ impl CopyFiles {
     }
 
     /// Closes the files that were not used since the last call. Returns whether any are left open.
-    pub(crate) fn rest(&mut self) -> bool {
+    pub(super) fn rest(&mut self) -> bool {
         if !self.is_used {
             self.log.close();
         }
@@ -308,7 +308,7 @@ impl CopyFiles {
     }
 
     /// Everything beside the log.
-    pub(crate) fn state(&self) -> CopyUpdate {
+    pub(super) fn state(&self) -> CopyUpdate {
         CopyUpdate {
             first: self.log().first_in_files().unwrap_or(u64::MAX),
             purges: self.removed.purges().collect(),
@@ -321,7 +321,7 @@ impl CopyFiles {
     }
 
     /// The batches from a number on, and whether they are the last ones.
-    pub(crate) fn read(&mut self, from: u64) -> io::Result<(bool, Vec<u8>)> {
+    pub(super) fn read(&mut self, from: u64) -> io::Result<(bool, Vec<u8>)> {
         let scan = self.scan.take().filter(|scan| scan.next_number() == from);
         let mut scan = scan.unwrap_or_else(|| StreamScan::new(self.log(), from));
         let mut batches = Vec::new();
@@ -331,7 +331,7 @@ impl CopyFiles {
     }
 
     /// Applies an update. When it returns, its messages and purges survive a power failure.
-    pub(crate) fn apply(&mut self, update: CopyUpdate, batches: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
+    pub(super) fn apply(&mut self, update: CopyUpdate, batches: Bytes, max_bytes: Option<u64>) -> io::Result<()> {
         if let Some(last) = update.cut {
             self.cut(last)?;
             if update.empties {
@@ -445,7 +445,7 @@ impl CopyFiles {
     }
 
     /// Makes the files a copy that ends at the number `last`, or earlier.
-    pub(crate) fn cut(&mut self, last: u64) -> io::Result<()> {
+    pub(super) fn cut(&mut self, last: u64) -> io::Result<()> {
         self.change_state(|state| state.home_in = None)?;
         self.index.cut(last)?;
         self.log.cut(last)?;
@@ -454,7 +454,7 @@ impl CopyFiles {
     }
 
     /// Deletes the log, the newest file first: a crash leaves a copy that can be continued.
-    pub(crate) fn empty(&mut self) -> io::Result<()> {
+    pub(super) fn empty(&mut self) -> io::Result<()> {
         self.change_state(|state| {
             (state.home_in, state.is_whole) = (None, false);
             (state.standing.copy, state.standing.copied_in) = (0, 0);

@@ -21,7 +21,7 @@ pub(crate) struct Fills {
 
 impl Fills {
     /// A copy has got an update. If it has caught up with that, `whole` is its id.
-    pub(crate) fn on_update(&mut self, id: StreamId, whole: Option<u64>, has_grown: bool, now: Duration) {
+    pub(super) fn on_update(&mut self, id: StreamId, whole: Option<u64>, has_grown: bool, now: Duration) {
         if self.is_done {
             return;
         }

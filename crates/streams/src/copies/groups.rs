@@ -83,7 +83,7 @@ impl GroupProgress {
 
     /// Adds the groups that a holder lacks to an update, if they are due or awaited. The holder has the changes up to
     /// `sent`; returns the same for the time after the update.
-    pub(crate) async fn add_to_update(
+    pub(super) async fn add_to_update(
         &self,
         stream: &Stream,
         (sent, is_due): (Option<u64>, bool),

@@ -29,7 +29,7 @@ const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The streams of which a node has files that it has not opened as their home.
 #[derive(Debug)]
 pub struct Copies {
-    pub(crate) node: Arc<NodeContext>,
+    pub(super) node: Arc<NodeContext>,
     pub(super) directory: Arc<Directory>,
     own_streams: Weak<dyn OwnStreams>,
     /// An entry stays until its stream is deleted, so that there is one lock for its files.

@@ -22,13 +22,13 @@ use crate::rules::{Removed, StreamId};
 const INDEXED_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Whether this many messages, of this size in bytes, are worth a file of the index.
-pub(crate) fn is_worth_indexing(messages: u64, bytes: u64) -> bool {
+pub(super) fn is_worth_indexing(messages: u64, bytes: u64) -> bool {
     messages >= WRITTEN_ROWS as u64 || bytes >= INDEXED_BYTES
 }
 
 /// The index of a copy. Once this is dropped, no thread changes its files. All methods may block.
 #[derive(Debug)]
-pub(crate) struct CopyIndex {
+pub(super) struct CopyIndex {
     node: Arc<NodeContext>,
     folder: PathBuf,
     /// `None` while the copy has no index.
@@ -43,7 +43,7 @@ pub(crate) struct CopyIndex {
 
 /// What the threads that change an index share.
 #[derive(Debug)]
-pub(crate) struct Rows {
+pub(super) struct Rows {
     topics: StreamTopics,
     /// Locked while rows are added or dropped: a compaction must not miss rows that were read before its pass.
     changing: Mutex<()>,
@@ -51,7 +51,7 @@ pub(crate) struct Rows {
 }
 
 impl CopyIndex {
-    pub(crate) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
+    pub(super) fn open(node: &Arc<NodeContext>, id: StreamId) -> io::Result<Self> {
         let folder = node.folder_of(id).join(TOPICS);
         let rows = match Rows::open(node, folder.clone()) {
             Err(err) if err.kind() == ErrorKind::NotFound => None,
@@ -68,12 +68,12 @@ impl CopyIndex {
         })
     }
 
-    pub(crate) fn rows(&self) -> Option<Arc<Rows>> {
+    pub(super) fn rows(&self) -> Option<Arc<Rows>> {
         self.rows.clone()
     }
 
     /// Deletes the index if it has messages after the number `last`.
-    pub(crate) fn cut(&mut self, last: u64) -> io::Result<()> {
+    pub(super) fn cut(&mut self, last: u64) -> io::Result<()> {
         self.next = Snapshot::default();
         if self.through <= last {
             return Ok(());
@@ -85,7 +85,7 @@ impl CopyIndex {
     }
 
     /// Notes an update that has appended this many `bytes`, and begins to add rows if that is due. The log ends at `last`.
-    pub(crate) fn on_update(
+    pub(super) fn on_update(
         &mut self,
         (log, last): (StreamLog, u64),
         removed: &Arc<Removed>,
@@ -124,7 +124,7 @@ impl CopyIndex {
     }
 
     /// Closes the files that are not in use. Returns whether any are still open.
-    pub(crate) fn rest(&self) -> bool {
+    pub(super) fn rest(&self) -> bool {
         self.rows.as_ref().is_some_and(|rows| rows.topics.close_unused())
     }
 }
@@ -196,7 +196,7 @@ impl Rows {
     }
 
     /// Takes the rows out that a pass has taken out of the log.
-    pub(crate) fn compact(&self, horizon: Horizon, removed: &Removed) -> io::Result<()> {
+    pub(super) fn compact(&self, horizon: Horizon, removed: &Removed) -> io::Result<()> {
         let _changing = self.changing.lock();
         match compact_rows(&self.topics, horizon, removed) {
             // The index is damaged, or the disk is full. It is cleared, and the next `add` builds it again.

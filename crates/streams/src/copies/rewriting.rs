@@ -23,23 +23,23 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// What a session knows of the passes of its holder.
 #[derive(Debug, Default)]
-pub(crate) struct Orders {
+pub(super) struct Orders {
     /// Number of the last order that the holder has completed.
     done: u64,
     /// The order that it has begun since.
     begun: Option<Arc<Issued>>,
     /// Nothing is asked before this time.
-    pub(crate) next_at: Option<Instant>,
+    pub(super) next_at: Option<Instant>,
 }
 
 impl Orders {
     /// Whether the holder has to be asked, if `latest` is the last order of the home.
-    pub(crate) fn is_behind(&self, latest: &Issued) -> bool {
+    pub(super) fn is_behind(&self, latest: &Issued) -> bool {
         self.done < latest.number
     }
 
     /// The order to send with the next question, if any. It also covers those that the holder has missed.
-    pub(crate) fn to_send(&self, latest: &Issued) -> Option<(Order, Vec<Purge>)> {
+    pub(super) fn to_send(&self, latest: &Issued) -> Option<(Order, Vec<Purge>)> {
         self.begun.is_none().then(|| {
             let mut order = latest.order.clone();
             order.is_whole |= self.done + 1 < latest.number;
@@ -48,7 +48,7 @@ impl Orders {
     }
 
     /// Takes the answer to that question.
-    pub(crate) fn on_answer(&mut self, latest: &Arc<Issued>, has: Rewritten) {
+    pub(super) fn on_answer(&mut self, latest: &Arc<Issued>, has: Rewritten) {
         let pause = match self.begun.take_if(|_| !has.was_running) {
             Some(begun) if has.covers(&begun.order) => {
                 self.done = begun.number;
@@ -72,11 +72,11 @@ impl Rewritten {
 
 /// A pass over a copy. It counts as running until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Begun {
-    pub(crate) rewriter: StreamRewriter,
+pub(super) struct Begun {
+    pub(super) rewriter: StreamRewriter,
     /// The index, if the copy has one.
-    pub(crate) rows: Option<Arc<Rows>>,
-    pub(crate) is_running: Arc<AtomicBool>,
+    pub(super) rows: Option<Arc<Rows>>,
+    pub(super) is_running: Arc<AtomicBool>,
 }
 
 impl Drop for Begun {

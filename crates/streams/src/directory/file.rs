@@ -12,7 +12,7 @@ const NAME: &str = "definitions";
 
 /// The journal of all streams: also streams of other homes, and deleted ones.
 #[derive(Debug)]
-pub(crate) struct DefinitionFile {
+pub(super) struct DefinitionFile {
     journal: Journal,
     all: Definitions,
 }
@@ -22,7 +22,7 @@ impl DefinitionFile {
     ///
     /// # Errors
     /// Any error of the file system, and files of a later program.
-    pub(crate) fn open(disk: Arc<dyn Disk>, folder: StateFolder) -> io::Result<Self> {
+    pub(super) fn open(disk: Arc<dyn Disk>, folder: StateFolder) -> io::Result<Self> {
         let understand = |record: &[u8]| serde_json::from_slice::<Definition>(record).ok();
         let (journal, records) = Journal::open_if_there(disk, folder, NAME, understand)?;
         let mut all = Definitions::default();
@@ -31,7 +31,7 @@ impl DefinitionFile {
     }
 
     /// All definitions.
-    pub(crate) fn all(&self) -> &Definitions {
+    pub(super) fn all(&self) -> &Definitions {
         &self.all
     }
 
@@ -39,7 +39,7 @@ impl DefinitionFile {
     ///
     /// # Errors
     /// Any error of the file system. The changes may be there after a restart.
-    pub(crate) fn store(&mut self, definitions: impl IntoIterator<Item = Definition>) -> io::Result<()> {
+    pub(super) fn store(&mut self, definitions: impl IntoIterator<Item = Definition>) -> io::Result<()> {
         let changed = definitions.into_iter().filter(|next| self.all.is_new(next));
         let changed: Vec<Definition> = changed.collect();
         let encode = |definition: &Definition| serde_json::to_vec(definition).ok();

@@ -14,7 +14,7 @@ use crate::rules::{Cut, Definition, StreamId};
 impl Elections {
     /// Gives the files of this node the best log among the votes, with the purges of all, and makes them those of the home
     /// in `term`. Returns its last number and where it is from; `None` if the copy of this node cannot be continued by it.
-    pub(crate) async fn take_best_log(
+    pub(super) async fn take_best_log(
         self: &Arc<Self>,
         stream: &Definition,
         term: u64,

@@ -21,7 +21,7 @@ const LOOK_AFTER: Duration = Duration::from_millis(5);
 
 impl Elections {
     /// The homes that this node is linked with, and whose state is one of these.
-    pub(crate) fn reached(&self, states: &[MemberState]) -> BTreeSet<NodeId> {
+    pub(super) fn reached(&self, states: &[MemberState]) -> BTreeSet<NodeId> {
         let in_zone = self
             .node
             .mesh
@@ -37,7 +37,7 @@ impl Elections {
     }
 
     /// Fails unless the definition of a candidate is the latest one that this node knows, or has learned by it.
-    pub(crate) fn check_definition(&self, stream: &Definition) -> Result<Definition, CopyError> {
+    pub(super) fn check_definition(&self, stream: &Definition) -> Result<Definition, CopyError> {
         self.directory.learn([stream.clone()]);
         let known = self.directory.by_id(stream.id);
         let known = known.ok_or_else(|| CopyError::failed("unknown stream"))?;
@@ -109,7 +109,7 @@ impl Elections {
     }
 
     /// Ends a stream if this node serves it, and waits until its files are closed.
-    pub(crate) async fn stop_serving(self: &Arc<Self>, id: StreamId) -> Result<(), CopyError> {
+    pub(super) async fn stop_serving(self: &Arc<Self>, id: StreamId) -> Result<(), CopyError> {
         let began = Instant::now();
         loop {
             match self.copies.served(id) {

@@ -88,7 +88,7 @@ pub(crate) enum Phase {
 
 impl Bridge {
     /// Reads how far the bridge was when the node ended. `last` is the last message of the stream.
-    pub(crate) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
+    pub(super) fn open(node: &NodeContext, id: StreamId, last: u64) -> io::Result<Self> {
         let (mut journal, newest) = Progress::read(node, id)?;
         let is_new = newest.is_none();
         // If a stream has messages but no record of its progress, they all count as published: that is better than
@@ -149,7 +149,7 @@ impl Bridge {
     }
 
     /// Appended messages up to this number were published.
-    pub(crate) fn published(&self) -> u64 {
+    pub(super) fn published(&self) -> u64 {
         self.progress.lock().published
     }
 
@@ -165,12 +165,12 @@ impl Bridge {
     }
 
     /// Waits until the bridge has ended, after its stream.
-    pub(crate) async fn ended(&self) {
+    pub(super) async fn ended(&self) {
         self.reached(Phase::Ended).await;
     }
 
     /// Like [`ended`](Self::ended), however long it takes.
-    pub(crate) async fn has_ended(&self) {
+    pub(super) async fn has_ended(&self) {
         // The wait cannot fail, because `self` owns the sender of the channel.
         let _ = self.state.subscribe().wait_for(|state| *state == Phase::Ended).await;
     }

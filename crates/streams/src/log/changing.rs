@@ -99,7 +99,7 @@ fn topics_above(stream: &Stream, limit: u64) -> io::Result<Vec<(Box<str>, u64)>>
 
 impl Writer {
     /// Serves [`Stream::change`].
-    pub(crate) fn change(&mut self, stream: &Arc<Stream>, mut definition: Definition) -> Result<bool, SetStreamError> {
+    pub(super) fn change(&mut self, stream: &Arc<Stream>, mut definition: Definition) -> Result<bool, SetStreamError> {
         let Some(settings) = definition.settings.clone() else {
             definition.ended_at = Some(stream.copying.written.borrow().last);
             let is_stored = stream.directory.store_now(definition)?;

@@ -56,7 +56,7 @@ async fn await_round(stream: &Stream) -> Result<(), StreamError> {
 }
 
 /// Confirms a page. Without a majority, its messages are still given, since they never change, but not as the last ones.
-pub(crate) async fn confirm_page(stream: &Stream, read: &ReadStream, page: Page) -> Result<Page, StreamError> {
+pub(super) async fn confirm_page(stream: &Stream, read: &ReadStream, page: Page) -> Result<Page, StreamError> {
     if read.is_stale {
         return Ok(page);
     }

@@ -69,7 +69,7 @@ impl DiskWatch {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Confirmed {
     /// The last round that a majority has answered.
-    pub(crate) round: u64,
+    pub(super) round: u64,
     /// Whether most voters are missing, so that nobody should wait for them.
     pub(crate) lacks_majority: bool,
 }
@@ -84,7 +84,7 @@ struct State {
 }
 
 impl Copying {
-    pub(crate) fn new(definition: Definition) -> Self {
+    pub(super) fn new(definition: Definition) -> Self {
         let rule = Replication::new(definition.clone(), Duration::ZERO);
         Self {
             definition: watch::Sender::new(definition),
@@ -113,7 +113,7 @@ impl Copying {
 
     /// Reports that the writer waits for a commit. Returns true if enough copies were faster than the disk of the home:
     /// then no step follows.
-    pub(crate) fn commit_at_once(&self) -> bool {
+    pub(super) fn commit_at_once(&self) -> bool {
         self.apply(Event::Awaited, |steps| {
             let is_committed = matches!(steps[..], [Step::Commit(_)]);
             steps.pop_if(|_| is_committed).is_some()
@@ -171,7 +171,7 @@ impl Copying {
     }
 
     /// Nothing more can be written here, so the stream is to go to another voter.
-    pub(crate) fn on_disk_failure(&self) {
+    pub(super) fn on_disk_failure(&self) {
         let mut disk = self.disk.lock();
         if !std::mem::replace(&mut disk.has_failed, true) {
             disk.look_at = Some(Instant::now());
@@ -180,7 +180,7 @@ impl Copying {
     }
 
     /// Writes to the disk. If that hangs, the stream goes to another voter.
-    pub(crate) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
+    pub(super) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
         if !self.has_elections() {
             return write();
         }

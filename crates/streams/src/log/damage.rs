@@ -27,7 +27,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 pub(crate) struct Damage {
     state: Mutex<Attempts>,
     /// Notified after each attempt to mend them.
-    pub(crate) attempted: watch::Sender<()>,
+    pub(super) attempted: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +124,7 @@ impl Stream {
 }
 
 /// Number of the messages that count as lost.
-pub(crate) fn lost_messages(stream: &Stream) -> u64 {
+pub(super) fn lost_messages(stream: &Stream) -> u64 {
     let holes = stream.holes();
     let attempts = stream.damage.state.lock();
     holes.iter().map(|(first, last)| attempts.lost.count(first, last)).sum()
@@ -132,7 +132,7 @@ pub(crate) fn lost_messages(stream: &Stream) -> u64 {
 
 impl Moment<'_> {
     /// The first hole that may have a message of a topic, for a condition on that topic.
-    pub(crate) fn hole_on(&self, holes: &Ranges, topic: &str) -> io::Result<Option<(u64, u64)>> {
+    pub(super) fn hole_on(&self, holes: &Ranges, topic: &str) -> io::Result<Option<(u64, u64)>> {
         for (first, last) in holes.iter().filter(|(_, last)| *last > self.removed.through_of(topic)) {
             let is_blind = self.stream.with_state(|state| state.blind.overlaps(first, last));
             let may_have_it = match is_blind {
@@ -152,7 +152,7 @@ impl Moment<'_> {
 
 impl Writer {
     /// Removes the messages that count as lost, and has their bytes erased. Returns their number.
-    pub(crate) fn purge_damaged(stream: &Arc<Stream>) -> Result<u64, PurgeError> {
+    pub(super) fn purge_damaged(stream: &Arc<Stream>) -> Result<u64, PurgeError> {
         let holes = stream.holes();
         if let Some(hole) = holes.iter().find(|hole| !stream.damage.is_lost(*hole)) {
             return Err(stream.damaged(hole).into());
@@ -168,7 +168,7 @@ impl Writer {
     }
 
     /// Counts the messages again, after limits or purges have passed over damaged ones.
-    pub(crate) fn count_again(stream: &Stream) {
+    pub(super) fn count_again(stream: &Stream) {
         match stream.moment().count_all() {
             Ok(usage) => stream.with_state(|state| state.usage = usage),
             Err(err) => tracing::warn!(stream = %stream.name(), %err, "the messages of a stream cannot be counted"),

@@ -24,16 +24,16 @@ const AT_ONCE: usize = 128;
 /// Shortest time between two rounds.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest sleep: the clock may be set meanwhile. Also the pause after an error.
-pub(crate) const MAX_PAUSE: Duration = Duration::from_secs(10);
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Pause before what cannot be removed yet is tried again: too few copies answer, the clock is doubted, or a marker has
 /// to be appended first.
-pub(crate) const AGAIN_AFTER: Duration = Duration::from_millis(250);
+pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// Markers that wait to be appended. When there are this many, nothing more is removed for its age.
-pub(crate) const MAX_MARKERS: usize = 1_024;
+pub(super) const MAX_MARKERS: usize = 1_024;
 
 impl Stream {
     /// Has the writer look for messages that are too old at this time, or earlier.
-    pub(crate) fn expire_by(&self, time: Timestamp) {
+    pub(super) fn expire_by(&self, time: Timestamp) {
         self.next_expiry.send_if_modified(|next| {
             let is_earlier = next.is_none_or(|next| time < next);
             if is_earlier {
@@ -82,7 +82,7 @@ pub(crate) async fn run_expiry(stream: Arc<Stream>) {
 }
 
 /// The newest message of a key, which has this number, unless it is still being stored.
-pub(crate) fn stored_on(stream: &Stream, topic: &Topic, number: u64) -> io::Result<Option<Envelope>> {
+pub(super) fn stored_on(stream: &Stream, topic: &Topic, number: u64) -> io::Result<Option<Envelope>> {
     if number == 0 || number > stream.moment().last {
         return Ok(None);
     }
@@ -96,14 +96,14 @@ pub(crate) fn stored_on(stream: &Stream, topic: &Topic, number: u64) -> io::Resu
 }
 
 /// The request to append a marker, with its size in bytes.
-pub(crate) fn marker_append(marker: Marker, topic: Topic, expect: Expect, now: Timestamp) -> (Append, usize) {
+pub(super) fn marker_append(marker: Marker, topic: Topic, expect: Expect, now: Timestamp) -> (Append, usize) {
     let bytes = topic.as_str().len() + 256;
     (Append::new(marker.draft(topic, now), expect), bytes)
 }
 
 impl Writer {
     /// Removes some messages that have expired, and announces when the next ones do.
-    pub(crate) fn remove_expired(&mut self, stream: &Arc<Stream>) {
+    pub(super) fn remove_expired(&mut self, stream: &Arc<Stream>) {
         let ages = stream.with_state(|state| state.ages);
         if !ages.has_own {
             self.expiring = Expiring::default();
@@ -210,7 +210,7 @@ impl Writer {
     }
 
     /// A value on a topic was removed for its age. If that was the last message there, a marker may follow.
-    pub(crate) fn on_too_old(
+    pub(super) fn on_too_old(
         &mut self,
         stream: &Stream,
         topic: Topic,
@@ -225,7 +225,7 @@ impl Writer {
     }
 
     /// Appends the markers that wait, each unless its topic has got another message.
-    pub(crate) fn append_markers(&mut self, stream: &Arc<Stream>) {
+    pub(super) fn append_markers(&mut self, stream: &Arc<Stream>) {
         if self.markers.is_empty() || self.awaiting_copies.is_some() {
             return;
         }

@@ -14,7 +14,7 @@ pub(crate) const WRITTEN_ROWS: usize = 65_536;
 pub(crate) const MAX_UNWRITTEN: usize = 262_144;
 
 /// Adds a stored message, with its row of the index.
-pub(crate) fn add_row(stream: &Stream, topic: &str, row: Row) -> io::Result<()> {
+pub(super) fn add_row(stream: &Stream, topic: &str, row: Row) -> io::Result<()> {
     let limit = stream.settings().max_messages_per_topic.unwrap_or(u64::MAX);
     let replaced = match row.version.checked_sub(limit).filter(|version| *version > 0) {
         Some(version) => stream.topics.find_version(topic, version, limit)?,
@@ -37,7 +37,7 @@ pub(crate) fn add_row(stream: &Stream, topic: &str, row: Row) -> io::Result<()> 
 ///
 /// # Errors
 /// The index cannot be written, and there are too many rows in memory.
-pub(crate) fn write_rows(stream: &Arc<Stream>) -> io::Result<()> {
+pub(super) fn write_rows(stream: &Arc<Stream>) -> io::Result<()> {
     let (rows, is_writing) = stream.topics.unwritten();
     if rows >= MAX_UNWRITTEN {
         stream.topics.write()?;
@@ -71,14 +71,14 @@ fn freeze(stream: &Stream) {
 }
 
 /// Writes all rows of the index that are in memory.
-pub(crate) fn write_index(stream: &Stream) -> io::Result<()> {
+pub(super) fn write_index(stream: &Stream) -> io::Result<()> {
     // Rows that were frozen earlier are written first: until then, `freeze` does nothing.
     stream.topics.write()?;
     freeze(stream);
     stream.topics.write()
 }
 
-pub(crate) fn write_frozen(stream: &Stream) -> io::Result<()> {
+fn write_frozen(stream: &Stream) -> io::Result<()> {
     stream.topics.write()?;
     let removed = stream.with_state(|state| state.note_deleted(state.removed.through()));
     stream.topics.merge(removed)

@@ -18,16 +18,16 @@ use crate::rules::{Ages, Newest, Removed, StreamSettings, Usage};
 /// The state of a stream at one moment. Cheap to take; while one is held, a removal copies the list of purges.
 #[derive(Debug)]
 pub(crate) struct Moment<'a> {
-    pub(crate) stream: &'a Stream,
+    pub(super) stream: &'a Stream,
     /// Later messages are not seen, and replace nothing.
     pub(crate) last: u64,
     pub(crate) usage: Usage,
     pub(crate) removed: Arc<Removed>,
     pub(crate) settings: Arc<StreamSettings>,
-    pub(crate) ages: Ages,
+    pub(super) ages: Ages,
     /// As in the state of the stream.
-    pub(crate) passes: u64,
-    pub(crate) rewritten: u64,
+    pub(super) passes: u64,
+    pub(super) rewritten: u64,
 }
 
 impl Stream {
@@ -49,12 +49,12 @@ impl Stream {
     }
 
     /// [`Moment::newest`], for the writer.
-    pub(crate) fn newest(&self, topic: &str) -> io::Result<Newest> {
+    pub(super) fn newest(&self, topic: &str) -> io::Result<Newest> {
         self.moment().newest(topic)
     }
 
     /// [`Moment::has`], for the writer.
-    pub(crate) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
+    pub(super) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
         self.moment().has(topic, number, version)
     }
 }
@@ -71,7 +71,7 @@ impl Moment<'_> {
     }
 
     /// Calls `visit` with the rows of a topic after one number and up to another, removed or not.
-    pub(crate) fn for_each_row(
+    pub(super) fn for_each_row(
         &self,
         topic: &str,
         (mut after, through): (u64, u64),
@@ -87,7 +87,7 @@ impl Moment<'_> {
     }
 
     /// Counts all messages by the index.
-    pub(crate) fn count_all(&self) -> io::Result<Usage> {
+    pub(super) fn count_all(&self) -> io::Result<Usage> {
         let (mut usage, mut topics) = (Usage::default(), Vec::new());
         let limit = self.settings.max_messages_per_topic.unwrap_or(u64::MAX);
         self.stream.topics.for_each_topic("", |topic, newest| match limit {
@@ -107,7 +107,7 @@ impl Moment<'_> {
     }
 
     /// The newest message of a topic. Its version is that of the last one, also if that was removed alone.
-    pub(crate) fn newest(&self, topic: &str) -> io::Result<Newest> {
+    pub(super) fn newest(&self, topic: &str) -> io::Result<Newest> {
         let through = self.removed.through_of(topic);
         let Some(last) = self.last_row(topic)?.filter(|row| row.number > through) else {
             return Ok(Newest::default());
@@ -119,7 +119,7 @@ impl Moment<'_> {
     }
 
     /// The last message of a topic, which may be removed.
-    pub(crate) fn last_row(&self, topic: &str) -> io::Result<Option<Row>> {
+    pub(super) fn last_row(&self, topic: &str) -> io::Result<Option<Row>> {
         match self.stream.topics.newest(topic)? {
             Some(row) => self.row_then(topic, row),
             None => Ok(None),
@@ -127,7 +127,7 @@ impl Moment<'_> {
     }
 
     /// The last message that a topic had at this moment. `newest` is the last one that the index has by now.
-    pub(crate) fn row_then(&self, topic: &str, newest: Row) -> io::Result<Option<Row>> {
+    pub(super) fn row_then(&self, topic: &str, newest: Row) -> io::Result<Option<Row>> {
         match newest.number <= self.last {
             true => Ok(Some(newest)),
             false => self.stream.topics.newest_before(topic, self.last + 1),
@@ -135,7 +135,7 @@ impl Moment<'_> {
     }
 
     /// The newest message of a topic that is not removed. `last` is the last one of the topic.
-    pub(crate) fn newest_kept(&self, topic: &str, last: Row) -> io::Result<Option<Row>> {
+    pub(super) fn newest_kept(&self, topic: &str, last: Row) -> io::Result<Option<Row>> {
         let limit = self.settings.max_messages_per_topic.unwrap_or(u64::MAX);
         let through = self.removed.through_of(topic);
         let is_kept = |row: &Row| row.number > through && last.version.saturating_sub(row.version) < limit;
@@ -150,7 +150,7 @@ impl Moment<'_> {
     }
 
     /// Whether a message is neither purged nor replaced by newer ones on its topic.
-    pub(crate) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
+    pub(super) fn has(&self, topic: &str, number: u64, version: u64) -> io::Result<bool> {
         if self.removed.has(topic, number) {
             return Ok(false);
         }

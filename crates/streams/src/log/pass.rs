@@ -42,9 +42,9 @@ pub(crate) struct Pass<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Passed {
     /// Size in bytes of the files up to the horizon.
-    pub(crate) bytes: u64,
+    pub(super) bytes: u64,
     /// Whether a later pass may take more of the same messages.
-    pub(crate) has_left_some: bool,
+    pub(super) has_left_some: bool,
 }
 
 /// Consecutive files that may become one.

@@ -24,7 +24,7 @@ use crate::rules::{Appended, Definition, Purge, Removed};
 const BATCH_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub(super) struct Queue {
     waiting: VecDeque<Request>,
     /// Whether a thread serves the queue.
     is_served: bool,
@@ -82,7 +82,7 @@ pub(crate) struct Waiting {
     pub(crate) bytes: usize,
     pub(crate) answer: oneshot::Sender<Result<Appended, AppendError>>,
     /// Its space in the queues of all streams. `None` if its sender limits what waits.
-    pub(crate) _space: Option<OwnedSemaphorePermit>,
+    pub(super) _space: Option<OwnedSemaphorePermit>,
     /// Set once one of several captured messages is refused. `None` for appends.
     pub(crate) is_refused: Option<Arc<AtomicBool>>,
     /// The runtime of its sender, if that has a single thread. Another thread needs a system call to wake each task there,
@@ -183,7 +183,7 @@ impl Stream {
 
     /// Holds the queue until enough copies have everything that is written. Returns false if they have it, or the
     /// stream has none.
-    pub(crate) fn await_copies(&self) -> bool {
+    pub(super) fn await_copies(&self) -> bool {
         // This is checked after the write, so a holder that is added later gets that write when its copy is filled.
         if !self.copying.is_awaited() {
             return false;
@@ -237,7 +237,7 @@ impl Stream {
     }
 
     /// Ends the readers, and drops all requests.
-    pub(crate) fn close(&self) {
+    pub(super) fn close(&self) {
         let waiting = {
             let mut queue = self.queue.lock();
             (queue.is_ending, queue.is_closed) = (true, true);

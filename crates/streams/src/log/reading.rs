@@ -39,7 +39,7 @@ const MENDED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Places in the files where readers have stopped, the newest last.
 #[derive(Debug, Default)]
-pub(crate) struct Bookmarks(VecDeque<Bookmark>);
+pub(super) struct Bookmarks(VecDeque<Bookmark>);
 
 impl Bookmarks {
     fn add(&mut self, bookmark: Option<Bookmark>) {
@@ -60,7 +60,7 @@ impl Bookmarks {
 /// Rows found in the index.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    pub(crate) rows: VecDeque<Row>,
+    pub(super) rows: VecDeque<Row>,
     /// Everything selected up to this number is among the rows.
     through: u64,
     /// The last number that the read can reach.
@@ -584,7 +584,7 @@ impl Moment<'_> {
     }
 
     /// The newest messages of all topics that are selected, the oldest of them first.
-    pub(crate) fn newest_of_topics(&self, read: &ReadStream, max: usize) -> io::Result<Found> {
+    pub(super) fn newest_of_topics(&self, read: &ReadStream, max: usize) -> io::Result<Found> {
         let mut rows = BTreeMap::new();
         self.for_each_newest(read, |row| {
             if rows.len() <= max || rows.last_key_value().is_some_and(|(last, _)| row.number < *last) {

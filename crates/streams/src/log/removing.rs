@@ -24,7 +24,7 @@ use crate::rules::replication::Event;
 use crate::rules::{Erasures, Protected, Purge, Ranges, Removed, StreamId, Usage, WhenFull};
 
 /// Rows of a topic that are read together.
-pub(crate) const ROWS_AT_ONCE: usize = 1_024;
+pub(super) const ROWS_AT_ONCE: usize = 1_024;
 /// Number of purges that are kept for the copies. One that is further behind is sent everything that is removed.
 const RECENT_PURGES: usize = 1_024;
 
@@ -63,7 +63,7 @@ pub(crate) struct StoredPurge {
     #[serde(flatten)]
     pub(crate) purge: Purge,
     /// The state after it.
-    pub(crate) then: Snapshot,
+    pub(super) then: Snapshot,
     #[serde(default, skip_serializing_if = "Erasures::is_none")]
     erasures: Erasures,
 }
@@ -119,12 +119,12 @@ impl Stream {
     }
 
     /// Stores purges, and then removes the messages. `purged` is how many there are.
-    pub(crate) fn remove(&self, new: Vec<Purge>, purged: Usage) -> io::Result<()> {
+    pub(super) fn remove(&self, new: Vec<Purge>, purged: Usage) -> io::Result<()> {
         self.erase(new, purged, Ranges::default())
     }
 
     /// Like [`remove`](Self::remove), and has the files with the `dirty` numbers erased.
-    pub(crate) fn erase(&self, new: Vec<Purge>, purged: Usage, dirty: Ranges) -> io::Result<()> {
+    pub(super) fn erase(&self, new: Vec<Purge>, purged: Usage, dirty: Ranges) -> io::Result<()> {
         if new.is_empty() {
             return Ok(());
         }
@@ -187,7 +187,7 @@ impl Stream {
 }
 
 /// Has no file keep any removed payload after the next pass.
-pub(crate) fn erase_all(stream: &Stream) -> io::Result<()> {
+pub(super) fn erase_all(stream: &Stream) -> io::Result<()> {
     let all = [(1, u64::MAX)].into_iter().collect();
     stream.erase(vec![Purge::all_through(0)], Usage::default(), all)?;
     stream.with_state(|state| state.has_old_purges = false);
@@ -195,7 +195,7 @@ pub(crate) fn erase_all(stream: &Stream) -> io::Result<()> {
 }
 
 /// Forgets the purges of topics among `erased`, whose messages no file has any more. Only the writer calls this.
-pub(crate) fn forget_purges(stream: &Stream, erased: &Removed) -> io::Result<()> {
+pub(super) fn forget_purges(stream: &Stream, erased: &Removed) -> io::Result<()> {
     let mut journal = stream.journal.lock();
     let journal = journal.as_mut().ok_or_else(has_ended)?;
     let (then, mut removed) = stream.with_state(|state| (state.snapshot(), state.removed.clone()));
@@ -239,7 +239,7 @@ fn has_ended() -> io::Error {
 
 impl Writer {
     /// Removes the oldest messages as long as a limit is exceeded, and has that done again when the next one is too old.
-    pub(crate) fn apply_limits(&mut self, stream: &Arc<Stream>) {
+    pub(super) fn apply_limits(&mut self, stream: &Arc<Stream>) {
         let (protections, ages) = stream.with_state(|state| (state.protections, state.ages));
         if protections.is_sealed {
             return;
@@ -328,7 +328,7 @@ impl Writer {
     }
 
     /// Removes messages for good. Returns their number.
-    pub(crate) fn purge(&mut self, stream: &Arc<Stream>, purge: Purge, erase: Erase) -> Result<u64, PurgeError> {
+    pub(super) fn purge(&mut self, stream: &Arc<Stream>, purge: Purge, erase: Erase) -> Result<u64, PurgeError> {
         if stream.with_state(|state| state.protections.is_sealed) {
             return Err(stream.refusal(Protected::Sealed).into());
         }
@@ -361,7 +361,7 @@ impl Writer {
     }
 
     /// Removes messages that have expired, with one sync. No two of the purges name the same message.
-    pub(crate) fn purge_expired(&mut self, stream: &Arc<Stream>, purges: Vec<Purge>) -> Result<(), PurgeError> {
+    pub(super) fn purge_expired(&mut self, stream: &Arc<Stream>, purges: Vec<Purge>) -> Result<(), PurgeError> {
         if purges.is_empty() {
             return Ok(());
         }
@@ -480,7 +480,7 @@ struct Cut {
 
 /// Reads a stream from its oldest message on, a part at a time. It has up to the messages of one stored group in memory.
 #[derive(Debug, Default)]
-pub(crate) struct Oldest {
+pub(super) struct Oldest {
     scan: Option<StreamScan>,
     ready: VecDeque<OldMessage>,
 }
@@ -500,7 +500,7 @@ struct OldMessage {
 
 impl Oldest {
     /// Closes its file until the next read.
-    pub(crate) fn close(&mut self) {
+    pub(super) fn close(&mut self) {
         self.scan.iter_mut().for_each(StreamScan::close);
     }
 

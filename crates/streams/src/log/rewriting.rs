@@ -69,7 +69,7 @@ pub(crate) struct Sealed {
 
 impl Writer {
     /// Ends the present file. Answers once enough copies have everything, and not at all if that is overdue.
-    pub(crate) fn seal(&mut self, stream: &Arc<Stream>, erases_all: bool, answer: oneshot::Sender<io::Result<Sealed>>) {
+    pub(super) fn seal(&mut self, stream: &Arc<Stream>, erases_all: bool, answer: oneshot::Sender<io::Result<Sealed>>) {
         if self.awaiting_copies.is_some() {
             return;
         }
@@ -98,7 +98,7 @@ impl Writer {
     }
 
     /// Forgets purges whose messages no file has any more.
-    pub(crate) fn forget(&mut self, stream: &Stream, erased: &Removed) {
+    pub(super) fn forget(&mut self, stream: &Stream, erased: &Removed) {
         if let Err(err) = forget_purges(stream, erased) {
             tracing::warn!(stream = %stream.name(), %err, "the purges of a stream cannot be stored");
         }

@@ -39,31 +39,31 @@ pub(crate) struct Stream {
     /// What readers get with their pages.
     pub(crate) lineage: Lineage,
     /// The epochs of the log when it was opened, and the present one, each with its first number.
-    pub(crate) epochs: Vec<(Epoch, u64)>,
+    pub(super) epochs: Vec<(Epoch, u64)>,
     pub(crate) log: StreamLog,
     pub(crate) topics: StreamTopics,
     pub(crate) directory: Arc<Directory>,
     pub(crate) node: Arc<NodeContext>,
     /// The purges on disk. `None` once the stream has ended.
-    pub(crate) journal: Mutex<Option<Journal>>,
+    pub(super) journal: Mutex<Option<Journal>>,
     state: Mutex<State>,
-    pub(crate) queue: Mutex<Queue>,
+    pub(super) queue: Mutex<Queue>,
     /// Locked by the thread that serves the queue.
     pub(crate) writer: Mutex<Writer>,
     pub(crate) stored: watch::Sender<Stored>,
     /// The readers that wait for some topics only, and the work groups.
     pub(crate) watches: Watches,
     /// When the next message expires.
-    pub(crate) next_expiry: watch::Sender<Option<Timestamp>>,
+    pub(super) next_expiry: watch::Sender<Option<Timestamp>>,
     pub(crate) bridge: Bridge,
     pub(crate) copying: Arc<Copying>,
-    pub(crate) bookmarks: Mutex<Bookmarks>,
+    pub(super) bookmarks: Mutex<Bookmarks>,
     /// Shared by all streams of the node.
-    pub(crate) listings: Arc<Listings>,
+    pub(super) listings: Arc<Listings>,
     pub(crate) rewriting: Rewriting,
     pub(crate) damage: Damage,
     /// Set by the writer: the idempotency keys of the messages from this number on still count.
-    pub(crate) keys_from: AtomicU64,
+    pub(super) keys_from: AtomicU64,
     /// Keeps the files from being opened as a copy, until the stream has ended.
     pub(crate) claim: Mutex<Option<Claim>>,
     /// Whether its tasks are started.
@@ -73,18 +73,18 @@ pub(crate) struct Stream {
 }
 
 /// The open files of a stream, and what was read from them.
-pub(crate) struct Opened {
-    pub(crate) log: StreamLog,
-    pub(crate) topics: StreamTopics,
+pub(super) struct Opened {
+    pub(super) log: StreamLog,
+    pub(super) topics: StreamTopics,
     /// The purges.
-    pub(crate) journal: Journal,
-    pub(crate) bridge: Bridge,
-    pub(crate) state: State,
-    pub(crate) writer: Writer,
+    pub(super) journal: Journal,
+    pub(super) bridge: Bridge,
+    pub(super) state: State,
+    pub(super) writer: Writer,
     /// The epoch in which messages are appended from now on.
-    pub(crate) epoch: Epoch,
+    pub(super) epoch: Epoch,
     /// The first number of that epoch.
-    pub(crate) first: u64,
+    pub(super) first: u64,
 }
 
 /// How far a stream is stored.
@@ -105,41 +105,41 @@ pub(crate) struct State {
     /// Derived from the settings.
     pub(crate) protections: Protections,
     /// Derived from the settings.
-    pub(crate) ages: Ages,
+    pub(super) ages: Ages,
     /// Shared with the reads that are under way.
     pub(crate) removed: Arc<Removed>,
     pub(crate) usage: Usage,
     /// Number of the last message.
     pub(crate) last: u64,
     /// `last` and `usage` before the messages that are being added to the index: readers see all of these or none.
-    pub(crate) before_batch: Option<(u64, Usage)>,
+    pub(super) before_batch: Option<(u64, Usage)>,
     /// Files and rows of the index may be deleted up to this number.
-    pub(crate) deleted: u64,
+    pub(super) deleted: u64,
     /// Number of purges that were stored.
     pub(crate) purges: u64,
     /// The last ones of these, for the copies.
-    pub(crate) recent_purges: VecDeque<Purge>,
+    pub(super) recent_purges: VecDeque<Purge>,
     /// The number up to which everything is removed, as it was stored last.
-    pub(crate) noted: u64,
+    pub(super) noted: u64,
     /// Files with these numbers may have payloads that have to be erased.
-    pub(crate) dirty: Ranges,
+    pub(super) dirty: Ranges,
     /// Whether messages were removed and none was ever erased: a released version may have purged them.
-    pub(crate) has_old_purges: bool,
+    pub(super) has_old_purges: bool,
     /// Number of passes that have begun. A read during which it changes may lack messages.
-    pub(crate) passes: u64,
+    pub(super) passes: u64,
     /// Files and index may lack what was removed or replaced up to this number.
     pub(crate) rewritten: u64,
     /// When a page of a listing was last read, which needs replaced messages for its next page.
-    pub(crate) listed_at: Option<Duration>,
+    pub(super) listed_at: Option<Duration>,
     /// Damaged messages that the index lacks.
     pub(crate) blind: Ranges,
     /// The newest messages.
     pub(crate) tail: VecDeque<Batch>,
-    pub(crate) tail_bytes: usize,
+    tail_bytes: usize,
 }
 
 impl Stream {
-    pub(crate) fn new(
+    pub(super) fn new(
         definition: &Definition,
         directory: &Arc<Directory>,
         listings: &Arc<Listings>,
@@ -287,14 +287,14 @@ impl Stream {
     }
 
     /// The number from which the files have to keep idempotency keys.
-    pub(crate) fn keys_from(&self) -> u64 {
+    pub(super) fn keys_from(&self) -> u64 {
         self.keys_from.load(Ordering::Relaxed)
     }
 }
 
 impl State {
     /// Continues from a known state.
-    pub(crate) fn new(name: &StreamName, settings: StreamSettings, removed: Removed, known: Snapshot) -> Self {
+    pub(super) fn new(name: &StreamName, settings: StreamSettings, removed: Removed, known: Snapshot) -> Self {
         let protections = Protections::of(&settings);
         Self {
             protections,
@@ -319,24 +319,24 @@ impl State {
         }
     }
 
-    pub(crate) fn set_settings(&mut self, name: &StreamName, settings: StreamSettings) {
+    pub(super) fn set_settings(&mut self, name: &StreamName, settings: StreamSettings) {
         self.protections = Protections::of(&settings);
         self.ages = Ages::of(name, &settings, &self.protections);
         self.settings = Arc::new(settings);
     }
 
     /// The last number and the usage that readers see.
-    pub(crate) fn readable(&self) -> (u64, Usage) {
+    pub(super) fn readable(&self) -> (u64, Usage) {
         self.before_batch.unwrap_or((self.last, self.usage))
     }
 
     /// Removes messages for all reads that begin from now on.
-    pub(crate) fn remove(&mut self, purge: Purge) {
+    pub(super) fn remove(&mut self, purge: Purge) {
         Arc::make_mut(&mut self.removed).add(purge);
     }
 
     /// Called before files or rows are deleted up to a number. Returns that number.
-    pub(crate) fn note_deleted(&mut self, through: u64) -> u64 {
+    pub(super) fn note_deleted(&mut self, through: u64) -> u64 {
         self.deleted = self.deleted.max(through);
         through
     }
@@ -352,19 +352,19 @@ impl State {
     }
 
     /// Whether the index lacks messages that are not removed.
-    pub(crate) fn is_blind(&self) -> bool {
+    pub(super) fn is_blind(&self) -> bool {
         self.blind
             .iter()
             .any(|(first, last)| !self.removed.has_all(first, last))
     }
 
     /// Called before files or rows lose what was removed or replaced up to a number.
-    pub(crate) fn on_rewrite(&mut self, through: u64) {
+    pub(super) fn on_rewrite(&mut self, through: u64) {
         (self.passes, self.rewritten) = (self.passes + 1, self.rewritten.max(through));
     }
 
     /// Keeps the newest messages for readers that follow.
-    pub(crate) fn keep(&mut self, batches: Vec<Batch>) {
+    pub(super) fn keep(&mut self, batches: Vec<Batch>) {
         for batch in batches {
             self.tail_bytes += batch.piece().bytes;
             self.tail.push_back(batch);

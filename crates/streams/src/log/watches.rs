@@ -63,7 +63,7 @@ pub(crate) struct Needs {
 
 impl Watches {
     /// Begins after the message with the number `last`.
-    pub(crate) fn after(last: u64, lineage: Option<Lineage>) -> Self {
+    pub(super) fn after(last: u64, lineage: Option<Lineage>) -> Self {
         Self(Arc::new(Mutex::new(Table {
             lineage,
             last,
@@ -148,7 +148,7 @@ impl Watches {
     }
 
     /// Wakes the work groups that purges concern, once these have their effect.
-    pub(crate) fn on_removed(&self, purges: &[Purge]) {
+    pub(super) fn on_removed(&self, purges: &[Purge]) {
         let is_concerned = |watched: &&Watched| purges.iter().any(|purge| watched.is_concerned_by(purge));
         let table = self.0.lock();
         let concerned = table.by_id.values().filter(is_concerned);

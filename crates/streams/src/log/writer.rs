@@ -38,24 +38,24 @@ pub(crate) struct Writer {
     ids: MessageIds,
     /// From then on, forgotten ids are logged again.
     warns_at: Duration,
-    pub(crate) oldest: Oldest,
-    pub(crate) clock: AgeClock,
-    pub(crate) steady_clock: SteadyClock,
-    pub(crate) expiring: Expiring,
+    pub(super) oldest: Oldest,
+    pub(super) clock: AgeClock,
+    pub(super) steady_clock: SteadyClock,
+    pub(super) expiring: Expiring,
     /// Topics that have become empty by age, and are to get a marker.
-    pub(crate) markers: Vec<(Topic, Marker)>,
+    pub(super) markers: Vec<(Topic, Marker)>,
     /// What was written last, as long as too few copies have it.
-    pub(crate) awaiting_copies: Option<AwaitingCopies>,
+    pub(super) awaiting_copies: Option<AwaitingCopies>,
     /// Set after an error after which it is unknown what the disk has.
     has_failed: bool,
     /// Set once the definition of a deleted bucket has its last revision. Further appends are dropped.
-    pub(crate) is_deleted: bool,
+    pub(super) is_deleted: bool,
     sealer: Arc<Sealer>,
 }
 
 /// Something that is on the disk of the home, and waits for copies.
 #[derive(Debug)]
-pub(crate) enum AwaitingCopies {
+pub(super) enum AwaitingCopies {
     /// Messages, with their places. Nobody can read them yet.
     Messages(Box<WriteBatch>, Vec<BodyPlace>),
     /// A purge, and the number of its messages.
@@ -68,7 +68,7 @@ pub(crate) enum AwaitingCopies {
 
 /// Messages that are stored together, and the answers that wait for that.
 #[derive(Debug)]
-pub(crate) struct WriteBatch {
+pub(super) struct WriteBatch {
     numbering: Numbering,
     time: Timestamp,
     open: BatchBuilder,
@@ -138,7 +138,7 @@ impl Answering {
 }
 
 impl Writer {
-    pub(crate) fn new(
+    pub(super) fn new(
         log: StreamWriter,
         (keys, ids): (AppendedKeys, MessageIds),
         clock: AgeClock,
@@ -162,7 +162,7 @@ impl Writer {
     }
 
     /// Serves appends, or one other request.
-    pub(crate) fn serve(&mut self, stream: &Arc<Stream>, requests: Vec<Request>) {
+    pub(super) fn serve(&mut self, stream: &Arc<Stream>, requests: Vec<Request>) {
         let mut appends = Vec::new();
         for request in requests {
             match request {
@@ -222,7 +222,7 @@ impl Writer {
     }
 
     /// Tells the keeper from which number on idempotency keys still count, and returns that.
-    pub(crate) fn note_keys(&mut self, stream: &Stream) -> u64 {
+    pub(super) fn note_keys(&mut self, stream: &Stream) -> u64 {
         let now = stream.node.uptime();
         let from = self.keys.needed_from(now).min(self.ids.needed_from(now));
         // Without any key that counts, the next key will be that of a message after the last one.
@@ -286,7 +286,7 @@ impl Writer {
     }
 
     /// Stores appends together, and answers them.
-    pub(crate) fn append(&mut self, stream: &Arc<Stream>, appends: Vec<Waiting>) {
+    pub(super) fn append(&mut self, stream: &Arc<Stream>, appends: Vec<Waiting>) {
         if appends.is_empty() || self.is_deleted {
             return;
         }

@@ -10,7 +10,7 @@ use crate::rules::{Examined, Measured, Outage, Space, StreamProblem, Usage};
 pub(crate) const HOME_BYTES: u64 = 16 * 1024 * 1024 * 1024;
 
 impl StreamInfo {
-    /// What is wrong with the stream, the most urgent first, by its [figures](Streams::figures) or by why there are none.
+    /// What is wrong with the stream, the most urgent first, by its [figures](crate::Streams::figures) or by why there are none.
     pub fn problems(&self, figures: Result<&StreamFigures, &StreamError>) -> Vec<StreamProblem> {
         let state = match figures {
             Ok(figures) => Some(Ok(figures.measured())),

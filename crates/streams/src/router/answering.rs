@@ -34,7 +34,7 @@ impl Router {
     }
 
     /// `None` refuses the question: the other node asks again, perhaps elsewhere.
-    pub(crate) async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
+    pub(super) async fn answer(self: &Arc<Self>, question: &Raw) -> Option<Raw> {
         let (question, messages) = unframe::<Question>(&question.0)?;
         let answer_to_set = |name: &StreamName, keeps: Option<Keeps>, set: SetOutcome| {
             let before = set.before.filter(|_| keeps.is_some());
@@ -195,7 +195,7 @@ impl Router {
     }
 
     /// Appends messages for another node. They are stored together.
-    pub(crate) async fn append_for_node(
+    async fn append_for_node(
         self: &Arc<Self>,
         id: StreamId,
         appends: Vec<AppendHead>,

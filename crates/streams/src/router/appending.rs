@@ -20,7 +20,7 @@ use crate::rules::{Appended, Bucket, Expect, MAX_STREAM_NAME_BYTES, MIN_AGE, Str
 const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;
 /// Size in KiB of the appends that wait to be stored, in all streams together. When it is reached, further ones wait for
 /// space, in their order.
-pub(crate) const WAITING_KIB: u32 = 64 * 1024;
+pub(super) const WAITING_KIB: u32 = 64 * 1024;
 /// Longest age of a key. Its end has to be a time with four digits for the year.
 const MAX_KEY_AGE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
@@ -122,7 +122,7 @@ impl Router {
     }
 
     /// Waits until there is space for an append of this size.
-    pub(crate) async fn space_for(&self, bytes: usize) -> OwnedSemaphorePermit {
+    async fn space_for(&self, bytes: usize) -> OwnedSemaphorePermit {
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(WAITING_KIB).min(WAITING_KIB);
         let space = self.waiting.clone().acquire_many_owned(kib).await;
         space.expect("the semaphore is never closed")
@@ -146,7 +146,7 @@ impl Router {
     }
 
     /// Checks messages, and prepares them to be stored. Returns their size in bytes, a little too high.
-    pub(crate) fn check(
+    pub(super) fn check(
         &self,
         name: &StreamName,
         settings: &StreamSettings,

@@ -22,7 +22,7 @@ const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
 
 /// The appends that wait to be passed on to the home of a stream, while some are on their way.
 #[derive(Debug, Default)]
-pub(crate) struct Forwarding(BTreeMap<StreamId, VecDeque<Waiting>>);
+pub(super) struct Forwarding(BTreeMap<StreamId, VecDeque<Waiting>>);
 
 /// What is known of appends that their home has not answered.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +33,7 @@ enum Unanswered {
 
 impl Router {
     /// Queues an append for the home of its stream. The first one starts the task that sends the queue.
-    pub(crate) fn forward(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
+    pub(super) fn forward(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
         // A request that was sent before without an idempotency key gets none now. The home would not know the new key,
         // and would append the messages a second time.
         if waiting.append.first_sent.is_none() {

@@ -180,7 +180,7 @@ impl Router {
     }
 
     /// Makes this node the home of a stream whose home is lost.
-    pub(crate) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
+    pub(super) async fn take_over(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         let stream = self.serving.take_over(id).await?;
         if !stream.has_elections() {
             return Ok(stream);
@@ -194,7 +194,7 @@ impl Router {
     }
 
     /// Like [`take_over`](Self::take_over), but with too few copies, the stream goes on from that of this node.
-    pub(crate) async fn accept_loss(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
+    pub(super) async fn accept_loss(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         let opened = async {
             let stream = self.take_over(id).await?;
             self.directory.learn([stream.clone()]);

@@ -33,7 +33,7 @@ const READ_WITHIN: Duration = Duration::from_secs(1);
 
 /// The streams of other nodes that are followed.
 #[derive(Debug, Default)]
-pub(crate) struct Followed {
+pub(super) struct Followed {
     /// By home, with what is known of each stream.
     homes: BTreeMap<NodeId, BTreeMap<StreamId, FollowedStream>>,
 }
@@ -49,7 +49,7 @@ struct FollowedStream {
 
 impl Router {
     /// How far a stream of another node is, from now on. At first nothing is known.
-    pub(crate) fn follow_elsewhere(self: &Arc<Self>, stream: &Definition) -> (watch::Receiver<Stored>, Watches) {
+    pub(super) fn follow_elsewhere(self: &Arc<Self>, stream: &Definition) -> (watch::Receiver<Stored>, Watches) {
         let (news, is_first) = {
             let mut followed = self.followed.lock();
             let is_first = !followed.homes.contains_key(&stream.home);
@@ -201,7 +201,7 @@ impl Router {
     }
 
     /// Answers a node whose readers know these streams up to these messages.
-    pub(crate) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> Changes {
+    pub(super) async fn wait_for_news(self: &Arc<Self>, known: Vec<(StreamId, u64)>) -> Changes {
         let mut stored = self.node.stored.subscribe();
         let last_known: BTreeMap<StreamId, u64> = known.into_iter().collect();
         let news = async {

@@ -28,10 +28,10 @@ use crate::requests::APPENDED_AS;
 /// How often the progress is stored while there is any.
 const STORED_EVERY: Duration = Duration::from_secs(1);
 /// Pause after an error.
-pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// Exchanges messages with the topics until the stream ends.
-pub(crate) async fn run_bridge(stream: Arc<Stream>) {
+pub(super) async fn run_bridge(stream: Arc<Stream>) {
     let Some(journal) = stream.bridge.journal.lock().take() else {
         return;
     };

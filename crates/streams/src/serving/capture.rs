@@ -20,7 +20,7 @@ use crate::rules::{Expect, KEY_WINDOW, StreamName};
 const CLOCKS_DIFFER: Duration = Duration::from_secs(1);
 
 /// Adds the messages that are published on the topics of the stream.
-pub(crate) async fn capture(stream: &Arc<Stream>) {
+pub(super) async fn capture(stream: &Arc<Stream>) {
     let instance = stream.settings().instance;
     let captures_from = stream.settings().additions.captures_from;
     let first = captures_from.unwrap_or_else(|| stream.node.broker.timestamp());
@@ -221,7 +221,7 @@ async fn is_appended(stream: &Stream, message: &Envelope, homes: &mut BTreeMap<(
 }
 
 /// Adds messages of another stream, and waits until they are on disk. Returns false if this stream has ended.
-pub(crate) async fn add_from_other_stream(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
+pub(super) async fn add_from_other_stream(stream: &Arc<Stream>, messages: &[Envelope]) -> bool {
     // The messages of one append have the same key.
     let appends = messages
         .iter()

@@ -154,7 +154,7 @@ impl Serving {
     }
 
     /// Ends a deleted stream, and deletes its files.
-    pub(crate) async fn end(self: &Arc<Self>, deleted: &Definition) {
+    pub(super) async fn end(self: &Arc<Self>, deleted: &Definition) {
         // The cell stays in `open` until the stream has ended, so that another caller that deletes the stream at the
         // same time waits, too.
         let cell = self.open.lock().get(&deleted.id).cloned();
@@ -214,7 +214,7 @@ fn next_settings(
 }
 
 /// Lets new settings keep the process of a stream. Whoever does not set the process can only change the copies.
-pub(crate) fn keep_process(
+fn keep_process(
     serving: &Serving,
     name: &StreamName,
     settings: &mut StreamSettings,

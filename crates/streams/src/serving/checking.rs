@@ -22,7 +22,7 @@ const PAUSE_FACTOR: u32 = 20;
 const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 60 * 60));
 
 /// Reads everything again and again. The logs and indexes note what is damaged, and the keeper has it mended.
-pub(crate) async fn run(serving: Weak<Serving>, node: Arc<NodeContext>) {
+pub(super) async fn run(serving: Weak<Serving>, node: Arc<NodeContext>) {
     sleep(FIRST_AFTER).await;
     loop {
         let began = node.uptime();

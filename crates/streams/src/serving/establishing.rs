@@ -9,7 +9,7 @@ use crate::requests::StreamError;
 impl Serving {
     /// Waits until a majority has the log with which this node has won: until then, its end may still be dropped. If that
     /// fails, the stream has ended.
-    pub(crate) async fn establish(self: &Arc<Self>, stream: &Arc<Stream>) -> Result<(), StreamError> {
+    pub(super) async fn establish(self: &Arc<Self>, stream: &Arc<Stream>) -> Result<(), StreamError> {
         let (mut changes, mut stored) = (self.directory.changes(), stream.stored.subscribe());
         let is_outdated = || {
             let is_gone = self.directory.is_stopping() || self.directory.home_of(stream.id).is_none();

@@ -72,7 +72,7 @@ impl Serving {
     }
 
     /// Ends a stream. It is opened again if this node is still its home.
-    pub(crate) fn reopen(self: &Arc<Self>, stream: &Arc<Stream>) {
+    pub(super) fn reopen(self: &Arc<Self>, stream: &Arc<Stream>) {
         if stream.stop() {
             let (this, stream) = (self.clone(), stream.clone());
             self.node.supervisor.spawn("end of a stream", async move {

@@ -18,7 +18,7 @@ use crate::rules::StreamId;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Goes through the open streams and copies whenever something has changed.
-pub(crate) async fn run(serving: Weak<Serving>, node: Arc<NodeContext>) {
+pub(super) async fn run(serving: Weak<Serving>, node: Arc<NodeContext>) {
     let mut seen = BTreeMap::new();
     loop {
         let Some(serving) = serving.upgrade() else { return };

@@ -12,7 +12,7 @@ use crate::log::{Request, Stream, end_attempt};
 use crate::rules::{Ranges, StreamId};
 
 /// Begins to mend what is damaged in a stream. Returns when to look again, at the latest.
-pub(crate) fn mend_if_due(serving: &Arc<Serving>, stream: &Arc<Stream>) -> Option<Duration> {
+pub(super) fn mend_if_due(serving: &Arc<Serving>, stream: &Arc<Stream>) -> Option<Duration> {
     if stream.topics.is_damaged() && !stream.is_ending() {
         tracing::warn!(stream = %stream.name(), "the index of a stream is damaged, and is made again");
         serving.reopen(stream);
@@ -44,7 +44,7 @@ async fn mend(serving: Arc<Serving>, stream: Arc<Stream>) {
 }
 
 /// Fetches the holes of a stream from its holders. Returns whether all of these have said what they have.
-pub(crate) async fn fetch_holes(serving: &Serving, stream: &Arc<Stream>) -> bool {
+async fn fetch_holes(serving: &Serving, stream: &Arc<Stream>) -> bool {
     let mut sources = stream.copying.definition.borrow().holders.clone();
     sources.retain(|node| node != serving.node.own());
     let this = stream.clone();
@@ -60,7 +60,7 @@ pub(crate) async fn fetch_holes(serving: &Serving, stream: &Arc<Stream>) -> bool
 }
 
 /// Mends a stream that is not served yet. Returns whether it has to be opened again, so that its index is complete.
-pub(crate) async fn mend_opened(serving: &Arc<Serving>, stream: &Arc<Stream>) -> bool {
+pub(super) async fn mend_opened(serving: &Arc<Serving>, stream: &Arc<Stream>) -> bool {
     let before = stream.holes();
     if !before.is_empty() {
         fetch_holes(serving, stream).await;

@@ -148,7 +148,7 @@ impl Serving {
     }
 
     /// Ends a stream whose holders may all vote. It is opened again in the first term with voters, and adds them then.
-    pub(crate) async fn begin_elections(self: Arc<Self>, stream: Arc<Stream>) {
+    pub(super) async fn begin_elections(self: Arc<Self>, stream: Arc<Stream>) {
         if !stream.stop() {
             return;
         }
@@ -175,7 +175,7 @@ impl Serving {
     }
 
     /// Gives the holders of a stream that has ended how far its topics and work groups have come. The node may not return.
-    pub(crate) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
+    pub(super) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
         let holders: Vec<_> = stream
             .copying
             .with_rule(|rule, _| rule.current_holders().cloned().collect());

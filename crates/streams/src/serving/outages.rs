@@ -13,12 +13,12 @@ pub(crate) struct Outages(Mutex<BTreeMap<StreamId, Outage>>);
 
 impl Outages {
     /// Whether the last attempt to open a stream has failed.
-    pub(crate) fn has(&self, id: StreamId) -> bool {
+    pub(super) fn has(&self, id: StreamId) -> bool {
         self.0.lock().contains_key(&id)
     }
 
     /// Records the outcome of an attempt.
-    pub(crate) fn on_opened(&self, id: StreamId, failure: Option<&StreamError>) {
+    pub(super) fn on_opened(&self, id: StreamId, failure: Option<&StreamError>) {
         // `Away` from an attempt to open a stream means that it moves to another node, which is no outage.
         let outage = failure.and_then(outage_of).filter(|outage| *outage != Outage::Away);
         let mut known = self.0.lock();

@@ -18,7 +18,7 @@ use crate::rules::{Definition, StreamProblem};
 const MISSING: &str = "stream_copies_missing";
 
 /// Takes the steps of the rule until the stream ends.
-pub(crate) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
+pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
     let (copying, host) = (&stream.copying, serving.node.host());
     let mut members = serving.node.mesh.as_ref().map(Mesh::watch_members);
     let mut definition = copying.definition.subscribe();

@@ -18,7 +18,7 @@ const HOPS: &str = "Republished";
 const MAX_HOPS: u32 = 8;
 
 /// The messages to publish for these stored ones.
-pub(crate) async fn republished(stream: &Arc<Stream>, messages: &[Envelope]) -> Vec<Draft> {
+pub(super) async fn republished(stream: &Arc<Stream>, messages: &[Envelope]) -> Vec<Draft> {
     let Some(rule) = stream.settings().additions.republish.clone() else {
         return Vec::new();
     };

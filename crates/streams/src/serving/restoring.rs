@@ -22,7 +22,7 @@ const SURVEY_WITHIN: Duration = Duration::from_secs(5);
 
 /// Makes sure that the files of a stream of this node have everything, before they are opened. Returns its definition
 /// then.
-pub(crate) async fn become_complete(serving: &Arc<Serving>, id: StreamId) -> Result<Definition, StreamError> {
+pub(super) async fn become_complete(serving: &Arc<Serving>, id: StreamId) -> Result<Definition, StreamError> {
     let mut stream = serving.directory.own_definition(id)?;
     if !stream.has_elections() {
         stream = compare_with_copies(serving, stream).await?;
@@ -193,7 +193,7 @@ fn same_term(present: Definition, before: &Definition) -> Result<Definition, Str
     }
 }
 
-pub(crate) fn too_few(stream: &Definition, present: usize) -> StreamError {
+pub(super) fn too_few(stream: &Definition, present: usize) -> StreamError {
     StreamError::CopiesAway {
         name: stream.name.clone(),
         holders: stream.holders.clone(),

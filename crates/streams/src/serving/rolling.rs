@@ -70,7 +70,7 @@ impl Serving {
     }
 
     /// Hands a stream with elections to a voter that has caught up, and is not about to stop. Returns whether one has won.
-    pub(crate) async fn hand_to_any_voter(self: &Arc<Self>, stream: &Arc<Stream>) -> bool {
+    async fn hand_to_any_voter(self: &Arc<Self>, stream: &Arc<Stream>) -> bool {
         let current: Vec<_> = stream
             .copying
             .with_rule(|rule, _| rule.current_holders().cloned().collect());

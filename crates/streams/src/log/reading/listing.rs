@@ -49,7 +49,7 @@ struct Listing {
 impl Moment<'_> {
     /// Reads a further page of the newest messages of all selected topics. It is shorter by those that were replaced or
     /// removed since the search.
-    pub(crate) fn page_of_listing(&self, read: &ReadStream) -> io::Result<Page> {
+    pub(super) fn page_of_listing(&self, read: &ReadStream) -> io::Result<Page> {
         let (mut read, end) = (read.clone(), self.end(read));
         loop {
             let listing = self.listing(&read)?;

@@ -19,19 +19,19 @@ use crate::requests::{Append, AppendError, HOME_BYTES, ReadStream, STREAM_VERSIO
 use crate::rules::{Ages, Appended, Expect, KEY_WINDOW, KeysIncomplete, Limit, Marker, Newest, StreamSettings, Usage};
 
 /// The admission of one append.
-pub(crate) struct Admission<'a> {
-    pub(crate) stream: &'a Arc<Stream>,
-    pub(crate) settings: &'a StreamSettings,
+pub(super) struct Admission<'a> {
+    pub(in crate::log) stream: &'a Arc<Stream>,
+    pub(in crate::log) settings: &'a StreamSettings,
     /// Has the keys of earlier batches, and signs.
-    pub(crate) writer: &'a mut Writer,
-    pub(crate) batch: &'a mut WriteBatch,
+    pub(in crate::log) writer: &'a mut Writer,
+    pub(in crate::log) batch: &'a mut WriteBatch,
     /// Uptime of the node.
-    pub(crate) now: Duration,
+    pub(in crate::log) now: Duration,
 }
 
 impl Admission<'_> {
     /// Adds an append of this size in bytes to the batch, or finds out why not.
-    pub(crate) fn accept(mut self, append: Append, bytes: u64) -> Result<Appended, AppendError> {
+    pub(super) fn accept(mut self, append: Append, bytes: u64) -> Result<Appended, AppendError> {
         let key = append.request_key();
         let id = append.message_id().map(str::to_owned);
         if let Some(first_answer) = self.find_repeated(&append, key.as_deref(), id.as_deref())? {
