@@ -1,0 +1,161 @@
+//! Checks the order of the folders of `streams`, and the size of its types and functions. The compiler guards an order
+//! only between crates. The checks read the text, and rely on the layout that `rustfmt` gives it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{read_dir, read_to_string};
+use std::path::Path;
+
+/// The folders of `streams/src`, from the top. Each uses only those after it.
+const FOLDERS: [&str; 12] = [
+    "api",
+    "router",
+    "backup",
+    "serving",
+    "elections",
+    "copies",
+    "log",
+    "directory",
+    "context",
+    "questions",
+    "requests",
+    "rules",
+];
+/// A type with more methods has two jobs.
+const MAX_METHODS: usize = 50;
+const MAX_FUNCTION_LINES: usize = 100;
+
+/// A file of a crate, without its comments.
+struct Source {
+    /// Below `src`, without the extension.
+    module: Vec<String>,
+    lines: Vec<String>,
+}
+
+impl Source {
+    /// `log` for `log.rs`, and for all files in `log/`.
+    fn folder(&self) -> &str {
+        &self.module[0]
+    }
+
+    fn place(&self, index: usize) -> String {
+        format!("{}.rs:{}", self.module.join("/"), index + 1)
+    }
+
+    /// The lines of the item that begins at `index`, up to its closing brace.
+    fn item(&self, index: usize) -> &[String] {
+        let lines = &self.lines[index..];
+        let end = format!("{}}}", &lines[0][..lines[0].len() - lines[0].trim_start().len()]);
+        let head = lines.iter().position(|line| line.ends_with(['{', '}', ';'])).unwrap();
+        if !lines[head].ends_with('{') {
+            return &lines[..=head];
+        }
+        &lines[..=lines.iter().position(|line| *line == end).unwrap()]
+    }
+}
+
+fn sources(name: &str) -> Vec<Source> {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates");
+    let mut found = Vec::new();
+    add_sources(&crates.join(name).join("src"), &[], &mut found);
+    assert!(found.len() > 20, "too few files in {name}");
+    found
+}
+
+fn add_sources(folder: &Path, parent: &[String], found: &mut Vec<Source>) {
+    for entry in read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let mut module = parent.to_vec();
+        module.push(path.file_stem().unwrap().to_str().unwrap().to_owned());
+        if path.is_dir() {
+            add_sources(&path, &module, found);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let lines = read_to_string(&path).unwrap().lines().map(without_comment).collect();
+            found.push(Source { module, lines });
+        }
+    }
+}
+
+fn without_comment(line: &str) -> String {
+    let is_comment = |at: &usize| *at == 0 || line[..*at].ends_with(' ');
+    let end = line.match_indices("//").map(|(at, _)| at).find(is_comment);
+    line[..end.unwrap_or(line.len())].trim_end().to_owned()
+}
+
+/// The identifier with which a text begins.
+fn identifier(text: &str) -> &str {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap()
+}
+
+/// The name that a line declares with a keyword, such as `fn`.
+fn declared<'a>(line: &'a str, keyword: &str) -> Option<&'a str> {
+    let is_modifier = |word: &&str| word.starts_with("pub") || word.ends_with(')') || ["async", "const"].contains(word);
+    let mut words = line.split_whitespace().skip_while(is_modifier);
+    words.next().filter(|word| *word == keyword)?;
+    words.next().map(identifier)
+}
+
+/// The type whose own methods begin at a line. `None` for the implementation of a trait.
+fn implemented(line: &str) -> Option<&str> {
+    let rest = line.strip_prefix("impl").filter(|rest| !rest.contains(" for "))?;
+    let path = rest.strip_prefix(' ').or_else(|| Some(rest.split_once("> ")?.1))?;
+    path.split('<').next()?.rsplit("::").next().map(identifier)
+}
+
+#[test]
+fn folders_of_streams_use_only_those_below() {
+    let level = |folder: &str| FOLDERS.iter().position(|known| *known == folder);
+    let mut wrong = Vec::new();
+    for source in sources("streams").iter().filter(|source| source.module != ["lib"]) {
+        let own = level(source.folder());
+        assert!(own.is_some(), "add `{}` to `FOLDERS`", source.folder());
+        let mut depth = source.module.len();
+        for (index, line) in source.lines.iter().enumerate() {
+            depth += usize::from(line == "mod tests {");
+            // `lib.rs` exports items of all folders, so a path has to name its folder.
+            let mut used = line.split("crate::").skip(1).map(identifier);
+            if used.any(|folder| level(folder) < own) || line.contains(&"super::".repeat(depth)) {
+                wrong.push(format!("{}: {}", source.place(index), line.trim()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "not `crate::` and a folder below: {wrong:#?}");
+}
+
+#[test]
+fn types_of_streams_have_few_methods_and_all_in_their_own_folder() {
+    let sources = sources("streams");
+    let mut types = BTreeSet::new();
+    let mut methods = BTreeMap::new();
+    for source in &sources {
+        for (index, line) in source.lines.iter().enumerate() {
+            if let Some(name) = declared(line, "struct").or_else(|| declared(line, "enum")) {
+                types.insert((source.folder(), name));
+            }
+            if let Some(name) = implemented(line) {
+                let functions = source.item(index).iter().filter_map(|line| declared(line, "fn"));
+                *methods.entry((source.folder(), name)).or_insert(0) += functions.count();
+            }
+        }
+    }
+    assert!(methods.contains_key(&("log", "Stream")), "{methods:#?}");
+    let foreign = Vec::from_iter(methods.keys().filter(|key| !types.contains(*key)));
+    assert!(foreign.is_empty(), "methods for types of other folders: {foreign:?}");
+    methods.retain(|_, count| *count > MAX_METHODS);
+    assert!(methods.is_empty(), "more than {MAX_METHODS} methods: {methods:?}");
+}
+
+#[test]
+fn functions_of_streams_and_nats_are_short() {
+    let mut long = Vec::new();
+    for name in ["streams", "nats"] {
+        for source in sources(name) {
+            for (index, line) in source.lines.iter().enumerate() {
+                let lines = declared(line, "fn").map_or(0, |_| source.item(index).len());
+                if lines > MAX_FUNCTION_LINES {
+                    long.push(format!("{name}/src/{}: {lines} lines", source.place(index)));
+                }
+            }
+        }
+    }
+    assert!(long.is_empty(), "more than {MAX_FUNCTION_LINES} lines: {long:#?}");
+}
