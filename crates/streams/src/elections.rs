@@ -1,6 +1,6 @@
-//! A node is elected as the home of a stream: it stands, and it [votes](voting) for others.
+//! Elections of the home of a stream: this node as a candidate, and as a [voter](voting).
 //!
-//! A node stands for election: when it starts as the home of a stream, when the home asks it to, and when the home is lost.
+//! A node stands when it starts as the home of a stream, when the home asks it to, and when the home is lost.
 //! The [rules](crate::election) make any election safe. What is here only keeps needless ones from happening.
 //!
 //! A candidate first polls the voters, which store nothing for that. Then it collects votes, [fetches](best_log) what it lacks, and

@@ -1,4 +1,4 @@
-//! What may happen next. A step is at most one write to a disk, in the order of the tasks in `tasks/copies`.
+//! What may happen next. A step is at most one write to a disk, in the order of the tasks in `streams`.
 //!
 //! A home learns of an answer, and commits, as soon as it can: to do so later would only promise less.
 
