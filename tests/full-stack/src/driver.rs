@@ -27,8 +27,8 @@ const LAST_MESSAGES: Duration = Duration::from_secs(5);
 /// Time after which the probes, published on all nodes at once, must have been delivered.
 const PROBES_DELIVERED: Duration = Duration::from_secs(3);
 /// Highest number of tasks per pair of nodes when all is quiet, whatever failed before. With three lanes each way there
-/// are about 25.
-const TASKS_PER_PAIR: u64 = 30;
+/// are about 25, and nearly 30 with the jobs of a stream. Some more end by a time-out, up to two minutes after the last fault.
+const TASKS_PER_PAIR: u64 = 32;
 /// Highest number of tasks of a node by itself, such as publishing later messages, each with the task that supervises
 /// it.
 const TASKS_PER_NODE: u64 = 54;
