@@ -143,6 +143,11 @@ impl NodeContext {
         self.started.elapsed()
     }
 
+    /// The moment at which the node has this [uptime](Self::uptime).
+    pub(crate) fn instant_at(&self, uptime: Duration) -> Instant {
+        self.started + uptime
+    }
+
     /// Called when something was appended or purged.
     pub(crate) fn on_stored(&self) {
         self.has_work.notify_one();

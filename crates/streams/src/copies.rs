@@ -45,9 +45,10 @@ use crate::directory::Directory;
 use crate::log::{Progress, Snapshot, Stream};
 use crate::questions::{Asks, frame, questions, split_head};
 use crate::requests::{GroupStates, StreamError};
+use crate::rules::candidate::Polled;
 use crate::rules::election::Standing;
 use crate::rules::rewriting::Order;
-use crate::rules::{Cut, Definition, Erasures, LogOutline, Purge, StreamId};
+use crate::rules::{Definition, Erasures, LogOutline, Purge, Rewritten, StreamId};
 
 /// A node that is linked but does not answer in time counts as away: its disk may hang.
 pub(crate) const COPY: Subject<Raw, Raw> = Subject::new("stream_copy", Lane::Urgent).within(Duration::from_secs(30));
@@ -120,29 +121,6 @@ pub(crate) struct Surveyed {
     pub(crate) standing: Standing,
 }
 
-/// What a node says before an election.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Polled {
-    pub(crate) standing: Standing,
-    /// Number of its last message.
-    pub(crate) last: u64,
-    pub(crate) is_whole: bool,
-    /// Whether it has the stream open as its home. Nothing else is known then.
-    pub(crate) serves: bool,
-    /// Whether it sees a need for an election.
-    pub(crate) agrees: bool,
-    /// Whether it is about to stop.
-    pub(crate) is_leaving: bool,
-}
-
-impl Polled {
-    /// The higher one has the better log.
-    pub(crate) fn rank(&self) -> (bool, u64, u64) {
-        (self.serves, self.standing.copied_in, self.last)
-    }
-}
-
 /// A vote, with all that the voter has beside its messages.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Voted {
@@ -150,29 +128,6 @@ pub(crate) struct Voted {
     pub(crate) state: CopyUpdate,
     /// Whether the progress of the work groups is that of the home, as it is now.
     pub(crate) has_own_groups: bool,
-}
-
-impl Surveyed {
-    /// Whether what a `cut` leaves of this log can be continued by another one, which ends with the number `last`.
-    pub(crate) fn fits(&self, cut: Cut, last: u64, erasures: Erasures) -> bool {
-        let Rewritten { through, erased, .. } = self.rewritten;
-        // This log was rewritten beyond the part that it shares with the other log, or erased in a round that the other
-        // log does not know. It may then lack messages that only its own history has replaced or purged.
-        let has_other_past =
-            cut.last < through.min(self.log.last) || last < through || (1..erased).contains(&erasures.round);
-        self.log.epochs.is_empty() || (!has_other_past && erased >= erasures.forgotten)
-    }
-}
-
-/// How far the files of a copy are [rewritten](bellwether_store::Rewrites).
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Rewritten {
-    through: u64,
-    pub(crate) erased: u64,
-    is_unfinished: bool,
-    /// Whether a pass had begun before the question, and has not ended.
-    was_running: bool,
 }
 
 /// Which part of a log is wanted.

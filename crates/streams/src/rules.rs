@@ -9,7 +9,8 @@
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
 //! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
-//! - [`election`]: how the voters of a stream choose its next home, and how they are changed.
+//! - [`election`]: how the voters of a stream choose its next home, and how they are changed; [`candidate`]: the steps of
+//!   a node that stands.
 //! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
 //! - [`StreamProblem`] and [`Failover`]: what operators are told about a stream.
 //!
@@ -18,6 +19,8 @@
 mod additions;
 mod ages;
 mod bucket;
+pub mod candidate;
+pub(crate) mod canvass;
 pub(crate) mod changed_groups;
 mod definitions;
 pub mod election;
@@ -60,7 +63,7 @@ pub use self::protections::{Protected, Protections};
 pub use self::ranges::Ranges;
 pub use self::removed::{Erasures, MAX_PURGES, Purge, Removed, TooManyPurges};
 pub use self::republish::{Level, Republish};
-pub use self::restoring::{Cut, Offer, Restoration};
+pub use self::restoring::{Cut, Offer, Restoration, Rewritten};
 pub use self::settings::{
     Keeps, MAX_COPIES, MAX_MESSAGES_PER_TOPIC, MAX_STREAM_PATTERNS, MIN_AGE, SettingsError, StreamSettings, WhenDone,
     WhenFull,

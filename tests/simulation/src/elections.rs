@@ -1,9 +1,11 @@
 //! A model check of the elections of a stream: a breadth-first search through every order of the steps, within bounds.
 //!
-//! The decisions are those of the real rules (`rules.rs`). The steps around them (`steps.rs`) follow the tasks of
-//! `bellwether_streams`, one write to a disk at a time. Any node may stand at any time, and any step may never happen, which
-//! covers lost packets, partitions, suspended nodes and wrong clocks.
+//! A candidate takes the steps of the real one (`candidate.rs`), and all other decisions are those of the real rules
+//! (`rules.rs`). The steps of homes and holders (`steps.rs`) follow the tasks of `bellwether_streams`, one write to a disk at
+//! a time. Any node may stand at any time, and any step may never happen, which covers lost packets, partitions, suspended
+//! nodes and wrong clocks.
 
+mod candidate;
 mod rules;
 mod state;
 mod steps;

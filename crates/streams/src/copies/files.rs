@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use super::indexing::CopyIndex;
 use super::rewriting::Begun;
-use super::{CopyUpdate, Rewritten, SENT_BYTES};
+use super::{CopyUpdate, SENT_BYTES};
 use crate::context::{NodeContext, random};
 use crate::log::{Progress, Snapshot, StoredPurge};
 use crate::requests::GroupStates;
 use crate::rules::election::{FIRST_TERM, Standing, TERMS_AFTER_LOSS};
-use crate::rules::{Definition, LogOutline, Removed, StreamId};
+use crate::rules::{Definition, LogOutline, Removed, Rewritten, StreamId};
 
 /// What the files of a stream are to this node, in `streams/NODE/copies/ID-N.journal`. The node that has created the stream
 /// has no such record until it hands the stream over.

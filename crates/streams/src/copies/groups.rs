@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 
 use super::{CopyError, CopyUpdate};
@@ -36,7 +36,7 @@ pub trait WorkGroups: Debug + Send + Sync {
 /// The progress of the work groups of this node, as its streams send and inherit it.
 #[derive(Debug, Default)]
 pub(crate) struct GroupProgress {
-    groups: OnceLock<Box<dyn WorkGroups>>,
+    groups: SetOnce<Box<dyn WorkGroups>>,
     /// The progress of groups that this node did not know when it won a stream. Holders must keep it.
     unknown: Mutex<BTreeMap<StreamId, GroupStates>>,
 }
@@ -48,9 +48,9 @@ impl GroupProgress {
         let _ = self.groups.set(Box::new(groups));
     }
 
-    /// Whether the work groups have been read from disk.
-    pub(crate) fn are_known(&self) -> bool {
-        self.groups.get().is_some()
+    /// Waits until the work groups have been read from disk.
+    pub(crate) async fn until_known(&self) {
+        self.groups.wait().await;
     }
 
     pub(crate) fn states(&self, id: StreamId, term: u64) -> Option<GroupStates> {

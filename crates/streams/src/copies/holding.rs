@@ -15,11 +15,12 @@ use tokio::sync::Notify;
 use super::files::{CopyFiles, CopyState, has_folder};
 use super::fills::Fills;
 use super::mending::Mending;
-use super::{Compare, CopyError, CopyUpdate, OwnStreams, Polled, Surveyed, ask_about_copy};
+use super::{Compare, CopyError, CopyUpdate, OwnStreams, Surveyed, ask_about_copy};
 use crate::context::{NodeContext, new_copy, new_id, random};
 use crate::directory::Directory;
 use crate::log::{Claim, Claims, Stream, TOPICS, is_stub};
 use crate::requests::{GroupStates, StreamError};
+use crate::rules::candidate::Polled;
 use crate::rules::election::Standing;
 use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
 
@@ -35,7 +36,7 @@ pub struct Copies {
     /// An entry stays until its stream is deleted, so that there is one lock for its files.
     slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
     with_files: Mutex<BTreeSet<StreamId>>,
-    claims: Arc<Claims>,
+    pub(crate) claims: Arc<Claims>,
     pub(crate) fills: Mutex<Fills>,
     /// Notified when there are files of one more stream.
     pub(crate) added: Notify,

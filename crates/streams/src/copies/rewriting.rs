@@ -9,12 +9,12 @@ use bellwether_mesh::on_disk;
 use bellwether_store::StreamRewriter;
 use tokio::time::Instant;
 
+use super::CopyError;
 use super::holding::Copies;
 use super::indexing::Rows;
-use super::{CopyError, Rewritten};
 use crate::log::{Issued, Pass};
 use crate::rules::rewriting::Order;
-use crate::rules::{Definition, Purge, Removed, StreamId};
+use crate::rules::{Definition, Purge, Removed, Rewritten, StreamId};
 
 /// Pause between two questions while a holder rewrites its files.
 const ASK_AFTER: Duration = Duration::from_millis(500);
@@ -61,12 +61,6 @@ impl Orders {
             }
         };
         self.next_at = Some(Instant::now() + pause);
-    }
-}
-
-impl Rewritten {
-    fn covers(self, order: &Order) -> bool {
-        !self.is_unfinished && self.through >= order.horizon.last && self.erased >= order.round
     }
 }
 

@@ -241,7 +241,9 @@ impl<'a> Session<'a> {
             senders.reopen(stream);
             return Err(CopyError::failed("it has more than the home"));
         };
-        cut.empties |= !surveyed.fits(cut, stream.outline().last, erasures);
+        cut.empties |= !surveyed
+            .rewritten
+            .fits(&surveyed.log, cut, stream.outline().last, erasures);
         stream.rewriting.erased.lock().remove(to);
         let (own, has) = (stream.log.rewrites(), surveyed.rewritten);
         let is_behind = has.is_unfinished || has.erased < own.erased || has.through < own.through;

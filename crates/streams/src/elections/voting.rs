@@ -7,17 +7,16 @@ use std::time::Duration;
 use bellwether_mesh::{Member, MemberState};
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 use super::Elections;
-use crate::copies::{CopyError, Polled, Voted};
+use crate::copies::{CopyError, Voted};
+use crate::rules::candidate::Polled;
 use crate::rules::election::Objection;
 use crate::rules::{Definition, StreamId};
 
 /// Longest wait until a stream has ended here. Its last write waits up to a second for copies.
 const ENDED_WITHIN: Duration = Duration::from_secs(3);
-/// Pause between two looks whether it has.
-const LOOK_AFTER: Duration = Duration::from_millis(5);
 
 impl Elections {
     /// The homes that this node is linked with, and whose state is one of these.
@@ -110,22 +109,20 @@ impl Elections {
 
     /// Ends a stream if this node serves it, and waits until its files are closed.
     pub(super) async fn stop_serving(self: &Arc<Self>, id: StreamId) -> Result<(), CopyError> {
-        let began = Instant::now();
-        loop {
-            match self.copies.served(id) {
-                // Also waits until the work groups are read from disk, or their progress would be missing from a vote.
-                None if self.groups.are_known() => return Ok(()),
-                _ if began.elapsed() > ENDED_WITHIN => {
-                    return Err(CopyError::failed("the node still serves the stream"));
+        let ending = async {
+            let mut claims = self.copies.claims.changes();
+            while let Some(served) = self.copies.served(id) {
+                // A stream that is still being opened cannot be ended yet. Its claim changes when it is open.
+                if let Some((stream, own_streams)) = served.upgrade().zip(self.own_streams.upgrade()) {
+                    own_streams.reopen(&stream);
                 }
-                served => {
-                    let stream = served.and_then(|stream| stream.upgrade());
-                    if let Some((stream, own_streams)) = stream.zip(self.own_streams.upgrade()) {
-                        own_streams.reopen(&stream);
-                    }
-                }
+                // Cannot fail, because `self` owns the claims.
+                let _ = claims.changed().await;
             }
-            sleep(LOOK_AFTER).await;
-        }
+            // Until the work groups are read from disk, their progress would be missing from a vote.
+            self.groups.until_known().await;
+        };
+        let ended = timeout(ENDED_WITHIN, ending).await;
+        ended.map_err(|_| CopyError::failed("the node still serves the stream"))
     }
 }

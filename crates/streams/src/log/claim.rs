@@ -1,28 +1,32 @@
 //! Keeps the files of a stream from being used as a copy while its home has them open.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
-use bellwether_lock::Mutex;
+use tokio::sync::watch;
 
 use super::stream::Stream;
 use crate::rules::StreamId;
 
 /// The streams whose files are open for the home. Each is there from before its first file is opened.
 #[derive(Debug, Default)]
-pub(crate) struct Claims(Mutex<BTreeMap<StreamId, Weak<Stream>>>);
+pub(crate) struct Claims(watch::Sender<BTreeMap<StreamId, Weak<Stream>>>);
 
 impl Claims {
     /// Claims the files of a stream that is about to be opened.
     pub(crate) fn claim(self: &Arc<Self>, id: StreamId) -> Claim {
-        self.0.lock().insert(id, Weak::new());
+        self.0.send_modify(|all| drop(all.insert(id, Weak::new())));
         Claim(self.clone(), id)
     }
 
     /// The stream that has claimed its files, if any. It is not there yet while they are opened.
     pub(crate) fn get(&self, id: StreamId) -> Option<Weak<Stream>> {
-        self.0.lock().get(&id).cloned()
+        self.0.borrow().get(&id).cloned()
+    }
+
+    /// Notified when a claim begins or ends, and when its stream is opened.
+    pub(crate) fn changes(&self) -> watch::Receiver<BTreeMap<StreamId, Weak<Stream>>> {
+        self.0.subscribe()
     }
 }
 
@@ -33,12 +37,14 @@ pub(crate) struct Claim(Arc<Claims>, StreamId);
 impl Claim {
     /// Names the stream that has the files, so that it can be ended.
     pub(crate) fn by(&self, stream: &Arc<Stream>) {
-        self.0.0.lock().insert(self.1, Arc::downgrade(stream));
+        self.0
+            .0
+            .send_modify(|all| drop(all.insert(self.1, Arc::downgrade(stream))));
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
+        self.0.0.send_modify(|all| drop(all.remove(&self.1)));
     }
 }

@@ -2,8 +2,10 @@
 
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
+use serde::{Deserialize, Serialize};
 
-use crate::rules::{Definition, LogOutline, Removed, majority};
+use crate::rules::rewriting::Order;
+use crate::rules::{Definition, Erasures, LogOutline, Removed, majority};
 
 /// What a node keeps of its log before it gets the rest of another log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +41,38 @@ impl Cut {
     }
 }
 
+/// How far the files of a copy are rewritten.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rewritten {
+    /// The files may lack what was removed or replaced up to this number.
+    pub through: u64,
+    /// They have no payload that the purges up to this erasure round have removed.
+    pub erased: u64,
+    /// Whether a pass has begun and was not completed.
+    pub is_unfinished: bool,
+    /// Whether a pass had begun before the question, and has not ended.
+    pub was_running: bool,
+}
+
+impl Rewritten {
+    /// Whether what a `cut` leaves of the `log` in these files can be continued by another log, which ends with the number
+    /// `last`.
+    pub(crate) fn fits(self, log: &LogOutline, cut: Cut, last: u64, erasures: Erasures) -> bool {
+        let Self { through, erased, .. } = self;
+        // This log was rewritten beyond the part that it shares with the other log, or erased in a round that the other
+        // log does not know. It may then lack messages that only its own history has replaced or purged.
+        let has_other_past =
+            cut.last < through.min(log.last) || last < through || (1..erased).contains(&erasures.round);
+        log.epochs.is_empty() || (!has_other_past && erased >= erasures.forgotten)
+    }
+
+    /// Whether the files are as an order wants them.
+    pub(crate) fn covers(self, order: &Order) -> bool {
+        !self.is_unfinished && self.through >= order.horizon.last && self.erased >= order.round
+    }
+}
+
 /// What a node has of a stream.
 #[derive(Debug, Clone)]
 pub struct Offer {
@@ -58,7 +92,7 @@ impl Offer {
     }
 
     /// Number of its last message, which may be removed.
-    fn last(&self) -> u64 {
+    pub(super) fn last(&self) -> u64 {
         self.log.last.max(self.removed.through())
     }
 }

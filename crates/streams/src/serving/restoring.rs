@@ -160,7 +160,7 @@ async fn restore(
     let own = serving.copies.begin_session(stream.clone()).await?;
     let cut = Cut::of_home(&own.log, &source.offer.log, plan.removed.through());
     let cut = Cut {
-        empties: cut.empties || !own.fits(cut, plan.last, plan.removed.erasures),
+        empties: cut.empties || !own.rewritten.fits(&own.log, cut, plan.last, plan.removed.erasures),
         ..cut
     };
     let beside = (&plan.removed, progress, source.state.groups.clone());

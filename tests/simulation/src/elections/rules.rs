@@ -3,17 +3,15 @@
 use std::time::Duration;
 
 use bellwether_message::{Instance, NodeId, Timestamp};
-use bellwether_streams::election::{self, FIRST_TERM, Progress, Seen, Vote, Voter};
+use bellwether_streams::election::{self, FIRST_TERM, Progress, Seen, Voter};
 use bellwether_streams::replication::{Event, Replication, Step};
 use bellwether_streams::{Definition, StreamId, StreamName, StreamSettings};
 
 use super::Map;
+use super::candidate::Candidates;
 use super::state::{Ack, Defined, MAX_NODES, Standing, Term};
 
 pub(super) const NAMES: [&str; MAX_NODES] = ["a", "b", "c", "d"];
-
-/// The standing and the number of groups of each node that has voted.
-pub(super) type Votes = [Option<(Standing, u8)>; MAX_NODES];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Question {
@@ -36,17 +34,15 @@ type Change = (Defined, u8, [Option<Ack>; MAX_NODES]);
 pub(super) struct Rules {
     definitions: Vec<Definition>,
     answers: Map<Question, bool>,
-    terms: Map<(Defined, Standing, Standing), Term>,
-    best: Map<(Defined, usize, Votes), Option<usize>>,
-    elected: Map<(Defined, usize, Term), Defined>,
+    pub(super) candidates: Candidates,
     changes: Map<Change, Vec<Defined>>,
 }
 
-fn id(node: usize) -> NodeId {
+pub(super) fn id(node: usize) -> NodeId {
     NodeId::new(NAMES[node]).expect("a valid name")
 }
 
-fn place(node: &NodeId) -> usize {
+pub(super) fn place(node: &NodeId) -> usize {
     let place = NAMES.iter().position(|name| *name == node.as_str());
     place.expect("a node of the model")
 }
@@ -56,11 +52,15 @@ fn voter(node: usize, copy: u8) -> Voter {
     Voter { node, copy }
 }
 
-fn real_term(term: Term) -> u64 {
+pub(super) fn real_term(term: Term) -> u64 {
     if term == 0 { 0 } else { FIRST_TERM + u64::from(term) }
 }
 
-fn real(standing: Standing) -> election::Standing {
+pub(super) fn model_term(term: u64) -> Term {
+    (term - FIRST_TERM).try_into().expect("few terms")
+}
+
+pub(super) fn real(standing: Standing) -> election::Standing {
     election::Standing {
         copy: standing.copy.into(),
         promised: real_term(standing.promised),
@@ -135,33 +135,12 @@ impl Rules {
         }
     }
 
-    pub(super) fn next_term(&mut self, stream: Defined, own: Standing, polled: Standing) -> Term {
-        *self.terms.entry((stream, own, polled)).or_insert_with(|| {
-            let term = election::next_term(&self.definitions[usize::from(stream)], [real(own), real(polled)]);
-            (term - FIRST_TERM).try_into().expect("few terms")
-        })
+    pub(super) fn definition(&self, stream: Defined) -> &Definition {
+        &self.definitions[usize::from(stream)]
     }
 
-    pub(super) fn best(&mut self, stream: Defined, candidate: usize, votes: Votes) -> Option<usize> {
-        *self.best.entry((stream, candidate, votes)).or_insert_with(|| {
-            let votes = votes.iter().enumerate().filter_map(|(node, vote)| {
-                vote.map(|(standing, last)| Vote {
-                    node: id(node),
-                    standing: real(standing),
-                    last: last.into(),
-                })
-            });
-            let votes: Vec<Vote> = votes.collect();
-            let best = election::best(&self.definitions[usize::from(stream)], &id(candidate), &votes);
-            best.map(|vote| place(&vote.node))
-        })
-    }
-
-    pub(super) fn elected(&mut self, stream: Defined, home: usize, term: Term) -> Defined {
-        *self.elected.entry((stream, home, term)).or_insert_with(|| {
-            let elected = self.definitions[usize::from(stream)].elected(id(home), real_term(term), 0);
-            intern(&mut self.definitions, elected)
-        })
+    pub(super) fn intern(&mut self, stream: Definition) -> Defined {
+        intern(&mut self.definitions, stream)
     }
 
     /// The definitions that a home may store next, whichever node seems to be away or is its successor.

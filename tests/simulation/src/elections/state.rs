@@ -1,6 +1,7 @@
 //! A state of the model, and its invariants.
 
 use super::Bounds;
+use super::candidate::Standpoint;
 
 pub(super) const MAX_NODES: usize = 4;
 pub(super) const MAX_GROUPS: usize = 3;
@@ -75,10 +76,7 @@ pub(super) enum Purge {
 pub(super) enum Role {
     #[default]
     Holder,
-    /// It collects votes for the term that it has promised.
-    Candidate([Option<(Standing, Files)>; MAX_NODES]),
-    /// It has won, and makes its files these.
-    Winner(Files),
+    Candidate(Standpoint),
     Home(Home),
 }
 

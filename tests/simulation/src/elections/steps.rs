@@ -1,4 +1,5 @@
-//! What may happen next. A step is at most one write to a disk, in the order of the tasks in `streams`.
+//! What may happen next. A step is at most one write to a disk, in the order of the tasks in `streams`. A candidate
+//! says itself what its next step is.
 //!
 //! A home learns of an answer, and commits, as soon as it can: to do so later would only promise less.
 
@@ -6,6 +7,7 @@ use std::fmt;
 
 use bellwether_message::planted::{Planted, is_planted};
 
+use super::candidate::{Happened, Next, Standpoint};
 use super::rules::{NAMES, Question, Rules};
 use super::state::{Ack, Defined, Files, Home, MAX_GROUPS, MAX_NODES, Node, Purge, Role, State, Term};
 
@@ -56,13 +58,14 @@ impl State {
             add(rules, at, None, &|next, _| next.lose_disk(at));
             match node.role {
                 Role::Holder => {}
-                Role::Candidate(_) => {
+                Role::Candidate(candidate) => {
                     for voter in others {
-                        add(rules, voter, Some(at), &|next, rules| next.vote(voter, at, rules));
+                        add(rules, voter, Some(at), &|next, rules| {
+                            next.vote(voter, at, candidate, rules)
+                        });
                     }
-                    add(rules, at, None, &|next, rules| next.count_votes(at, rules));
+                    add(rules, at, None, &|next, rules| next.take_step(at, candidate, rules));
                 }
-                Role::Winner(best) => add(rules, at, None, &|next, rules| next.take_over(at, best, rules)),
                 Role::Home(home) => {
                     for to in others {
                         if self.nodes[to].follows == Some(at as u8) {
@@ -133,9 +136,13 @@ impl State {
     fn stand(&mut self, at: usize, told: usize, polled: usize, rules: &mut Rules) -> Done {
         spend(&mut self.left.elections)?;
         let stream = rules.learn(self.nodes[at].known, self.nodes[told].known);
-        let term = rules.next_term(stream, self.nodes[at].standing, self.nodes[polled].standing);
-        self.promise(at, stream, term, rules)?;
-        self.nodes[at].role = Role::Candidate([None; MAX_NODES]);
+        let promised = self.nodes[at]
+            .standing
+            .promised
+            .max(self.nodes[polled].standing.promised);
+        let candidate = rules.poll(stream, at, promised);
+        self.nodes[at].known = stream;
+        self.vote(at, at, candidate, rules)?;
         Some("stands")
     }
 
@@ -150,47 +157,57 @@ impl State {
         votes.then_some(())
     }
 
-    fn vote(&mut self, at: usize, candidate: usize, rules: &mut Rules) -> Done {
-        let Node { known, standing, .. } = self.nodes[candidate];
-        self.promise(at, known, standing.promised, rules)?;
+    /// A node votes if the candidate at the node `of` has asked it to.
+    fn vote(&mut self, at: usize, of: usize, candidate: Standpoint, rules: &mut Rules) -> Done {
+        let Next::Votes(term, asked) = rules.next_of(candidate) else {
+            return None;
+        };
+        (asked & 1 << at != 0).then_some(())?;
+        self.promise(at, self.nodes[of].known, term, rules)?;
         let Node { standing, files, .. } = self.nodes[at];
-        if let Role::Candidate(votes) = &mut self.nodes[candidate].role {
-            votes[at] = Some((standing, files));
-        }
+        self.tell(of, candidate, Happened::Voted(at, standing, files), rules);
         Some("votes for")
     }
 
-    fn count_votes(&mut self, at: usize, rules: &mut Rules) -> Done {
-        let node = &mut self.nodes[at];
-        let Role::Candidate(mut votes) = node.role else {
-            return None;
+    /// Reports an event to the candidate at a node, and returns its next state.
+    fn tell(&mut self, at: usize, candidate: Standpoint, happened: Happened, rules: &mut Rules) -> Standpoint {
+        let candidate = rules.after(candidate, happened);
+        self.nodes[at].role = match rules.next_of(candidate) {
+            Next::End => Role::Holder,
+            _ => Role::Candidate(candidate),
         };
-        votes[at] = Some((node.standing, node.files));
-        let purge = votes.iter().flatten().map(|(_, files)| files.purge).max()?;
-        let votes = votes.map(|vote| vote.filter(|(_, files)| files.is_erased || purge != Purge::Forgotten));
-        let lengths = votes.map(|vote| vote.map(|(standing, files)| (standing, files.log.len() as u8)));
-        let (_, best) = votes[rules.best(node.known, at, lengths)?]?;
-        node.role = Role::Winner(Files { purge, ..best });
-        // Nothing is written for the count.
-        self.take_over(at, Files { purge, ..best }, rules)
+        candidate
     }
 
-    fn take_over(&mut self, at: usize, best: Files, rules: &mut Rules) -> Done {
-        if self.copy_next(at, best).is_some() {
-            return Some("fetches a part of the best log");
-        }
+    /// Makes the next write that the candidate at a node asks for.
+    fn take_step(&mut self, at: usize, candidate: Standpoint, rules: &mut Rules) -> Done {
+        let happened = match rules.next_of(candidate) {
+            Next::Votes(..) => Happened::Timeout,
+            Next::Fetch(best) if self.copy_next(at, best).is_some() => return Some("fetches a part of the best log"),
+            Next::Fetch(_) => Happened::Fetched,
+            Next::MarkAsHome(_, last) if self.nodes[at].files.log.len() < last.into() => Happened::Marked(false),
+            Next::MarkAsHome(term, _) => {
+                (self.nodes[at].standing.copied_in, self.nodes[at].synced) = (term, term);
+                self.tell(at, candidate, Happened::Marked(true), rules);
+                return Some("marks its files as those of the home");
+            }
+            Next::Store(elected) => return self.become_home(at, elected),
+            // A candidate that has lost is like one that takes no further step.
+            Next::End => return None,
+        };
+        // Nothing was written, so the next step follows at once.
+        let candidate = self.tell(at, candidate, happened, rules);
+        self.take_step(at, candidate, rules)
+    }
+
+    fn become_home(&mut self, at: usize, elected: Defined) -> Done {
         let node = &mut self.nodes[at];
-        let term = node.standing.promised;
-        if node.standing.copied_in != term {
-            (node.standing.copied_in, node.synced) = (term, term);
-            return Some("marks its files as those of the home");
-        }
-        node.known = rules.elected(node.known, at, term);
         let home = Home {
             waits: true,
             ..Home::default()
         };
-        (node.stored, node.role) = (node.known, Role::Home(home));
+        (node.known, node.stored, node.role) = (elected, elected, Role::Home(home));
+        let term = node.standing.copied_in;
         if self.terms & 1 << term != 0 {
             self.broken = Some("a term has two homes");
         }
