@@ -1,15 +1,14 @@
 //! What programs ask of streams, what they get back, and why requests fail. Nothing here waits or has state.
 
-mod append;
 mod error;
 mod info;
 mod problems;
 mod read;
 
-pub use self::append::{APPENDED_AS, Append, MAX_APPENDED, ORIGIN, STREAM_VERSION, UNCHECKED};
-pub(crate) use self::append::{RESERVED_HEADERS, message_id, request_key};
 pub use self::error::{AdoptError, AppendError, MoveError, PurgeError, SetStreamError, StreamError, TooFewCopies};
 pub use self::info::{GroupStates, SetOptions, SetOutcome, StreamFigures, StreamInfo};
 pub(crate) use self::problems::{HOME_BYTES, outage_of};
+pub(crate) use self::read::literal_beginning;
 pub use self::read::{Page, ReadStream, StreamMessage};
-pub(crate) use self::read::{literal_beginning, version_of};
+pub use crate::rules::append::{APPENDED_AS, Append, MAX_APPENDED, ORIGIN, STREAM_VERSION, UNCHECKED};
+pub(crate) use crate::rules::append::{RESERVED_HEADERS, message_id, request_key, version_of};

@@ -18,6 +18,7 @@
 
 mod additions;
 mod ages;
+pub(crate) mod append;
 mod bucket;
 pub mod candidate;
 pub(crate) mod canvass;

@@ -7,7 +7,7 @@ use bellwether_broker::StorageProblem;
 use bellwether_message::{DraftError, HeaderError, MAX_PAYLOAD_BYTES, NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
-use super::append::MAX_APPENDED;
+use super::MAX_APPENDED;
 use crate::rules::{Definition, DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
 
 /// Why a stream cannot be used.

@@ -6,7 +6,7 @@ use bellwether_catalogue::spelling::patterns_of_names;
 use bellwether_message::{Envelope, Instance, Pattern};
 use serde::{Deserialize, Serialize};
 
-use super::append::STREAM_VERSION;
+use super::version_of;
 use crate::rules::{Lineage, Removal};
 
 /// Default of [`ReadStream::max`].
@@ -191,15 +191,4 @@ pub(crate) fn literal_beginning(pattern: &str) -> &str {
         end += level.len();
     }
     pattern.get(..end).unwrap_or_default()
-}
-
-/// The version that a stored message carries.
-pub(crate) fn version_of(envelope: &Envelope) -> u64 {
-    let head = envelope.head();
-    let version = head
-        .headers()
-        .values(STREAM_VERSION)
-        .next()
-        .and_then(|version| version.parse().ok());
-    version.unwrap_or_default()
 }

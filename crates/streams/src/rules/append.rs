@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_message::{Draft, HeadersView, NATS_MESSAGE_ID, Pattern, Timestamp};
+use bellwether_message::{Draft, Envelope, HeadersView, NATS_MESSAGE_ID, Pattern, Timestamp};
 
 use crate::rules::Expect;
 
@@ -101,4 +101,15 @@ pub(crate) fn message_id(headers: HeadersView<'_>) -> Option<&str> {
 /// What identifies a request: its key counts for the topic of its first message, as for a publish.
 pub(crate) fn request_key(topic: &str, key: &str) -> String {
     format!("{topic} {key}")
+}
+
+/// The version that a stored message carries.
+pub(crate) fn version_of(envelope: &Envelope) -> u64 {
+    let head = envelope.head();
+    let version = head
+        .headers()
+        .values(STREAM_VERSION)
+        .next()
+        .and_then(|version| version.parse().ok());
+    version.unwrap_or_default()
 }
