@@ -1,7 +1,7 @@
 //! What clients of all protocols do to a stream: append messages, and change its settings.
 
 use bellwether::Node;
-use bellwether::streams::{Append, Appended, Expect, StreamInfo};
+use bellwether::streams::{Append, Appended, StreamInfo};
 use bellwether_access::Session;
 
 use crate::publication::check_message;
@@ -29,10 +29,8 @@ pub async fn append(
     let exceeded = session.spend_all(sizes, node.uptime()).err();
     if exceeded.is_some() {
         // A request that is repeated must not be refused if its messages are there: its publisher would take them for
-        // missing. No message has this number, so only the answer to an earlier request can be returned.
-        for (_, expect) in &mut append.messages {
-            *expect = Expect::Number(u64::MAX);
-        }
+        // missing.
+        append.only_if_repeated();
     }
     let mut verdicts = Vec::new();
     for (draft, _) in &append.messages {

@@ -10,6 +10,7 @@ mod copying;
 mod damage;
 mod expiry;
 mod index;
+mod lookup;
 mod moment;
 mod opening;
 mod pass;

@@ -1,6 +1,7 @@
 //! The rules of streams.
 //!
 //! - [`StreamSettings`] and [`Definitions`]: which streams there are, and the topics of each.
+//! - `admission`: which [appends](crate::Append) join a write batch.
 //! - [`Numbering`]: numbers and versions of appended messages, and the conditions on them ([`Expect`]).
 //! - [`AppendedKeys`]: recognises appends that are repeated.
 //! - [`Bucket`]: which topic a key has in a key-value bucket.
@@ -17,6 +18,7 @@
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
 
 mod additions;
+pub(crate) mod admission;
 mod ages;
 pub(crate) mod append;
 mod bucket;

@@ -296,6 +296,7 @@ impl From<AppendError> for Refusal {
             AppendError::Headers(_) | AppendError::ReservedHeader { .. } | AppendError::Count { count: 0 } => {
                 Reason::BadField
             }
+            AppendError::NotRepeated => Reason::WrongVersion,
             AppendError::MaxAge { .. } => Reason::BadField,
             AppendError::OtherTopic { .. } => Reason::BadTopic,
             AppendError::Count { .. } => Reason::TooManyCalls,

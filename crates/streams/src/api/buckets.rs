@@ -9,9 +9,6 @@ use super::Streams;
 use crate::requests::{Append, AppendError, ReadStream, StreamError, StreamMessage};
 use crate::rules::{Appended, Bucket, BucketError, Expect};
 
-/// Stands for a condition that no value meets. A request that is repeated with its key still has the first answer.
-const NEVER: Expect = Expect::Number(u64::MAX);
-
 /// What must be true of a key for a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyCondition {
@@ -122,7 +119,7 @@ impl BucketValues {
     async fn change(&self, change: Append, condition: KeyCondition) -> Result<Option<u64>, KeyError> {
         let store = |append| async move {
             match self.streams.append(self.bucket.stream(), append).await {
-                Err(AppendError::WrongVersion(_)) => Ok(None),
+                Err(AppendError::WrongVersion(_) | AppendError::NotRepeated) => Ok(None),
                 appended => appended.map(Some).map_err(KeyError::from),
             }
         };
@@ -150,7 +147,7 @@ impl BucketValues {
             return Ok(KeyOutcome::Unmet);
         };
         loop {
-            let mut may_have_changed = false;
+            let (mut append, mut may_have_changed) = (change.clone(), false);
             let expect = match condition {
                 KeyCondition::Any if sets_value(draft.headers.view()) => Expect::Any,
                 KeyCondition::Revision(revision) => Expect::Number(revision),
@@ -163,16 +160,18 @@ impl BucketValues {
                     let newest = present.newest(&draft.topic).await?;
                     let number = newest.as_ref().map_or(0, |newest| newest.number);
                     let is_met = newest.as_ref().is_some_and(has_value) != (condition == KeyCondition::HasNoValue);
-                    // There is no value to remove. A request with an idempotency key is sent all the same, with
-                    // `NEVER`: it may be a repetition, and then has to get the answer of the first request.
+                    // There is no value to remove. A request with an idempotency key is sent all the same: it may
+                    // be a repetition, and then has to get the answer of the first request.
                     if !is_met && condition == KeyCondition::Any && change.key.is_none() {
                         return Ok(KeyOutcome::NoValue);
                     }
                     may_have_changed = is_met;
-                    if is_met { Expect::Number(number) } else { NEVER }
+                    if !is_met {
+                        append.only_if_repeated();
+                    }
+                    Expect::Number(number)
                 }
             };
-            let mut append = change.clone();
             append.messages.iter_mut().for_each(|(_, expected)| *expected = expect);
             match store(append).await? {
                 Some(appended) => return Ok(KeyOutcome::Changed(appended)),

@@ -14,9 +14,9 @@ use tokio::time::sleep;
 
 use super::queue::{Request, Waiting};
 use super::stream::Stream;
-use super::stub::is_stub;
 use super::writer::Writer;
-use crate::requests::{Append, PurgeError, version_of};
+use crate::requests::{PurgeError, version_of};
+use crate::rules::admission::marker_append;
 use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
 
 /// Messages that are removed before the stream serves its other requests.
@@ -79,26 +79,6 @@ pub(crate) async fn run_expiry(stream: Arc<Stream>) {
         () = asking => {}
         _ = stored.wait_for(|stored| stored.has_ended) => {}
     }
-}
-
-/// The newest message of a key, which has this number, unless it is still being stored.
-pub(super) fn stored_on(stream: &Stream, topic: &Topic, number: u64) -> io::Result<Option<Envelope>> {
-    if number == 0 || number > stream.moment().last {
-        return Ok(None);
-    }
-    let row = stream.topics.newest_before(topic.as_str(), number + 1)?;
-    stream.node.wake_keeper();
-    Ok(stream
-        .log
-        .read(row.as_slice())?
-        .pop()
-        .filter(|message| !is_stub(message)))
-}
-
-/// The request to append a marker, with its size in bytes.
-pub(super) fn marker_append(marker: Marker, topic: Topic, expect: Expect, now: Timestamp) -> (Append, usize) {
-    let bytes = topic.as_str().len() + 256;
-    (Append::new(marker.draft(topic, now), expect), bytes)
 }
 
 impl Writer {

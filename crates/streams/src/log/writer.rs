@@ -1,7 +1,5 @@
 //! Serves the requests of a stream, one thread at a time, and appends to it.
 
-mod admission;
-
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,17 +13,16 @@ use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use self::admission::Admission;
 use super::index::{add_row, write_index, write_rows};
+use super::lookup::rejected;
 use super::queue::{Request, Waiting};
 use super::removing::Oldest;
 use super::rewriting::Sealed;
 use super::stream::Stream;
 use crate::requests::{AppendError, PurgeError, TooFewCopies};
+use crate::rules::admission::{Admission, Admitted, Before, Numbered, Room};
 use crate::rules::replication::Event;
-use crate::rules::{
-    Appended, AppendedKeys, Expiring, Marker, MessageIds, Newest, Numbering, Ranges, SteadyClock, StreamSettings, Usage,
-};
+use crate::rules::{Appended, AppendedKeys, Expiring, Marker, MessageIds, Newest, SteadyClock, StreamSettings};
 
 /// Pause between two warnings that the duplicate window of a stream is too long for its ids.
 const WARN_INTERVAL: Duration = Duration::from_hours(1);
@@ -69,26 +66,18 @@ pub(super) enum AwaitingCopies {
 /// Messages that are stored together, and the answers that wait for that.
 #[derive(Debug)]
 pub(super) struct WriteBatch {
-    numbering: Numbering,
+    /// Number of its last message; without any, that of the stream.
+    last: u64,
     time: Timestamp,
-    open: BatchBuilder,
     sealed: Vec<Batch>,
     placed: Vec<(Topic, Newest)>,
     /// Time and number of the messages that expire.
     expiring: Vec<(Timestamp, u64)>,
-    usage: Usage,
-    /// Idempotency key of the last message in this batch.
-    last_key: Option<Option<String>>,
     /// Keys of the appends in this batch.
     keys: HashMap<String, Appended>,
     /// Their values of `Nats-Msg-Id`.
     ids: HashMap<String, Appended>,
     answers: Vec<Answering>,
-    /// Bytes that the disk can still take of any append.
-    room: u64,
-    /// Bytes that it can take of an append that removes a value, which may use a part of the reserve.
-    room_for_removals: u64,
-    holes: Ranges,
 }
 
 /// The answer to an append, until its batch is stored.
@@ -134,6 +123,30 @@ impl Answering {
             is_refused.store(true, Ordering::Relaxed);
         }
         drop(self.to.send(Err(err)));
+    }
+}
+
+impl WriteBatch {
+    /// Adds messages with their signatures. `may_expire`: whether the stream ends messages at an age of their own.
+    fn sign(&mut self, messages: Vec<Numbered>, sealer: &Sealer, may_expire: bool) {
+        let mut open = BatchBuilder::new(sealer.source().clone());
+        for Numbered { draft, place, time } in messages {
+            let is_large = BatchBuilder::is_large(&draft.payload);
+            if is_large || open.is_full() {
+                self.sealed.extend(open.finish());
+            }
+            let sealed = sealer.seal(sealer.absorb(&draft.payload), &draft, place.number, time, &mut open);
+            sealed.expect("a checked draft can be sealed");
+            if is_large {
+                self.sealed.extend(open.finish());
+            }
+            if may_expire {
+                let expires_at = draft.headers.view().expires_at();
+                self.expiring.extend(expires_at.map(|time| (time, place.number)));
+            }
+            self.placed.push((draft.topic, place));
+        }
+        self.sealed.extend(open.finish());
     }
 }
 
@@ -295,62 +308,7 @@ impl Writer {
         }
         let settings = stream.settings();
         self.renew_sealer(stream, &settings);
-        let now = stream.node.uptime();
-        let (last, usage, protections) = stream.with_state(|state| (state.last, state.usage, state.protections));
-        self.ids.set_window(protections.duplicate_window);
-        let (room, room_for_removals) = stream.node.space.room();
-        let mut batch = WriteBatch {
-            numbering: Numbering::after(last),
-            time: stream.node.broker.timestamp(),
-            open: BatchBuilder::new(self.sealer.source().clone()),
-            sealed: Vec::new(),
-            placed: Vec::with_capacity(appends.len()),
-            expiring: Vec::new(),
-            usage,
-            last_key: None,
-            keys: HashMap::new(),
-            ids: HashMap::new(),
-            answers: Vec::with_capacity(appends.len()),
-            room,
-            room_for_removals,
-            holes: stream.holes(),
-        };
-        for Waiting {
-            append,
-            bytes,
-            answer,
-            _space,
-            is_refused,
-            runtime,
-        } in appends
-        {
-            let accepted = match &is_refused {
-                // An earlier captured message was refused. This one must not overtake it, since the last message in the log
-                // shows how far a feed was captured.
-                Some(is_refused) if is_refused.load(Ordering::Relaxed) => {
-                    Err(AppendError::NotStored(StorageProblem::Behind))
-                }
-                _ => Admission {
-                    stream,
-                    settings: &settings,
-                    writer: self,
-                    batch: &mut batch,
-                    now,
-                }
-                .accept(append, bytes as u64),
-            };
-            if let (Some(is_refused), Err(_)) = (&is_refused, &accepted) {
-                is_refused.store(true, Ordering::Relaxed);
-            }
-            batch.answers.push(Answering {
-                to: answer,
-                outcome: accepted,
-                is_refused,
-                runtime,
-                _space,
-            });
-        }
-        batch.sealed.extend(batch.open.finish());
+        let batch = self.admit(stream, appends);
         match self.write(stream, &settings, &batch) {
             // With voters, even a batch of only refusals waits for a majority: another home may have been elected, and
             // have appended what the conditions expect.
@@ -359,6 +317,71 @@ impl Writer {
             }
             written => self.finish(stream, batch, written),
         }
+    }
+
+    /// Has the rule of admission make a batch of appends, and signs its messages.
+    fn admit(&mut self, stream: &Stream, appends: Vec<Waiting>) -> WriteBatch {
+        let (node, moment) = (&stream.node, stream.moment());
+        let (protections, is_blind) = stream.with_state(|state| (state.protections, state.is_blind()));
+        self.ids.set_window(protections.duplicate_window);
+        let (bytes, for_removals) = node.space.room();
+        let time = node.broker.timestamp();
+        let before = Before {
+            settings: &moment.settings,
+            protections,
+            ages: moment.ages,
+            last: moment.last,
+            usage: moment.usage,
+            holes: stream.holes(),
+            is_blind,
+            keys: &mut self.keys,
+            ids: &mut self.ids,
+            room: Room {
+                bytes,
+                for_removals,
+                is_node_full: node.is_full(),
+            },
+            time,
+            now: node.uptime(),
+        };
+        let mut admission = Admission::begin(before, &moment, appends.len());
+        let answer = |waiting: Waiting| {
+            let outcome = match &waiting.is_refused {
+                // An earlier captured message was refused. This one must not overtake it, since the last message in the log
+                // shows how far a feed was captured.
+                Some(is_refused) if is_refused.load(Ordering::Relaxed) => {
+                    Err(AppendError::NotStored(StorageProblem::Behind))
+                }
+                _ => {
+                    let accepted = admission.accept(waiting.append, waiting.bytes as u64);
+                    accepted.map_err(|rejection| rejected(stream, rejection))
+                }
+            };
+            if let (Some(is_refused), Err(_)) = (&waiting.is_refused, &outcome) {
+                is_refused.store(true, Ordering::Relaxed);
+            }
+            Answering {
+                to: waiting.answer,
+                outcome,
+                is_refused: waiting.is_refused,
+                runtime: waiting.runtime,
+                _space: waiting._space,
+            }
+        };
+        let answers = appends.into_iter().map(answer).collect();
+        let Admitted { messages, keys, ids } = admission.finish();
+        let mut batch = WriteBatch {
+            last: moment.last + messages.len() as u64,
+            time,
+            sealed: Vec::new(),
+            placed: Vec::with_capacity(messages.len()),
+            expiring: Vec::new(),
+            keys,
+            ids,
+            answers,
+        };
+        batch.sign(messages, &self.sealer, moment.ages.has_own);
+        batch
     }
 
     /// Refuses appends, because too few copies have got what was written last.
@@ -433,7 +456,7 @@ impl Writer {
         let (copying, is_reported) = (&stream.copying, Cell::new(false));
         let report_once = || {
             if !is_reported.replace(true) {
-                copying.on(Event::Written(batch.numbering.last()));
+                copying.on(Event::Written(batch.last));
             }
         };
         // Voters get the batch before the sync here, and sync it at the same time. If this node then loses it, the next
@@ -481,7 +504,7 @@ impl Writer {
             state.keep(batch.sealed.clone());
             state.before_batch = None;
         });
-        let last = batch.numbering.last();
+        let last = batch.last;
         stream.stored.send_modify(|stored| stored.last = last);
         let placed = batch
             .placed

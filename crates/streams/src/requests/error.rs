@@ -275,6 +275,10 @@ pub enum AppendError {
         /// Its idempotency key.
         key: Option<String>,
     },
+    /// The request [counts only as a repetition](super::Append::only_if_repeated), and is none.
+    #[doc(hidden)]
+    #[error("nothing was appended: no earlier request has the key of this one")]
+    NotRepeated,
     /// A message is invalid or exceeds a limit.
     #[error(transparent)]
     Draft(#[from] DraftError),

@@ -222,6 +222,7 @@ impl Router {
                 max_age: head.max_age_ms.map(Duration::from_millis),
                 published_at: None,
                 is_of_process: false,
+                is_only_repetition: false,
             };
             waiting.push(match self.check(&name, &settings, &mut append) {
                 Ok(bytes) => {

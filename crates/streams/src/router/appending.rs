@@ -14,7 +14,7 @@ use super::Router;
 use crate::log::{Answered, Request, Waiting};
 use crate::questions::{AllowAges, outdated};
 use crate::requests::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
-use crate::rules::{Appended, Bucket, Expect, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
+use crate::rules::{Appended, Bucket, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
 
 /// Size in bytes of the longest headers that are added to a message: a number, and the name of the stream with one.
 const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;
@@ -58,7 +58,7 @@ impl Router {
             .await
             .unwrap_or_else(|_| Err(self.directory.gone(id, name).into()));
         match (appended, invalid) {
-            (Err(AppendError::WrongVersion(_) | AppendError::WrongLast { .. }), Some(err)) => Err(err.into()),
+            (Err(AppendError::NotRepeated), Some(err)) => Err(err.into()),
             (appended, _) => appended,
         }
     }
@@ -202,8 +202,7 @@ impl Router {
     /// Checks the messages of an append against their event types, and gives them the numbers of their versions.
     ///
     /// An append that is repeated must not be refused if its messages are there, although their type has changed since.
-    /// So an invalid append with a key gets a condition that cannot be met, and the error is returned as a value: the
-    /// append is to be sent, and only the answer to an earlier request can be a success.
+    /// So an invalid append with a key is sent as a mere repetition, and the error is returned as a value.
     fn check_types(&self, instance: Instance, append: &mut Append) -> Result<Option<CheckError>, CheckError> {
         let mut first_error = None;
         for (draft, _) in &mut append.messages {
@@ -213,9 +212,7 @@ impl Router {
         match first_error {
             Some(err) if append.key.is_none() => Err(err),
             Some(err) => {
-                for (_, expect) in &mut append.messages {
-                    *expect = Expect::Number(u64::MAX);
-                }
+                append.only_if_repeated();
                 Ok(Some(err))
             }
             None => Ok(None),

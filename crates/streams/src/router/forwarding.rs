@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use super::Router;
 use crate::log::Waiting;
 use crate::questions::{self, AppendHead, Outcomes, Question, Refused, frame, unframe};
-use crate::requests::AppendError;
+use crate::requests::{Append, AppendError};
 use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
-use crate::rules::{Definition, StreamId};
+use crate::rules::{Definition, Expect, StreamId};
 
 /// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
 const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
@@ -99,10 +99,14 @@ impl Router {
         match answer {
             Ok(outcomes) => {
                 for (waiting, outcome) in appends.into_iter().zip(outcomes) {
+                    let outcome = outcome.map_err(|refused| match refused {
+                        Refused::WrongVersion(_) | Refused::WrongLast(..) if waiting.append.is_only_repetition => {
+                            AppendError::NotRepeated
+                        }
+                        refused => refused.of_append(name, home),
+                    });
                     // A caller that has gone needs no answer, here and below.
-                    let _ = waiting
-                        .answer
-                        .send(outcome.map_err(|refused| refused.of_append(name, home)));
+                    let _ = waiting.answer.send(outcome);
                 }
             }
             Err(unanswered) => {
@@ -132,7 +136,7 @@ impl Router {
                     .first_sent
                     .map(|ago| ago.saturating_add(first_sent.elapsed()));
                 AppendHead {
-                    expect: waiting.append.messages.iter().map(|(_, expect)| *expect).collect(),
+                    expect: conditions_of(&waiting.append),
                     key: waiting.append.key.clone(),
                     first_sent_ms: earlier.max(again).map(millis),
                     expect_last: waiting.append.expect_last,
@@ -179,6 +183,17 @@ impl Router {
             self.pause(Some(stream.id), &home).await;
         }
     }
+}
+
+/// The conditions as they are sent. A question has no field for an append that counts only as a repetition, since homes of
+/// earlier releases would ignore it. Such an append gets a condition that no topic meets.
+fn conditions_of(append: &Append) -> Vec<Expect> {
+    let never = append.is_only_repetition.then_some(Expect::Number(u64::MAX));
+    append
+        .messages
+        .iter()
+        .map(|(_, expect)| never.unwrap_or(*expect))
+        .collect()
 }
 
 fn millis(duration: Duration) -> u64 {

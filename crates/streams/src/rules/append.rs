@@ -48,6 +48,8 @@ pub struct Append {
     pub(crate) published_at: Option<Timestamp>,
     /// Whether a process appends to its own log.
     pub(crate) is_of_process: bool,
+    /// Set by [`only_if_repeated`](Self::only_if_repeated).
+    pub(crate) is_only_repetition: bool,
 }
 
 impl Append {
@@ -63,6 +65,7 @@ impl Append {
             max_age: None,
             published_at: None,
             is_of_process: false,
+            is_only_repetition: false,
         }
     }
 
@@ -78,6 +81,14 @@ impl Append {
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
+    }
+
+    /// Lets the request append nothing: it gets the answer to an earlier request with its key, or
+    /// [`NotRepeated`](crate::AppendError::NotRepeated). For a request that would be refused, but whose publisher must not
+    /// take messages for missing that an earlier attempt has appended.
+    #[doc(hidden)]
+    pub fn only_if_repeated(&mut self) {
+        self.is_only_repetition = true;
     }
 
     /// Its key, if that is the `Nats-Msg-Id` of its first message.
