@@ -162,7 +162,7 @@ impl Streams {
     /// The number of copies with which a new stream of this node elects its homes: 2 if this node and two more of its zone
     /// may vote, and otherwise 0.
     pub fn default_copies(&self) -> usize {
-        self.0.node.default_copies()
+        self.0.node.placement(StreamId(0)).default_copies()
     }
 
     /// Number of elections that this node has won since its start.

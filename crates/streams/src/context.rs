@@ -24,7 +24,8 @@ use self::space::Space;
 use crate::questions::{Asks, Question, STREAM, frame, unframe};
 use crate::requests::{HOME_BYTES, StreamError, TooFewCopies};
 use crate::rules::election::is_majority;
-use crate::rules::{COPIES_FOR_FAILOVER, Definition, StreamId, StreamName};
+use crate::rules::placement::{Placement, Prospect};
+use crate::rules::{Definition, StreamId, StreamName};
 
 /// Longest wait for a node that only has to look something up.
 const LOOK_UP_WITHIN: Duration = Duration::from_secs(2);
@@ -231,14 +232,22 @@ impl NodeContext {
         features.is_some_and(|features| !features.has(feature))
     }
 
-    /// The other members that can keep a copy of a stream, in the order in which they are asked to.
-    pub(crate) fn candidates(&self, stream: StreamId) -> Vec<NodeId> {
-        let Some(mesh) = &self.mesh else {
-            return Vec::new();
-        };
-        let mut ranked = mesh.ranked_in_zone(&stream.to_string());
-        ranked.retain(|node| node != self.own() && is_able(mesh, node));
-        ranked
+    /// The other members that can keep a copy of a stream of this node.
+    pub(crate) fn placement(&self, stream: StreamId) -> Placement {
+        let ranked = self
+            .mesh
+            .iter()
+            .flat_map(|mesh| mesh.ranked_in_zone(&stream.to_string()));
+        let able = ranked.filter(|node| node != self.own() && !self.lacks(node, Feature::StreamCopies));
+        let prospects = able.map(|node| Prospect {
+            knows_voters: !self.lacks(&node, Feature::StreamElections),
+            may_vote: self.has(&node, Feature::StreamVotes),
+            node,
+        });
+        Placement {
+            home_may_vote: self.may_vote(),
+            prospects: prospects.collect(),
+        }
     }
 
     /// Whether this node may become a voter of streams.
@@ -246,21 +255,6 @@ impl NodeContext {
         self.mesh
             .as_ref()
             .is_some_and(|mesh| mesh.own_features().has(Feature::StreamVotes))
-    }
-
-    /// The [candidates](Self::candidates) that may become voters.
-    pub(crate) fn voting_candidates(&self, stream: StreamId) -> Vec<NodeId> {
-        let mut candidates = self.candidates(stream);
-        candidates.retain(|node| self.has(node, Feature::StreamVotes));
-        candidates
-    }
-
-    /// Two copies if that gives a new stream failover, and otherwise none.
-    pub(crate) fn default_copies(&self) -> usize {
-        match self.may_vote() && self.voting_candidates(StreamId(0)).len() >= COPIES_FOR_FAILOVER {
-            true => COPIES_FOR_FAILOVER,
-            false => 0,
-        }
     }
 
     /// Whether a node is known to have a feature.
@@ -288,9 +282,7 @@ impl NodeContext {
 
     /// Whether a node is a running member, of any zone, whose version can be given a stream.
     pub(crate) fn can_be_home(&self, node: &NodeId) -> bool {
-        self.mesh
-            .as_ref()
-            .is_some_and(|mesh| living(mesh.members()).iter().any(|(member, _)| member == node) && is_able(mesh, node))
+        self.mesh.is_some() && self.running().contains(node) && !self.lacks(node, Feature::StreamCopies)
     }
 
     /// Asks another node for something that it knows, without a second attempt.
@@ -339,11 +331,6 @@ impl NodeContext {
             }),
         }
     }
-}
-
-/// Whether the version of a node has copies of streams. One without a link may be of any version.
-fn is_able(mesh: &Mesh, node: &NodeId) -> bool {
-    mesh.features(node).is_none_or(|has| has.has(Feature::StreamCopies))
 }
 
 /// The id of a new stream.

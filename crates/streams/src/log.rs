@@ -5,7 +5,6 @@
 mod bridge;
 mod changing;
 mod claim;
-mod confirming;
 mod copying;
 mod damage;
 mod expiry;
@@ -14,6 +13,7 @@ mod lookup;
 mod moment;
 mod opening;
 mod pass;
+mod present;
 mod queue;
 mod reading;
 mod removing;

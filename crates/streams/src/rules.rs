@@ -9,7 +9,8 @@
 //! - [`rewriting`]: when files are rewritten, and what stays in them.
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
-//! - [`replication`] and [`Holders`]: which nodes keep copies, and when a message is committed.
+//! - `placement`: which nodes should keep copies, and vote. `Quorum`: which of them an answer waits for.
+//! - [`replication`] and [`Holders`]: what a home does about its copies, and what it knows of them.
 //! - [`election`]: how the voters of a stream choose its next home, and how they are changed; [`candidate`]: the steps of
 //!   a node that stands.
 //! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
@@ -35,9 +36,11 @@ mod name;
 mod numbering;
 mod overlap;
 mod owners;
+pub(crate) mod placement;
 mod position;
 mod problems;
 mod protections;
+mod quorum;
 mod ranges;
 mod removed;
 pub mod replication;
@@ -63,6 +66,7 @@ pub use self::position::{Lineage, Removal};
 pub(crate) use self::problems::{Examined, Measured, Outage, Space};
 pub use self::problems::{ProblemKind, ProblemLevel, StreamProblem};
 pub use self::protections::{Protected, Protections};
+pub(crate) use self::quorum::Quorum;
 pub use self::ranges::Ranges;
 pub use self::removed::{Erasures, MAX_PURGES, Purge, Removed, TooManyPurges};
 pub use self::republish::{Level, Republish};

@@ -337,7 +337,7 @@ impl Serving {
         for stream in &open {
             stream.ended().await;
         }
-        let with_copies = open.into_iter().filter(|stream| stream.copying.is_awaited());
+        let with_copies = open.into_iter().filter(|stream| stream.copying.quorum().has_copies());
         let sending: JoinSet<()> = with_copies
             .map(|stream| self.clone().send_last_progress(stream))
             .collect();

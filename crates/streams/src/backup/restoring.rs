@@ -197,7 +197,7 @@ impl Restores {
                 .with_table(|table| table.definitions.check(&stream.name, settings)),
         };
         checked.map_err(SetStreamError::from)?;
-        let (copies, nodes) = (settings.copies, self.node.candidates(stream.id).len());
+        let (copies, nodes) = (settings.copies, self.node.placement(stream.id).max_copies(None));
         match copies > nodes {
             true => Err(SetStreamError::TooFewNodes { copies, nodes }.into()),
             false => Ok(()),

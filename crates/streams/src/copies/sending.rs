@@ -69,7 +69,7 @@ impl Senders {
     async fn send_to(self: Arc<Self>, stream: Arc<Stream>, sender: Sender) {
         // Sending waits until the bridge has its positions in the feeds. Without them, the next home would not know
         // from where to capture the topics.
-        if !stream.bridge.progress().has_position() && !stream.copying.has_elections() {
+        if !stream.bridge.progress().has_position() && !stream.copying.definition.borrow().has_elections() {
             stream.bridge.live().await;
         }
         let (mut pause, mut members) = (RETRY_AFTER, self.node.mesh.as_ref().map(Mesh::watch_members));
@@ -357,7 +357,7 @@ impl<'a> Session<'a> {
         };
         let term = stream.copying.definition.borrow().term;
         let has_term = (is_whole || is_planted(Planted::TermBeforeMessages)) && !is_planted(Planted::CountsBeforeTerm);
-        let has_elections = stream.copying.has_elections();
+        let has_rounds = stream.copying.quorum().has_rounds();
         let mut update = CopyUpdate {
             definition,
             cut: self.cut.map(|cut| cut.last),
@@ -369,7 +369,7 @@ impl<'a> Session<'a> {
             erasures,
             rewritten,
             progress: is_due.then(|| self.progress.insert(progress).clone()),
-            groups: (with_progress && !has_elections)
+            groups: (with_progress && !has_rounds)
                 .then(|| self.senders.groups.states(stream.id, term))
                 .flatten(),
             is_whole,
@@ -379,7 +379,7 @@ impl<'a> Session<'a> {
             ..CopyUpdate::default()
         };
         let sent = (self.groups.take(), self.are_groups_due || with_progress);
-        if has_elections {
+        if has_rounds {
             self.groups = Some(self.senders.groups.add_to_update(stream, sent, &mut update).await?);
         }
         let question = Update(stream.id, self.number, Box::new(update));

@@ -6,13 +6,14 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
+use bellwether_message::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::directory::Follower;
 use crate::rules::changed_groups::ChangedGroups;
 use crate::rules::replication::{Event, Replication, Step};
-use crate::rules::{Definition, Written};
+use crate::rules::{Definition, Quorum, Written};
 
 /// A write that takes this long counts as a failure of the disk.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
@@ -159,6 +160,11 @@ impl Copying {
         ask(&self.state.lock().rule, self.opened_at.elapsed())
     }
 
+    /// The listed holders that have caught up, and answer.
+    pub(crate) fn current_holders(&self) -> Vec<NodeId> {
+        self.with_rule(|rule, _| rule.current_holders().cloned().collect())
+    }
+
     /// Waits until the rule says yes.
     pub(crate) async fn wait_until(&self, is_met: impl Fn(&Replication, Duration) -> bool) {
         let mut events = self.events.subscribe();
@@ -166,8 +172,9 @@ impl Copying {
         while !self.with_rule(&is_met) && events.changed().await.is_ok() {}
     }
 
-    pub(crate) fn has_elections(&self) -> bool {
-        self.definition.borrow().has_elections()
+    /// The nodes that an answer waits for.
+    pub(crate) fn quorum(&self) -> Quorum {
+        Quorum::of(&self.definition.borrow())
     }
 
     /// Nothing more can be written here, so the stream is to go to another voter.
@@ -181,7 +188,7 @@ impl Copying {
 
     /// Writes to the disk. If that hangs, the stream goes to another voter.
     pub(super) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
-        if !self.has_elections() {
+        if self.quorum() != Quorum::Voters {
             return write();
         }
         let (mut disk, now) = (self.disk.lock(), Instant::now());
@@ -194,12 +201,6 @@ impl Copying {
         let written = write();
         self.disk.lock().writes_since = None;
         written
-    }
-
-    /// Whether answers wait for copies.
-    pub(crate) fn is_awaited(&self) -> bool {
-        let definition = self.definition.borrow();
-        definition.copies() > 0 || !definition.holders.is_empty()
     }
 
     /// The steps that are not taken yet.

@@ -185,7 +185,7 @@ impl Stream {
     /// stream has none.
     pub(super) fn await_copies(&self) -> bool {
         // This is checked after the write, so a holder that is added later gets that write when its copy is filled.
-        if !self.copying.is_awaited() {
+        if !self.copying.quorum().has_copies() {
             return false;
         }
         self.queue.lock().is_held = true;

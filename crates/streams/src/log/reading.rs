@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::listing::Listings;
-use super::confirming::confirm_page;
 use super::moment::Moment;
+use super::present::confirm_page;
 use super::stream::Stream;
 use super::stub::is_stub;
 use crate::requests::{Page, ReadStream, StreamError, StreamMessage};

@@ -309,10 +309,14 @@ impl Writer {
         let settings = stream.settings();
         self.renew_sealer(stream, &settings);
         let batch = self.admit(stream, appends);
+        // Even a batch of only refusals may have to wait: another home may have appended what the conditions expect.
+        let needs_quorum = !batch.sealed.is_empty() || stream.copying.quorum().has_rounds();
+        // Then a disk that has failed does not answer it either: holders may have messages that this disk has lost.
+        if self.has_failed && needs_quorum {
+            return self.finish(stream, batch, Err(StorageProblem::Failed));
+        }
         match self.write(stream, &settings, &batch) {
-            // With voters, even a batch of only refusals waits for a majority: another home may have been elected, and
-            // have appended what the conditions expect.
-            Ok(places) if (!places.is_empty() || stream.copying.has_elections()) && stream.await_copies() => {
+            Ok(places) if needs_quorum && stream.await_copies() => {
                 self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(batch), places));
             }
             written => self.finish(stream, batch, written),
@@ -442,10 +446,6 @@ impl Writer {
         settings: &StreamSettings,
         batch: &WriteBatch,
     ) -> Result<Vec<BodyPlace>, StorageProblem> {
-        // With voters, a failed disk does not even answer refusals: holders may have messages that this disk has lost.
-        if self.has_failed && (!batch.sealed.is_empty() || stream.copying.has_elections()) {
-            return Err(StorageProblem::Failed);
-        }
         if batch.sealed.is_empty() {
             return Ok(Vec::new());
         }
@@ -459,14 +459,13 @@ impl Writer {
                 copying.on(Event::Written(batch.last));
             }
         };
-        // Voters get the batch before the sync here, and sync it at the same time. If this node then loses it, the next
-        // election keeps or cuts it.
+        let quorum = copying.quorum();
         let mut before_sync = || {
-            if copying.has_elections() {
+            if quorum.syncs_beside_home() {
                 report_once();
             }
         };
-        let before_sync = copying.is_awaited().then_some(&mut before_sync as &mut dyn FnMut());
+        let before_sync = quorum.has_copies().then_some(&mut before_sync as &mut dyn FnMut());
         let written = copying.watch_write(|| {
             self.log
                 .append(&batch.sealed, batch.time, settings.max_bytes, before_sync)

@@ -8,8 +8,9 @@ use std::time::Duration;
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
 
-use crate::rules::election::{FIRST_TERM, Seen, Voter, is_majority, next_change};
-use crate::rules::{Definition, Holders, Written, majority};
+use crate::rules::election::{FIRST_TERM, Seen, next_change};
+use crate::rules::placement::targets;
+use crate::rules::{Definition, Holders, Quorum, Written, majority};
 
 /// Longest wait for copies: a holder that fails is noticed and replaced in this time, unless the stream is large.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);
@@ -214,7 +215,7 @@ impl Replication {
                 // If nothing new was written, earlier answers of the voters would be enough to commit, but they do not
                 // show that this node is still the home. So such a commit waits for a new round.
                 let (has, had) = (self.written, self.committed);
-                if (has.last, has.purges) == (had.last, had.purges) && self.definition.has_elections() {
+                if (has.last, has.purges) == (had.last, had.purges) && self.quorum().has_rounds() {
                     self.round += 1;
                     self.awaited_round = self.round;
                 }
@@ -297,20 +298,13 @@ impl Replication {
         is_wanted && self.missing() == 0 && known.holders.iter().all(|node| self.may_vote.contains(node))
     }
 
+    fn quorum(&self) -> Quorum {
+        Quorum::of(&self.definition)
+    }
+
     /// Whether enough nodes have all that is written.
     fn may_commit(&self) -> bool {
-        let known = &self.definition;
-        if !known.has_elections() {
-            return self.holders.are_enough(&known.holders, known.copies(), self.written);
-        }
-        let has_all = |voter: &Voter| {
-            voter.node == known.home || (self.holders.has_copy_of(voter) && self.holders.has(&voter.node, self.written))
-        };
-        // While voters are still being added, a majority of them can be fewer nodes than the `copies` setting promises.
-        // So the home and half of `copies` are required as well.
-        let has_copies = known.voters.iter().filter(|voter| has_all(voter)).count() > known.copies().div_ceil(2);
-        let is_confirmed = self.confirmed_round() >= self.awaited_round;
-        (is_majority(known, has_all) && has_copies && is_confirmed) || is_planted(Planted::AnsweredBeforeCopied)
+        self.quorum().has(&self.definition, &self.holders, self.written) && self.confirmed_round() >= self.awaited_round
     }
 
     fn commit(&mut self, is_list_right: bool, now: Duration, steps: &mut Vec<Step>) {
@@ -341,21 +335,7 @@ impl Replication {
         if matches!(self.listing, Listing::Storing { .. }) {
             return;
         }
-        let known = &self.definition;
-        let mut targets = match known.has_elections() {
-            true => {
-                // A voter in another zone, or one that no longer may vote, stays until another copy is ready.
-                let stays = |node: &&NodeId| self.may_vote.contains(node) || !self.holders.is_current(node);
-                let (staying, others): (Vec<_>, Vec<_>) = known.holders.iter().partition(stays);
-                let staying: Vec<NodeId> = staying.into_iter().cloned().collect();
-                let mut targets = self.holders.targets(&staying, known.copies(), &self.may_vote, now);
-                targets.extend(others.into_iter().cloned());
-                targets
-            }
-            false => self
-                .holders
-                .targets(&known.holders, known.copies(), &self.candidates, now),
-        };
+        let mut targets = targets(&self.definition, &self.holders, &self.candidates, &self.may_vote, now);
         targets.extend(self.successor.clone());
         let stopped = self.senders.extract_if(.., |node, _| !targets.contains(node));
         steps.extend(stopped.map(|(node, _)| Step::Stop(node)));
@@ -427,12 +407,7 @@ impl Replication {
     }
 
     fn counts(&self, node: &NodeId) -> bool {
-        let votes = || {
-            self.definition
-                .voter(node)
-                .is_some_and(|voter| self.holders.has_copy_of(voter))
-        };
-        self.holders.is_current(node) && (!self.definition.has_elections() || votes())
+        self.quorum().counts(&self.definition, &self.holders, node)
     }
 
     /// The nodes that get the stream, with how far each one is.
@@ -468,17 +443,8 @@ impl Replication {
 
     /// The last round that a majority has answered: no other node had won a later term when it began.
     pub fn confirmed_round(&self) -> u64 {
-        let known = &self.definition;
-        if !known.has_elections() || is_planted(Planted::ReadNotConfirmed) {
-            return self.round;
-        }
-        let round_of = |voter: &Voter| match voter.node == known.home {
-            true => self.round,
-            false => self.holders.round_of(voter),
-        };
-        let rounds = known.voters.iter().map(round_of);
-        let confirmed = rounds.filter(|round| is_majority(known, |voter| round_of(voter) >= *round));
-        confirmed.max().unwrap_or(0)
+        self.quorum()
+            .confirmed_round(&self.definition, &self.holders, self.round)
     }
 
     /// The voters that are away or have lost their copies, if the others are no majority.

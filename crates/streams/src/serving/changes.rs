@@ -10,6 +10,7 @@ use crate::context::new_id;
 use crate::questions::{AWAY_WITHIN, Wanted};
 use crate::requests::{SetOutcome, SetStreamError, StreamError};
 use crate::rules::election::FIRST_TERM;
+use crate::rules::placement::Placement;
 use crate::rules::{Bucket, Definition, Protections, StreamId, StreamName, StreamSettings};
 
 impl Serving {
@@ -42,15 +43,13 @@ impl Serving {
                 Ok::<_, SetStreamError>(table.definitions.get(name).cloned())
             })?;
             let before = known.as_ref().and_then(|known| known.settings.clone());
+            // Only the number of the nodes matters here, not their order for a certain stream.
+            let placement = self.node.placement(StreamId(0));
             let settings = match &before {
                 Some(before) => next_settings(self, name, wanted, before)?,
-                None => first_settings(self, wanted),
+                None => first_settings(&placement, wanted),
             };
-            let candidates = match known.as_ref().is_some_and(Definition::has_elections) {
-                true => self.node.voting_candidates(StreamId(0)),
-                false => self.node.candidates(StreamId(0)),
-            };
-            let (copies, nodes) = (settings.copies, candidates.len());
+            let (copies, nodes) = (settings.copies, placement.max_copies(known.as_ref()));
             if copies > nodes && copies > before.as_ref().map_or(0, |before| before.copies) {
                 return Err(SetStreamError::TooFewNodes { copies, nodes });
             }
@@ -81,8 +80,7 @@ impl Serving {
     ) -> Result<bool, SetStreamError> {
         let new = Definition::new(name.clone(), id, self.node.own().clone(), self.node.broker.timestamp());
         let mut new = new.changed(Some(settings.clone()));
-        let has_voters =
-            new.wanted_voters() > 1 && self.node.may_vote() && self.node.voting_candidates(id).len() >= settings.copies;
+        let has_voters = self.node.placement(id).begins_with_voters(&new);
         if has_voters {
             new = new.in_term(FIRST_TERM);
         }
@@ -182,10 +180,10 @@ impl Serving {
     }
 }
 
-fn first_settings(serving: &Serving, wanted: &Wanted) -> StreamSettings {
+fn first_settings(placement: &Placement, wanted: &Wanted) -> StreamSettings {
     let mut settings = wanted.settings.clone();
     if wanted.has_default_copies {
-        settings.copies = serving.node.default_copies();
+        settings.copies = placement.default_copies();
     }
     settings
 }

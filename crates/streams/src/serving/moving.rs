@@ -50,7 +50,7 @@ impl Serving {
                 let moved = match this.wait_for_successor(&stream, &to).await {
                     // Of several callers, only the one that stops the stream goes on. The others have to ask again.
                     Ok(()) if !stream.stop() => return Err(stream.gone().into()),
-                    Ok(()) if copying.has_elections() => {
+                    Ok(()) if copying.definition.borrow().has_elections() => {
                         let elected = this.have_elected(&stream, &to).await;
                         return elected.map_err(|err| MoveError::Failed(format!("`{to}` was not elected: {err}")));
                     }
@@ -94,7 +94,7 @@ impl Serving {
     async fn finish_hand_over(self: &Arc<Self>, stream: &Arc<Stream>, to: &NodeId) -> Result<Definition, CopyError> {
         stream.ended().await;
         let (id, term) = (stream.id, stream.copying.definition.borrow().term);
-        if stream.copying.has_elections() {
+        if stream.copying.definition.borrow().has_elections() {
             return Err(CopyError::failed("the stream has got its voters at the same time"));
         }
         let mut session = Session::begin(&self.senders, stream, to).await?;
@@ -176,10 +176,7 @@ impl Serving {
 
     /// Gives the holders of a stream that has ended how far its topics and work groups have come. The node may not return.
     pub(super) async fn send_last_progress(self: Arc<Self>, stream: Arc<Stream>) {
-        let holders: Vec<_> = stream
-            .copying
-            .with_rule(|rule, _| rule.current_holders().cloned().collect());
-        for node in &holders {
+        for node in &stream.copying.current_holders() {
             if let Ok(mut session) = Session::begin(&self.senders, &stream, node).await {
                 // If this fails, a new home only repeats what the bridge and the work groups did in the last second.
                 let _ = session.send_next(true, None).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bellwether_mesh::{Feature, Mesh};
+use bellwether_mesh::Mesh;
 use bellwether_message::NodeId;
 use tokio_util::sync::DropGuard;
 
@@ -62,7 +62,7 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
                 }
             }
         }
-        if copying.is_disk_broken() && copying.has_elections() {
+        if copying.is_disk_broken() && copying.definition.borrow().has_elections() {
             let leaving = leave_broken_disk(serving.clone(), stream.clone());
             serving.node.supervisor.spawn("hand-over of a stream", leaving);
         }
@@ -95,22 +95,13 @@ async fn leave_broken_disk(serving: Arc<Serving>, stream: Arc<Stream>) {
         .await;
 }
 
-/// A stream without copies has no candidates, since it does not follow the members.
 fn rank_candidates(serving: &Serving, stream: &Stream) {
-    let known = stream.copying.definition.borrow().clone();
-    let mut candidates = match known.copies() {
-        0 => Vec::new(),
-        _ => serving.node.candidates(stream.id),
-    };
-    if !known.voters.is_empty() {
-        candidates.retain(|node| !serving.node.lacks(node, Feature::StreamElections));
-    }
-    let has_votes = known.has_elections() || (known.wanted_voters() > 1 && serving.node.may_vote());
-    let may_vote = |node: &NodeId| has_votes && serving.node.has(node, Feature::StreamVotes);
-    candidates.sort_by_key(|node| !may_vote(node));
-    let voting = candidates.iter().filter(|node| may_vote(node)).cloned().collect();
-    stream.copying.on(Event::MayVote(voting));
-    stream.copying.on(Event::Candidates(candidates));
+    let (known, placement) = (
+        stream.copying.definition.borrow().clone(),
+        serving.node.placement(stream.id),
+    );
+    stream.copying.on(Event::MayVote(placement.voters(&known)));
+    stream.copying.on(Event::Candidates(placement.holders(&known)));
 }
 
 async fn list_holders(serving: &Serving, next: Definition) {

@@ -49,7 +49,11 @@ impl Serving {
     /// that stay here with incomplete copies.
     pub(crate) async fn hand_over_all(self: &Arc<Self>, within: Duration) -> Vec<StreamName> {
         self.elections.leave();
-        let with_copies = || self.all_open().into_iter().filter(|stream| stream.copying.is_awaited());
+        let with_copies = || {
+            self.all_open()
+                .into_iter()
+                .filter(|stream| stream.copying.quorum().has_copies())
+        };
         let leaving = with_copies().map(|stream| {
             let this = self.clone();
             async move {
@@ -59,7 +63,7 @@ impl Serving {
                     stream.copying.wait_until(|rule, now| !rule.is_filling(now)),
                 )
                 .await;
-                if stream.copying.has_elections() {
+                if stream.copying.definition.borrow().has_elections() {
                     this.hand_to_any_voter(&stream).await;
                 }
             }
@@ -69,28 +73,20 @@ impl Serving {
         at_risk.map(|stream| stream.name()).collect()
     }
 
-    /// Hands a stream with elections to a voter that has caught up, and is not about to stop. Returns whether one has won.
-    async fn hand_to_any_voter(self: &Arc<Self>, stream: &Arc<Stream>) -> bool {
-        let current: Vec<_> = stream
-            .copying
-            .with_rule(|rule, _| rule.current_holders().cloned().collect());
-        // The ranking of the candidates differs from stream to stream, so the streams of this node go to several nodes.
-        for node in self
-            .node
-            .candidates(stream.id)
-            .into_iter()
+    /// Hands a stream with elections to a voter that has caught up, and is not about to stop.
+    async fn hand_to_any_voter(self: &Arc<Self>, stream: &Arc<Stream>) {
+        let current = stream.copying.current_holders();
+        // The order of the prospects differs from stream to stream, so the streams of this node go to several nodes.
+        let prospects = self.node.placement(stream.id).prospects.into_iter();
+        for node in prospects
+            .map(|prospect| prospect.node)
             .filter(|node| current.contains(node))
         {
             let known = stream.copying.definition.borrow().clone();
-            let stays = self
-                .elections
-                .poll(&node, &known)
-                .await
-                .is_ok_and(|polled| !polled.is_leaving);
-            if stays && self.hand_over(stream.id, node).await.is_ok() {
-                return true;
+            let polled = self.elections.poll(&node, &known).await;
+            if polled.is_ok_and(|polled| !polled.is_leaving) && self.hand_over(stream.id, node).await.is_ok() {
+                return;
             }
         }
-        false
     }
 }

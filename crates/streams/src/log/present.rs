@@ -15,7 +15,7 @@ const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
 impl Stream {
     /// Makes sure that no other node was the home when this was called, and that a majority has all that was read before.
     pub(crate) async fn confirm(&self) -> Result<(), StreamError> {
-        if !self.copying.has_elections() {
+        if !self.copying.quorum().has_rounds() {
             return Ok(());
         }
         // Boxed, because this future would otherwise enlarge the future of every read.
