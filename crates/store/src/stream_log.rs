@@ -549,6 +549,11 @@ impl StreamWriter {
         Ok(places)
     }
 
+    /// Number of the last message that is synced.
+    pub fn synced(&self) -> u64 {
+        self.log.last()
+    }
+
     /// Marks a clean end.
     ///
     /// # Errors

@@ -248,7 +248,7 @@ impl Streams {
     pub async fn figures(&self, name: &StreamName) -> Result<StreamFigures, StreamError> {
         let stream = self.0.directory.find(name).await?;
         if let Some(open) = self.0.serving.here(&stream).await? {
-            match open.confirmed_figures().await {
+            match open.figures().present(&open).await {
                 Err(StreamError::HomeAway { .. }) => {}
                 figures => return figures,
             }
@@ -260,7 +260,7 @@ impl Streams {
     /// What the streams have that this node keeps, as far as they are open.
     pub fn kept_here(&self) -> Vec<(StreamName, StreamFigures)> {
         let open = self.0.serving.all_open().into_iter();
-        open.map(|stream| (stream.name(), stream.figures())).collect()
+        open.map(|stream| (stream.name(), stream.figures().stale())).collect()
     }
 
     /// What all streams have at present. Each home is asked once.

@@ -286,7 +286,7 @@ impl Serving {
             let figures = self
                 .open_own(id)
                 .await
-                .and_then(|stream| stream.figures_unless_cut_off());
+                .and_then(|stream| stream.figures().unless_cut_off(&stream));
             all.push((id, figures.map_err(Refused::from)));
         }
         all

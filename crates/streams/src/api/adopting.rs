@@ -1,9 +1,9 @@
 //! Gives a view a home. Only the listener for NATS clients knows the views, so it does the work.
 
-use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bellwether_mesh::BoxFuture;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ const NEXT_WITHIN: Duration = Duration::from_secs(15);
 #[doc(hidden)]
 pub trait Views: Send + Sync {
     /// Carries out [`Streams::adopt`].
-    fn adopt(self: Arc<Self>, name: StreamName) -> Pin<Box<dyn Future<Output = Result<(), AdoptError>> + Send>>;
+    fn adopt(self: Arc<Self>, name: StreamName) -> BoxFuture<'static, Result<(), AdoptError>>;
 
     /// The configurations of the consumers of a stream, for a backup.
     fn consumers_of(&self, _stream: &StreamName) -> Vec<Value> {

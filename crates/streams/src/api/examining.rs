@@ -8,7 +8,7 @@ use bellwether_message::NodeId;
 use super::Streams;
 use crate::directory::info;
 use crate::requests::{StreamFigures, StreamInfo, outage_of};
-use crate::rules::{Failover, Outage, StreamId, StreamProblem, VoterInfo, VoterState, majority};
+use crate::rules::{Failover, Outage, StreamId, StreamName, StreamProblem, VoterInfo, VoterState, majority};
 
 /// What a node knows about a stream without asking another node.
 #[derive(Debug, Clone)]
@@ -46,6 +46,13 @@ impl Streams {
         info.examined().failover(info.term, voters.collect(), &without_votes)
     }
 
+    /// Whether a stream has voters, and this node reaches no majority of them. Another home may have later messages then.
+    #[doc(hidden)]
+    pub fn is_cut_off_from_voters(&self, name: &StreamName) -> bool {
+        let stream = self.0.directory.known(name).ok().flatten();
+        stream.is_some_and(|stream| stream.has_elections() && self.0.node.check_voters(&stream).is_err())
+    }
+
     /// Examines all streams, without waiting for a disk or another node.
     #[doc(hidden)]
     pub fn examine(&self) -> Vec<Examination> {
@@ -67,11 +74,12 @@ impl Streams {
         let may_be_out_of_sight = zones.into_iter().any(|zone| zone.never_reached);
         let examine = |(id, info): (StreamId, StreamInfo)| {
             let (figures, outage) = match info.home == *node.own() {
-                true => match serving.opened(id) {
-                    Some(stream) if stream.copying.with_rule(|rule, now| rule.missing_voters(now).is_some()) => {
-                        (None, outage_of(&stream.too_few_copies(false).into()))
-                    }
-                    open => (open.map(|stream| stream.figures()), outages.remove(&id)),
+                true => match serving
+                    .opened(id)
+                    .map(|stream| stream.figures().unless_cut_off(&stream))
+                {
+                    Some(Err(cut_off)) => (None, outage_of(&cut_off)),
+                    figures => (figures.and_then(Result::ok), outages.remove(&id)),
                 },
                 false => {
                     let runs = |node: &NodeId| is_running.get(node).copied().unwrap_or(may_be_out_of_sight);

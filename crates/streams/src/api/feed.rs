@@ -148,10 +148,12 @@ impl StreamFeed {
                 ..self.selection(patterns).after(next - 1).last_per_topic()
             });
             let counting = move || {
-                let newest = newest.map_or(Ok(0), |newest| stream.moment().count(&newest))?;
-                Ok::<_, io::Error>(newest + stream.moment().count(&later)?)
+                stream.look(|moment| {
+                    let newest = newest.map_or(Ok(0), |newest| moment.count(&newest))?;
+                    Ok::<_, io::Error>(newest + moment.count(&later)?)
+                })
             };
-            let counted = on_disk(&*self.stream.node.disk, counting).await;
+            let counted = on_disk(&*self.stream.node.disk, counting).await.stale();
             let counted = counted.map_err(|err| self.stream.storage_error(err))?;
             Ok((counted, last))
         })

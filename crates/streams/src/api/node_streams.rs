@@ -52,7 +52,8 @@ impl NodeStreams {
 
     /// Opens the streams of this node, and exchanges with other nodes which streams there are.
     pub fn start(&self) {
-        // A crash may have come before a stream had its new name.
+        // Of two streams with one name, the younger is renamed by its home whenever definitions are learned. A crash may
+        // have come between learning and renaming, so that is checked once without any new definition.
         self.directory.learn([]);
         if let Some(mesh) = &self.node.mesh {
             self.router.answer_nodes(mesh);

@@ -106,7 +106,7 @@ impl ServedStreams {
     /// Removes the messages of a log that are before the number `needed`.
     pub async fn trim_log(&self, id: StreamId, needed: u64) -> Result<(), PurgeError> {
         let (stream, through) = (self.0.open_own(id).await?, needed.saturating_sub(1));
-        if through >= stream.figures().first {
+        if through > stream.look(|moment| moment.removed.through()).stale() {
             stream.purge(Purge::all_through(through), Erase::Later).await?;
         }
         Ok(())

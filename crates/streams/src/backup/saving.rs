@@ -29,16 +29,28 @@ pub(crate) async fn save_part(
     // The progress of the work groups is taken before the messages are read, so that no group counts a message as
     // done that the backup lacks.
     let progress = serving.groups.states(id, term);
-    on_disk(&*serving.node.disk, move || read_part(&stream, after, progress)).await
+    let reading = move || {
+        loop {
+            let part = stream.look(|moment| read_part(&stream, &moment, after, progress.as_ref()));
+            if let Some(part) = part.stale().transpose() {
+                return part;
+            }
+        }
+    };
+    on_disk(&*serving.node.disk, reading).await
 }
 
-/// Without the `progress` of the work groups, the part is not the last one. May block.
+/// Without the `progress` of the work groups, the part is not the last one. `None` if something was removed since the
+/// `moment`. May block.
 fn read_part(
     stream: &Stream,
+    moment: &Moment<'_>,
     after: Option<BackupCursor>,
-    progress: Option<GroupStates>,
-) -> Result<(Head, Vec<u8>), StreamError> {
-    let (moment, count, mut purges, after) = moment_with_purges(stream, after);
+    progress: Option<&GroupStates>,
+) -> Result<Option<(Head, Vec<u8>)>, StreamError> {
+    let Some((count, mut purges, after)) = purges_until(stream, moment, after) else {
+        return Ok(None);
+    };
     let (through, erasures) = (moment.removed.through(), moment.removed.erasures);
     // Limits remove the oldest messages without a purge, so the backup gets a purge that stands for them.
     purges.push(Purge::all_through(through));
@@ -50,7 +62,7 @@ fn read_part(
     purges.retain(|purge| purge.from.is_none_or(|from| from <= purge.through));
     let from = after.map_or(1, |after| after.next).max(through + 1);
     let (mut scan, mut groups) = (stream.scan(from), Vec::new());
-    let fate = |message: &Envelope| fate_in_backup(&moment, message);
+    let fate = |message: &Envelope| fate_in_backup(moment, message);
     let is_removed = |first, last| moment.removed.has_all(first, last);
     let next = scan.copy_selected(&mut groups, (PART_BYTES, moment.last), fate, stub_of, is_removed);
     let next = next.map_err(|err| stream.storage_error(err))?;
@@ -90,36 +102,34 @@ fn read_part(
         purges,
         end: progress
             .filter(|_| is_complete)
+            .cloned()
             .map(|progress| End { erasures, progress }),
         attached: Default::default(),
     };
-    Ok((head, groups))
+    Ok(Some((head, groups)))
 }
 
-/// The present moment, the number of purges up to it, and those after a cursor. Also returns the cursor, unless the
-/// backup has to begin again: the stream was opened anew, or purges have been made and forgotten since.
-fn moment_with_purges(
+/// The number of purges up to a moment, and those after a cursor. Also returns the cursor, unless the backup has to begin
+/// again: the stream was opened anew, or purges have been made and forgotten since. `None` if the moment is over.
+fn purges_until(
     stream: &Stream,
+    moment: &Moment<'_>,
     after: Option<BackupCursor>,
-) -> (Moment<'_>, u64, Vec<Purge>, Option<BackupCursor>) {
-    loop {
-        let moment = stream.moment();
-        let found = stream.with_state(|state| {
-            let after = after.filter(|after| {
-                after.lineage == stream.lineage
-                    && after.next <= moment.last + 1
-                    && after.purges <= state.purges
-                    && after.round >= state.removed.erasures.forgotten
-            });
-            // While a moment shares `removed`, any removal replaces it with a copy. So the same pointer means that
-            // nothing was removed since `moment` was taken. Otherwise the loop takes a new moment.
-            Arc::ptr_eq(&state.removed, &moment.removed)
-                .then(|| (state.purges_since(after.map(|after| after.purges)), after))
+) -> Option<(u64, Vec<Purge>, Option<BackupCursor>)> {
+    stream.with_state(|state| {
+        let after = after.filter(|after| {
+            after.lineage == stream.lineage
+                && after.next <= moment.last + 1
+                && after.purges <= state.purges
+                && after.round >= state.removed.erasures.forgotten
         });
-        if let Some(((purges, count), after)) = found {
-            return (moment, count, purges, after);
-        }
-    }
+        // While a moment shares `removed`, any removal replaces it with a copy. So the same pointer means that nothing was
+        // removed since `moment` was taken.
+        Arc::ptr_eq(&state.removed, &moment.removed).then(|| {
+            let (purges, count) = state.purges_since(after.map(|after| after.purges));
+            (count, purges, after)
+        })
+    })
 }
 
 /// A backup has no payload that is purged or replaced.

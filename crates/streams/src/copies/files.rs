@@ -226,6 +226,7 @@ impl CopyFiles {
 
     /// Stores a vote. `groups` have the progress of the work groups, if this node has been the home until now.
     pub(crate) fn promise(&mut self, term: u64, groups: Option<GroupStates>) -> io::Result<()> {
+        assert!(term > self.standing().promised, "the term of a vote falls");
         let promise = |state: &mut CopyState| {
             state.standing.promised = term;
             state.groups.extend(groups.into_iter().flatten());
@@ -244,6 +245,8 @@ impl CopyFiles {
         progress: Option<Progress>,
         groups: Option<GroupStates>,
     ) -> io::Result<()> {
+        assert!(term >= self.standing().promised, "a home has voted in a later term");
+        assert!(term > self.standing().copied_in, "a term has two homes");
         if let Some(progress) = progress.filter(|progress| self.progress.as_ref() != Some(progress)) {
             progress.write(&mut self.bridge)?;
             self.bridge.sync()?;

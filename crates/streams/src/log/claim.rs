@@ -15,6 +15,7 @@ pub(crate) struct Claims(watch::Sender<BTreeMap<StreamId, Weak<Stream>>>);
 impl Claims {
     /// Claims the files of a stream that is about to be opened.
     pub(crate) fn claim(self: &Arc<Self>, id: StreamId) -> Claim {
+        assert!(self.get(id).is_none(), "a node serves a stream twice");
         self.0.send_modify(|all| drop(all.insert(id, Weak::new())));
         Claim(self.clone(), id)
     }

@@ -31,8 +31,8 @@ pub(crate) struct Moment<'a> {
 }
 
 impl Stream {
-    /// The state that readers see now.
-    pub(crate) fn moment(&self) -> Moment<'_> {
+    /// The state that readers see now. Other folders get it by [`look`](Self::look).
+    pub(super) fn moment(&self) -> Moment<'_> {
         self.with_state(|state| {
             let (last, usage) = state.readable();
             Moment {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::listing::Listings;
 use super::moment::Moment;
-use super::present::confirm_page;
+use super::present::Unconfirmed;
 use super::stream::Stream;
 use super::stub::is_stub;
 use crate::requests::{Page, ReadStream, StreamError, StreamMessage};
@@ -79,7 +79,7 @@ impl Stream {
             let attempted = self.damage.attempted.subscribe();
             let page = page_as_it_is(self, read).await?;
             if may_be_returned(self, read, &page, attempted, &mut until).await? {
-                return confirm_page(self, read, page).await;
+                return Unconfirmed::new(page).for_read(self, read).await;
             }
         }
     }
@@ -115,7 +115,7 @@ impl Stream {
             .map_err(|err| self.storage_error(err))?;
         match page.removed.is_some_and(|removed| removed.damaged.is_some()) {
             true => Ok((self.page(read).await?, Found::default())),
-            false => Ok((confirm_page(self, read, page).await?, found)),
+            false => Ok((Unconfirmed::new(page).for_read(self, read).await?, found)),
         }
     }
 
@@ -128,10 +128,11 @@ impl Stream {
             self.clone(),
             ReadStream::new(pattern).with_names(self.settings().instance),
         );
-        let topics = on_disk(&*self.node.disk, move || this.moment().topics_after(&read, 0)).await;
-        let topics = topics.map_err(|err| self.storage_error(err))?.into_iter();
-        self.confirm().await?;
+        let counting = move || this.look(|moment| moment.topics_after(&read, 0));
+        let topics = on_disk(&*self.node.disk, counting).await.present(self).await?;
         Ok(topics
+            .map_err(|err| self.storage_error(err))?
+            .into_iter()
             .filter_map(|(topic, messages)| Some((Topic::new(&topic).ok()?, messages)))
             .collect())
     }

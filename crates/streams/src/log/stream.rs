@@ -15,6 +15,7 @@ use super::bridge::Bridge;
 use super::claim::Claim;
 use super::copying::Copying;
 use super::damage::{Damage, lost_messages};
+use super::present::Unconfirmed;
 use super::queue::Queue;
 use super::reading::{Bookmarks, Listings};
 use super::removing::Snapshot;
@@ -215,26 +216,22 @@ impl Stream {
         self.with_state(|state| state.settings.clone())
     }
 
-    pub(crate) fn figures(&self) -> StreamFigures {
-        let (file_bytes, missing_copies) = (self.log.bytes(), self.copying.with_rule(|rule, _| rule.missing()));
-        let current_voters = self.copying.with_rule(|rule, _| {
-            let voters = rule.definition().voters.iter().rev();
-            let is_current = voters.map(|voter| rule.current_holders().any(|node| *node == voter.node));
-            is_current.fold(0, |bits, is_current| bits << 1 | u8::from(is_current))
-        });
-        let moment = self.moment();
-        StreamFigures {
+    pub(crate) fn figures(&self) -> Unconfirmed<StreamFigures> {
+        let (missing_copies, current_voters) = self
+            .copying
+            .with_rule(|rule, _| (rule.missing(), rule.current_voters()));
+        self.look(|moment| StreamFigures {
             current_voters,
             messages: moment.usage.messages,
             bytes: moment.usage.bytes,
             first: moment.removed.through() + 1,
             last: moment.last,
-            file_bytes,
+            file_bytes: self.log.bytes(),
             home_file_bytes: Some(self.node.stream_bytes()),
             missing_copies,
             damaged_messages: lost_messages(self),
             free_bytes: Some(self.node.free_bytes()),
-        }
+        })
     }
 
     /// Why the stream has dropped a request.

@@ -485,7 +485,11 @@ impl Writer {
         if places.is_empty() {
             return Ok(());
         }
-        stream.with_state(|state| state.before_batch = Some(state.readable()));
+        assert!(batch.last <= self.log.synced(), "a commit goes beyond what is synced");
+        stream.with_state(|state| {
+            assert_eq!(state.last + places.len() as u64, batch.last, "a commit skips numbers");
+            state.before_batch = Some(state.readable());
+        });
         for ((topic, placed), place) in batch.placed.iter().zip(places) {
             let row = place.row(placed.number, placed.version);
             if let Err(err) = add_row(stream, topic.as_str(), row) {

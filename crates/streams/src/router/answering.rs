@@ -126,10 +126,13 @@ impl Router {
                 let is_kept = |known: &&Definition| known.home == node || known.holders.contains(&node);
                 table.definitions.present().filter(is_kept).cloned().collect()
             })),
-            Question::FiguresOf(FiguresOf(id)) => outcome::<FiguresOf, _>(
-                async { self.serving.open_own(id).await?.confirmed_figures().await }.await,
-                &[],
-            ),
+            Question::FiguresOf(FiguresOf(id)) => {
+                let figures = async {
+                    let stream = self.serving.open_own(id).await?;
+                    stream.figures().present(&stream).await
+                };
+                outcome::<FiguresOf, _>(figures.await, &[])
+            }
         }
     }
 

@@ -136,8 +136,8 @@ pub fn best<'a>(stream: &Definition, candidate: &NodeId, votes: &'a [Vote]) -> O
 
 /// The term in which a candidate stands, if voters have these standings.
 pub fn next_term(stream: &Definition, standings: impl IntoIterator<Item = Standing>) -> u64 {
-    let promised = standings.into_iter().map(|standing| standing.promised);
-    promised.fold(stream.term, u64::max).saturating_add(1)
+    let terms = standings.into_iter().flat_map(|of| [of.promised, of.copied_in]);
+    terms.fold(stream.term, u64::max).saturating_add(1)
 }
 
 /// How far the copy of a node is, as the home knows it.

@@ -406,6 +406,14 @@ impl Replication {
         self.definition.holders.iter().filter(|node| self.counts(node))
     }
 
+    /// A bit for each voter that is among the [current holders](Self::current_holders). The lowest is for the first voter.
+    pub fn current_voters(&self) -> u8 {
+        let voters = self.definition.voters.iter().rev();
+        voters.fold(0, |bits, voter| {
+            bits << 1 | u8::from(self.definition.holders.contains(&voter.node) && self.counts(&voter.node))
+        })
+    }
+
     fn counts(&self, node: &NodeId) -> bool {
         self.quorum().counts(&self.definition, &self.holders, node)
     }

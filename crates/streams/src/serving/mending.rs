@@ -53,7 +53,7 @@ async fn fetch_holes(serving: &Serving, stream: &Arc<Stream>) -> bool {
         name: stream.name(),
         log: stream.log.clone(),
         outline: stream.outline(),
-        removed: stream.moment().removed,
+        removed: stream.look(|moment| moment.removed).stale(),
     };
     let seal = move || Ok(this.writer.lock().log.seal(random(this.id.0)));
     mending.fetch_from(&serving.directory, &sources, seal).await
