@@ -17,6 +17,7 @@ use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, Supervisor};
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
+use bellwether_store::DiskHealth;
 use bellwether_streams::NodeStreams;
 use bellwether_work::Groups;
 
@@ -63,6 +64,7 @@ struct Inner {
     reporting: ReportingNode,
     spans: Spans,
     feeds: Feeds,
+    disk_health: DiskHealth,
     event_types: EventTypes,
     later: LaterMessages,
     elsewhere: Arc<Elsewhere>,
@@ -73,6 +75,12 @@ struct Inner {
 }
 
 impl Node {
+    /// How the writes to the disk with the [data directory](Self::data_dir) end.
+    #[doc(hidden)]
+    pub fn disk_health(&self) -> &DiskHealth {
+        &self.inner.disk_health
+    }
+
     /// Returns a builder for a node with this id and defaults for all else: a free port of the loopback interface and
     /// no cluster secret.
     pub fn builder(name: NodeId) -> NodeBuilder {

@@ -21,6 +21,7 @@ mod committer;
 mod comparison;
 mod copy;
 mod disk;
+mod disk_health;
 mod file_name;
 mod format;
 mod groups;
@@ -42,6 +43,7 @@ mod stream_copy;
 mod stream_log;
 mod topics;
 mod verify;
+mod watched_disk;
 mod writer;
 
 #[cfg(any(test, feature = "simulation"))]
@@ -57,6 +59,7 @@ pub use self::archive::{ArchiveItem, ArchiveReader, ArchiveWriter};
 pub use self::committer::{CommitThread, Committer, Next};
 pub use self::copy::FeedCopy;
 pub use self::disk::{Disk, DiskFile, DiskSpace};
+pub use self::disk_health::{DiskHealth, DiskTrouble};
 pub use self::groups::{FeedPart, GroupReader, Groups};
 pub use self::journal::Journal;
 pub use self::listed_disk::ListedDisk;
@@ -73,4 +76,5 @@ pub use self::stream_log::{
 };
 pub use self::topics::{Row, RowFilter, StreamTopics};
 pub use self::verify::{Verified, Witness, hex};
+pub use self::watched_disk::WatchedDisk;
 pub use self::writer::{FeedWriter, Group, WriteError};

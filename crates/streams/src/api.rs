@@ -263,6 +263,16 @@ impl Streams {
         open.map(|stream| (stream.name(), stream.figures().stale())).collect()
     }
 
+    /// The streams of this node that refuse appends because it is unknown what their files have. Those without other
+    /// voters stay so until the node is restarted.
+    #[doc(hidden)]
+    pub fn failed_here(&self) -> Vec<StreamName> {
+        let open = self.0.serving.all_open().into_iter();
+        open.filter(|stream| stream.has_failed())
+            .map(|stream| stream.name())
+            .collect()
+    }
+
     /// What all streams have at present. Each home is asked once.
     pub async fn all_figures(&self) -> BTreeMap<StreamName, Result<StreamFigures, StreamError>> {
         let mut homes: BTreeMap<NodeId, Vec<StreamName>> = BTreeMap::new();

@@ -15,7 +15,7 @@ use bellwether_catalogue::event_type::CheckError;
 use bellwether_mesh::{Feature, Member, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
-use bellwether_store::{Disk, ListedDisk};
+use bellwether_store::{Disk, DiskHealth, ListedDisk};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -60,6 +60,8 @@ pub struct NodeParts<'a> {
     pub cluster: &'a str,
     /// The disk with the data directory.
     pub disk: Arc<dyn Disk>,
+    /// How the writes to that disk end.
+    pub disk_health: DiskHealth,
     /// The data directory.
     pub data_dir: &'a Path,
     /// Publishes what is appended, and has what is captured.
@@ -80,6 +82,9 @@ pub(crate) struct NodeContext {
     pub(crate) mesh: Option<Mesh>,
     pub(crate) supervisor: Supervisor,
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) health: DiskHealth,
+    /// Notified when a stream has found no room for an append, or its files have failed.
+    pub(crate) has_failed_to_write: Notify,
     pub(crate) folder: PathBuf,
     host: Box<dyn Host>,
     started: Instant,
@@ -105,6 +110,8 @@ impl NodeContext {
             supervisor: parts.supervisor.clone(),
             space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
+            health: parts.disk_health,
+            has_failed_to_write: Notify::new(),
             folder,
             host: parts.host,
             started: Instant::now(),
@@ -196,6 +203,11 @@ impl NodeContext {
     pub(crate) fn free_bytes(&self) -> u64 {
         let allowed = HOME_BYTES.saturating_sub(self.stream_bytes());
         allowed.min(self.space.known_room())
+    }
+
+    /// Whether a stream whose home is this node would have to refuse appends, as far as the last look at the disk tells.
+    pub(crate) fn cannot_write(&self) -> bool {
+        self.free_bytes() == 0 || self.health.trouble().is_some_and(|trouble| trouble.stops_writes())
     }
 
     pub(crate) fn stream_bytes(&self) -> u64 {

@@ -9,6 +9,7 @@ mod standing;
 mod voting;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,13 +17,16 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{MemberState, Mesh};
 use bellwether_message::NodeId;
+use bellwether_store::DiskTrouble;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::standing::Lost;
 use crate::context::{NodeContext, random};
-use crate::copies::{Copies, CopyError, GroupProgress, Keep, OwnStreams, Poll, Stand, ask_about_copy, changed};
+use crate::copies::{
+    Copies, CopyError, GroupProgress, Keep, OwnStreams, Poll, Stand, ask_about_copy, changed, storage,
+};
 use crate::directory::Directory;
 use crate::questions::ELECTED_WITHIN;
 use crate::requests::{StreamError, TooFewCopies};
@@ -150,6 +154,12 @@ impl Drop for Candidacy<'_> {
     }
 }
 
+/// Why no home is elected if these voters cannot write.
+fn cannot_vote(voters: &[NodeId]) -> String {
+    let voters = Vec::from_iter(voters.iter().map(|voter| format!("`{voter}`"))).join(", ");
+    format!("no home can be elected, because the disks of {voters} are full or fail")
+}
+
 /// A random pause, so that two candidates do not meet again.
 fn pause_after(attempts: u32) -> Duration {
     let mean = PAUSE * attempts.clamp(1, MAX_PAUSES);
@@ -157,17 +167,18 @@ fn pause_after(attempts: u32) -> Duration {
 }
 
 impl Elections {
-    /// Has this node, which a stream names as its home, win a term. Returns the definition of that term.
-    pub(crate) async fn be_elected(self: &Arc<Self>, id: StreamId) -> Result<Definition, StreamError> {
-        let began = Instant::now();
+    /// Has this node, which a stream names as its home, win a term. Returns the definition of that term. It begins no
+    /// attempt after the time `until`.
+    pub(crate) async fn be_elected(self: &Arc<Self>, id: StreamId, until: Instant) -> Result<Definition, StreamError> {
         for failures in 0.. {
             let stream = self.directory.own_definition(id)?;
             if self.state.lock().to_serve.remove(&id) == Some(stream.term) {
                 return Ok(stream);
             }
-            if !stream.has_elections() || began.elapsed() > ELECTED_WITHIN {
+            if !stream.has_elections() || Instant::now() > until {
                 break;
             }
+            let unwritable = |words: String| storage(&stream, io::Error::other(words));
             match self.stand(&stream, Occasion::IsHome, failures).await {
                 Ok(_) => continue,
                 // A node that has just started waits for its links.
@@ -175,7 +186,16 @@ impl Elections {
                     self.directory.own_definition(id)?;
                     return Err(TooFewCopies::of_voters(&stream, missing).into());
                 }
-                Err(Lost::Defeat(Defeat::Unfit(voters))) => self.ask_to_stand(&stream, &voters).await,
+                Err(Lost::Defeat(Defeat::Unwritable(voters))) => return Err(unwritable(cannot_vote(&voters))),
+                Err(Lost::Defeat(Defeat::Unfit(voters))) => {
+                    if self.ask_to_stand(&stream, &voters).await.is_none()
+                        && let Some(trouble) = self.node.health.trouble().filter(DiskTrouble::stops_writes)
+                    {
+                        let own = self.node.own();
+                        let words = format!("no other voter takes the stream, and the disk of `{own}` {trouble}");
+                        return Err(unwritable(words));
+                    }
+                }
                 Err(defeat) => tracing::debug!(stream = %stream.name, ?defeat, "this node was not elected"),
             }
             let is_elected = self.directory.until_definition(id, |known| !known.has_term_of(&stream));
@@ -184,14 +204,16 @@ impl Elections {
         Err(self.directory.away(id, self.node.own().clone()))
     }
 
-    /// Asks one voter after the other to stand, until one has won.
-    pub(crate) async fn ask_to_stand(self: &Arc<Self>, stream: &Definition, voters: &[NodeId]) {
+    /// Asks one voter after the other to stand, until one has won. Returns the winner.
+    pub(crate) async fn ask_to_stand(self: &Arc<Self>, stream: &Definition, voters: &[NodeId]) -> Option<NodeId> {
         for voter in voters {
             let asked = ask_about_copy(&self.directory, voter, Stand(Box::new(stream.clone())), &[]);
             if let Ok((elected, _)) = asked.await {
-                return self.directory.learn([*elected]);
+                self.directory.learn([*elected]);
+                return Some(voter.clone());
             }
         }
+        None
     }
 
     /// Stands because the home has asked for it.
@@ -206,6 +228,10 @@ impl Elections {
         match self.node.complete(standing).await.map_err(CopyError::failed)? {
             Ok(elected) => Ok(Box::new(elected)),
             Err(Lost::Defeat(Defeat::NoMajority(_))) => Err(CopyError::failed("most voters do not answer")),
+            Err(Lost::Defeat(Defeat::Unwritable(voters))) => Err(CopyError::Failed(cannot_vote(&voters))),
+            Err(Lost::Defeat(Defeat::Unfit(_))) if self.node.cannot_write() => {
+                Err(CopyError::failed("its disk fails, or has no room for appends"))
+            }
             Err(Lost::Defeat(Defeat::Unfit(_))) => Err(CopyError::failed("its copy cannot be used")),
             Err(Lost::Defeat(Defeat::Failed(why))) => Err(CopyError::Failed(why)),
             Err(Lost::Step(err)) => Err(err),

@@ -7,6 +7,7 @@ mod checking;
 mod establishing;
 mod following;
 mod for_copies;
+mod giving_way;
 mod keeper;
 mod mending;
 mod moving;
@@ -28,7 +29,7 @@ use bellwether_message::NodeId;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::bridging::run_bridge;
 use self::mending::mend_opened;
@@ -40,7 +41,7 @@ use crate::copies::{Copies, CopyError, GroupProgress, Senders};
 use crate::directory::Directory;
 use crate::elections::Elections;
 use crate::log::{Erase, Listings, Stream, open_files, run_expiry};
-use crate::questions::{OrRefused, Refused};
+use crate::questions::{ELECTED_WITHIN, OrRefused, Refused};
 use crate::requests::{PurgeError, StreamError, StreamFigures};
 use crate::rules::replication::Event;
 use crate::rules::{Definition, LogOutline, Purge, StreamId, StreamName};
@@ -138,11 +139,13 @@ impl Serving {
             Some(stream) => stream.clone(),
             None => {
                 let (this, id) = (self.clone(), definition.id);
+                // Counted from now, because the requests for a stream that cannot be opened try it one after the other.
+                let elected_by = Instant::now() + ELECTED_WITHIN;
                 // The opening runs to its end even if the caller goes away, so that no second thread opens the same
                 // files meanwhile. Boxed, because this large future would otherwise enlarge the future of every
                 // request.
                 let opening = Box::pin(async move {
-                    let opened = cell.get_or_try_init(|| this.open_first(id)).await;
+                    let opened = cell.get_or_try_init(|| this.open_first(id, elected_by)).await;
                     this.outages.on_opened(id, opened.as_ref().err());
                     let stream = opened?.clone();
                     if !stream.is_started.swap(true, Ordering::Relaxed) {
@@ -150,7 +153,13 @@ impl Serving {
                     }
                     Ok::<_, StreamError>(stream)
                 });
-                self.node.complete(opening).await?
+                // Boxed for the same reason. If the disk hangs, the opening does not end, and another voter is elected.
+                let is_replaced = Box::pin(self.directory.elected_instead(id, self.node.own()));
+                tokio::select! {
+                    biased;
+                    opened = self.node.complete(opening) => opened?,
+                    () = is_replaced => return Err(self.directory.gone(id, &definition.name)),
+                }
             }
         };
         match stream.is_ending() {
@@ -166,6 +175,7 @@ impl Serving {
             let (this, supervisor) = (Arc::downgrade(self), &self.node.supervisor);
             supervisor.spawn("streams", keeper::run(this.clone(), self.node.clone()));
             supervisor.spawn("check of streams", checking::run(this, self.node.clone()));
+            supervisor.spawn_forever("streams on a bad disk", self.clone().watch_disk());
         }
     }
 
@@ -175,9 +185,13 @@ impl Serving {
         open.chain(self.copies.all()).collect()
     }
 
-    fn open_first(self: &Arc<Self>, id: StreamId) -> BoxFuture<'_, Result<Arc<Stream>, StreamError>> {
+    fn open_first(
+        self: &Arc<Self>,
+        id: StreamId,
+        elected_by: Instant,
+    ) -> BoxFuture<'_, Result<Arc<Stream>, StreamError>> {
         Box::pin(async move {
-            let definition = become_complete(self, id).await?;
+            let definition = become_complete(self, id, elected_by).await?;
             let (claim, own_copy) = self.copies.begin_serving(&definition).await?;
             let stream = loop {
                 let (this, known, name) = (self.clone(), definition.clone(), definition.name.clone());

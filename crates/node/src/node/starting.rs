@@ -14,7 +14,7 @@ use bellwether_message::{Epoch, Instance, KeyRing, SecretError, Source, WallCloc
 use bellwether_processes::{self as processes, Inboxes};
 use bellwether_reporting::ReportingNode;
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Disk, OsDisk};
+use bellwether_store::{Disk, DiskHealth, OsDisk, WatchedDisk};
 use bellwether_streams::{NodeParts, NodeStreams};
 use bellwether_work::Groups;
 use tokio::sync::mpsc;
@@ -112,6 +112,8 @@ impl Node {
             if let Some((_, refused)) = above {
                 broker.continue_from(refused.broker());
             }
+            let disk_health = DiskHealth::default();
+            let disk: Arc<dyn Disk> = Arc::new(WatchedDisk::new(disk, disk_health.clone()));
             // Before anything is published.
             let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
             let supervisor = Supervisor::default();
@@ -134,6 +136,8 @@ impl Node {
                 }
             };
             feeds.start(&supervisor)?;
+            let watching = disk_health.clone().run(disk.clone(), data_dir.as_path().into());
+            supervisor.spawn_forever("watch the disk", watching);
             if let Some((file, mesh)) = members_file.clone().zip(mesh.clone()) {
                 supervisor.spawn_forever("store members", file.keep_current(mesh));
             }
@@ -152,6 +156,7 @@ impl Node {
             let streams = NodeStreams::new(NodeParts {
                 cluster: &config.cluster,
                 disk,
+                disk_health: disk_health.clone(),
                 data_dir: &data_dir,
                 broker: &broker,
                 mesh: mesh.as_ref(),
@@ -191,6 +196,7 @@ impl Node {
                     reporting,
                     spans,
                     feeds,
+                    disk_health,
                     event_types,
                     later,
                     elsewhere,

@@ -233,6 +233,8 @@ impl Copies {
     pub(crate) async fn look_at(self: &Arc<Self>, id: StreamId) -> Result<Polled, CopyError> {
         let this = self.clone();
         on_disk(&*self.node.disk, move || {
+            // The answer also tells whether there is room, by the last look at the disk.
+            this.node.space.make_room();
             let slot = this.slot(id);
             let mut slot = slot.lock();
             let serves = this.served(id).is_some();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bellwether_mesh::{Member, MemberState};
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
+use bellwether_store::DiskTrouble;
 use tokio::time::timeout;
 
 use super::Elections;
@@ -46,9 +47,18 @@ impl Elections {
         }
     }
 
+    /// Fails if the disk hangs. A candidate then goes on without this voter at once, and no further thread waits for the disk.
+    fn check_disk(&self) -> Result<(), CopyError> {
+        match self.node.health.trouble() {
+            Some(trouble @ DiskTrouble::Hangs) => Err(CopyError::Failed(format!("its disk {trouble}"))),
+            _ => Ok(()),
+        }
+    }
+
     /// Tells a node that is about to stand what this one has. It agrees unless it has a home, or waits for another candidate.
     pub(crate) async fn on_poll(self: &Arc<Self>, stream: Definition, candidate: &NodeId) -> Result<Polled, CopyError> {
         self.check_definition(&stream)?;
+        self.check_disk()?;
         let polled = self.copies.look_at(stream.id).await?;
         let has_home = *candidate != stream.home
             && self
@@ -58,6 +68,7 @@ impl Elections {
         Ok(Polled {
             agrees: !polled.serves && !has_home && awaited.is_none_or(|awaited| awaited == *candidate),
             is_leaving: self.is_leaving(),
+            cannot_write: self.node.cannot_write(),
             ..polled
         })
     }
@@ -75,6 +86,7 @@ impl Elections {
         if term <= known.term {
             return Err(CopyError::Promised(known.term));
         }
+        self.check_disk()?;
         if *candidate != own {
             self.give_way(id, candidate, self.node.uptime());
         }

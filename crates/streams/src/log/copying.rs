@@ -15,9 +15,6 @@ use crate::rules::changed_groups::ChangedGroups;
 use crate::rules::replication::{Event, Replication, Step};
 use crate::rules::{Definition, Quorum, Written};
 
-/// A write that takes this long counts as a failure of the disk.
-const HANGS_AFTER: Duration = Duration::from_secs(5);
-
 /// What the tasks that copy a stream share with the stream.
 #[derive(Debug)]
 pub(crate) struct Copying {
@@ -30,7 +27,6 @@ pub(crate) struct Copying {
     pub(crate) confirmed: watch::Sender<Confirmed>,
     /// Whether the task that takes the steps is started.
     pub(crate) is_started: AtomicBool,
-    disk: Mutex<DiskWatch>,
     /// Notified when the bridge or a work group has made progress.
     pub(crate) progressed: watch::Sender<()>,
     pub(crate) changed_groups: watch::Sender<ChangedGroups>,
@@ -41,29 +37,6 @@ pub(crate) struct Copying {
     /// The rule counts time from here.
     opened_at: Instant,
     state: Mutex<State>,
-}
-
-/// Finds out when the stream has to go to another voter, because its disk fails or hangs.
-#[derive(Debug, Default)]
-struct DiskWatch {
-    /// When the present write has begun.
-    writes_since: Option<Instant>,
-    /// When to look at that. `None` once no write is found, so that an idle stream has no timer.
-    look_at: Option<Instant>,
-    has_failed: bool,
-}
-
-impl DiskWatch {
-    /// Whether the stream is to be given away now.
-    fn is_broken(&mut self, now: Instant) -> bool {
-        if self.look_at.is_none_or(|at| now < at) {
-            return false;
-        }
-        let hangs_at = self.writes_since.map(|since| since + HANGS_AFTER);
-        let is_broken = self.has_failed || hangs_at.is_some_and(|at| at <= now);
-        self.look_at = if is_broken { Some(now + HANGS_AFTER) } else { hangs_at };
-        is_broken
-    }
 }
 
 /// What the voters of a stream have confirmed.
@@ -93,7 +66,6 @@ impl Copying {
             round: watch::Sender::new(0),
             confirmed: watch::Sender::default(),
             is_started: AtomicBool::new(false),
-            disk: Mutex::default(),
             progressed: watch::Sender::new(()),
             changed_groups: watch::Sender::default(),
             wake: Notify::new(),
@@ -177,32 +149,6 @@ impl Copying {
         Quorum::of(&self.definition.borrow())
     }
 
-    /// Nothing more can be written here, so the stream is to go to another voter.
-    pub(super) fn on_disk_failure(&self) {
-        let mut disk = self.disk.lock();
-        if !std::mem::replace(&mut disk.has_failed, true) {
-            disk.look_at = Some(Instant::now());
-            self.wake.notify_one();
-        }
-    }
-
-    /// Writes to the disk. If that hangs, the stream goes to another voter.
-    pub(super) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
-        if self.quorum() != Quorum::Voters {
-            return write();
-        }
-        let (mut disk, now) = (self.disk.lock(), Instant::now());
-        disk.writes_since = Some(now);
-        if disk.look_at.is_none() {
-            disk.look_at = Some(now + HANGS_AFTER);
-            self.wake.notify_one();
-        }
-        drop(disk);
-        let written = write();
-        self.disk.lock().writes_since = None;
-        written
-    }
-
     /// The steps that are not taken yet.
     pub(crate) fn take_steps(&self) -> Vec<Step> {
         std::mem::take(&mut self.state.lock().steps)
@@ -211,16 +157,6 @@ impl Copying {
     /// When the rule is to get its next tick.
     pub(crate) fn tick_at(&self) -> Option<Instant> {
         self.state.lock().due.map(|due| self.opened_at + due)
-    }
-
-    /// Whether the stream is to be given away now, because its disk fails or hangs.
-    pub(crate) fn is_disk_broken(&self) -> bool {
-        self.disk.lock().is_broken(Instant::now())
-    }
-
-    /// When to ask [`is_disk_broken`](Self::is_disk_broken) again.
-    pub(crate) fn look_at_disk_at(&self) -> Option<Instant> {
-        self.disk.lock().look_at
     }
 }
 

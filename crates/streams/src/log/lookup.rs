@@ -61,9 +61,13 @@ pub(super) fn rejected(stream: &Stream, rejection: Rejection) -> AppendError {
         Rejection::WrongLast(last, key) => AppendError::WrongLast { last, key },
         Rejection::WrongVersion(wrong) => wrong.into(),
         Rejection::Full(limit) => AppendError::Full(limit),
-        Rejection::NodeFull => AppendError::HomeFull { limit: HOME_BYTES },
+        Rejection::NodeFull => {
+            stream.node.has_failed_to_write.notify_one();
+            AppendError::HomeFull { limit: HOME_BYTES }
+        }
         Rejection::NoRoom(bytes) => {
             stream.node.space.on_refused(bytes);
+            stream.node.has_failed_to_write.notify_one();
             // With a full disk, the keeper also rewrites files that free only a little space.
             stream.node.wake_keeper();
             AppendError::NotStored(StorageProblem::Full)

@@ -10,12 +10,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use bellwether_broker::StorageProblem;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_blocking;
 
 use super::rewriting::Sealed;
 use super::stream::Stream;
+use super::writer::Answering;
 use crate::requests::{Append, AppendError, PurgeError, SetStreamError};
 use crate::rules::replication::Event;
 use crate::rules::{Appended, Definition, Purge, Removed};
@@ -26,6 +28,8 @@ const BATCH_BYTES: usize = 512 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     waiting: VecDeque<Request>,
+    /// The answers to the appends that the writer is writing to the disk.
+    pub(super) being_written: Vec<Answering>,
     /// Whether a thread serves the queue.
     is_served: bool,
     /// Whether its last request is in it: further ones are not taken.
@@ -172,6 +176,22 @@ impl Stream {
 
     pub(crate) fn is_ending(&self) -> bool {
         self.queue.lock().is_ending
+    }
+
+    /// Answers the callers that wait for a disk that hangs, and frees the space of their appends. The appends that are being
+    /// written may still be stored.
+    pub(crate) fn refuse_waiting_appends(&self) {
+        let refusal = || AppendError::NotStored(StorageProblem::Unwritable);
+        let mut queue = self.queue.lock();
+        for answer in queue.being_written.extract_if(.., |answer| !answer.is_captured()) {
+            answer.refuse(refusal());
+        }
+        for request in std::mem::take(&mut queue.waiting) {
+            match request {
+                Request::Append(waiting) if waiting.is_refused.is_none() => drop(waiting.answer.send(Err(refusal()))),
+                other => queue.waiting.push_back(other),
+            }
+        }
     }
 
     /// Waits until a stream that is ending has written its files for the last time.

@@ -134,6 +134,8 @@ pub(crate) struct State {
     pub(super) listed_at: Option<Duration>,
     /// Damaged messages that the index lacks.
     pub(crate) blind: Ranges,
+    /// Whether a write has failed in such a way that the stream has to be opened again.
+    pub(super) has_failed: bool,
     /// The newest messages.
     pub(crate) tail: VecDeque<Batch>,
     tail_bytes: usize,
@@ -214,6 +216,11 @@ impl Stream {
 
     pub(crate) fn settings(&self) -> Arc<StreamSettings> {
         self.with_state(|state| state.settings.clone())
+    }
+
+    /// Whether it refuses all appends until it is opened again, because it is unknown what its files have.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.with_state(|state| state.has_failed)
     }
 
     pub(crate) fn figures(&self) -> Unconfirmed<StreamFigures> {
@@ -311,6 +318,7 @@ impl State {
             rewritten: 0,
             listed_at: None,
             blind: Ranges::default(),
+            has_failed: false,
             tail: VecDeque::new(),
             tail_bytes: 0,
         }

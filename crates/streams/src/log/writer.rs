@@ -82,7 +82,7 @@ pub(super) struct WriteBatch {
 
 /// The answer to an append, until its batch is stored.
 #[derive(Debug)]
-struct Answering {
+pub(super) struct Answering {
     to: oneshot::Sender<Result<Appended, AppendError>>,
     outcome: Result<Appended, AppendError>,
     /// As in [`Waiting`].
@@ -117,8 +117,13 @@ impl Drop for Answers {
 }
 
 impl Answering {
+    /// Whether it is for a captured message. That must go on waiting for its batch, or it would be added twice.
+    pub(super) fn is_captured(&self) -> bool {
+        self.is_refused.is_some()
+    }
+
     /// Answers with an error instead.
-    fn refuse(self, err: AppendError) {
+    pub(super) fn refuse(self, err: AppendError) {
         if let Some(is_refused) = self.is_refused {
             is_refused.store(true, Ordering::Relaxed);
         }
@@ -257,8 +262,7 @@ impl Writer {
         match &mut self.awaiting_copies {
             None => return,
             Some(AwaitingCopies::Messages(batch, _)) => {
-                // Captured messages go on waiting, or they would be added twice.
-                for answer in batch.answers.extract_if(.., |answer| answer.is_refused.is_none()) {
+                for answer in batch.answers.extract_if(.., |answer| !answer.is_captured()) {
                     answer.refuse(too_few.clone().into());
                 }
             }
@@ -308,14 +312,18 @@ impl Writer {
         }
         let settings = stream.settings();
         self.renew_sealer(stream, &settings);
-        let batch = self.admit(stream, appends);
+        let mut batch = self.admit(stream, appends);
         // Even a batch of only refusals may have to wait: another home may have appended what the conditions expect.
         let needs_quorum = !batch.sealed.is_empty() || stream.copying.quorum().has_rounds();
         // Then a disk that has failed does not answer it either: holders may have messages that this disk has lost.
         if self.has_failed && needs_quorum {
             return self.finish(stream, batch, Err(StorageProblem::Failed));
         }
-        match self.write(stream, &settings, &batch) {
+        // The answers lie in the queue during the write, so that their callers can be refused if the disk hangs.
+        stream.queue.lock().being_written = std::mem::take(&mut batch.answers);
+        let written = self.write(stream, &settings, &batch);
+        batch.answers = std::mem::take(&mut stream.queue.lock().being_written);
+        match written {
             Ok(places) if needs_quorum && stream.await_copies() => {
                 self.awaiting_copies = Some(AwaitingCopies::Messages(Box::new(batch), places));
             }
@@ -466,10 +474,9 @@ impl Writer {
             }
         };
         let before_sync = quorum.has_copies().then_some(&mut before_sync as &mut dyn FnMut());
-        let written = copying.watch_write(|| {
-            self.log
-                .append(&batch.sealed, batch.time, settings.max_bytes, before_sync)
-        });
+        let written = self
+            .log
+            .append(&batch.sealed, batch.time, settings.max_bytes, before_sync);
         let places = written.map_err(|err| self.on_error(stream, &err, is_reported.get()))?;
         report_once();
         Ok(places)
@@ -526,9 +533,10 @@ impl Writer {
             err if err.is_final() => StorageProblem::Failed,
             _ => StorageProblem::Unwritable,
         };
-        self.has_failed |= problem == StorageProblem::Failed;
-        if self.has_failed {
-            stream.copying.on_disk_failure();
+        if problem == StorageProblem::Failed {
+            self.has_failed = true;
+            stream.with_state(|state| state.has_failed = true);
+            stream.node.has_failed_to_write.notify_one();
         }
         let err = err as &dyn error::Error;
         tracing::error!(stream = %stream.name(), %problem, err, "messages cannot be stored; appending fails");

@@ -14,13 +14,16 @@ use std::time::Duration;
 
 use bellwether_message::NodeId;
 
-use crate::rules::canvass::Canvass;
 pub use crate::rules::canvass::Polled;
+use crate::rules::canvass::{Canvass, MAJORITY_WITHIN};
 use crate::rules::election::{self, Standing, Vote, is_majority, next_term};
 use crate::rules::{Cut, Definition, Offer, Removed, Rewritten};
 
 /// In this many attempts, only the voter with the best log stands: it has nothing to fetch, and nobody competes with it.
 const ATTEMPTS_OF_BEST: u32 = 3;
+/// In this many attempts, a voter that cannot write leaves the stream to one that can. If that has not won by then, a home
+/// that only gives reads is better than none.
+const ATTEMPTS_OF_WRITERS: u32 = 10;
 
 /// Why a node stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,7 +123,9 @@ pub enum Step {
 pub enum Defeat {
     /// These voters are away, or have lost their copies. The others are no majority.
     NoMajority(Vec<NodeId>),
-    /// Its own copy is no voter, or cannot be used. These voters could win, the best one first.
+    /// These voters cannot write, and have not voted. The others are no majority.
+    Unwritable(Vec<NodeId>),
+    /// Its own copy is no voter or cannot be used, or its disk would take no appends. These voters could win, the best one first.
     Unfit(Vec<NodeId>),
     /// The next attempt may succeed.
     Failed(String),
@@ -132,14 +137,16 @@ pub struct Candidate {
     attempt: Attempt,
     /// The other voters that could win, the best one first. Known after the poll.
     rivals: Vec<NodeId>,
+    /// The voters that have said in the poll that they cannot write.
+    unwritable: Vec<NodeId>,
     phase: Phase,
 }
 
 #[derive(Debug, Clone)]
 enum Phase {
     Polling(Canvass<Polled>),
-    /// Waits for its own vote in this term.
-    Promising(u64),
+    /// Waits for its own vote in this term, until this time: its disk may hang.
+    Promising(u64, Duration),
     Collecting(u64, Canvass<Ballot>),
     Fetching(Won),
     Marking(Won),
@@ -165,6 +172,7 @@ impl Candidate {
         let mut this = Self {
             attempt,
             rivals: Vec::new(),
+            unwritable: Vec::new(),
             phase: Phase::Polling(poll),
         };
         // If no voter runs, the poll is over at once.
@@ -177,7 +185,7 @@ impl Candidate {
         let Attempt { stream, own, .. } = &self.attempt;
         match (&mut self.phase, event) {
             (Phase::Polling(poll), Event::Polled(voter, answer)) => poll.on_answer(stream, voter, answer, now),
-            (Phase::Promising(term), Event::Voted(voter, ballot)) if voter == *own => {
+            (Phase::Promising(term, _), Event::Voted(voter, ballot)) if voter == *own => {
                 let term = *term;
                 return self.on_own_vote(term, ballot, now);
             }
@@ -208,31 +216,35 @@ impl Candidate {
         match &self.phase {
             Phase::Polling(poll) => Some(poll.until()),
             Phase::Collecting(_, votes) => Some(votes.until()),
-            Phase::Promising(_) | Phase::Fetching(_) | Phase::Marking(_) | Phase::Over => None,
+            Phase::Promising(_, until) => Some(*until),
+            Phase::Fetching(_) | Phase::Marking(_) | Phase::Over => None,
         }
     }
 
     fn go_on_if_answered(&mut self, now: Duration) -> Vec<Step> {
         let steps = match &mut self.phase {
-            Phase::Polling(poll) => poll.take_if_over(now).map(|polled| self.after_poll(&polled)),
+            Phase::Polling(poll) => poll.take_if_over(now).map(|polled| self.after_poll(&polled, now)),
             Phase::Collecting(term, votes) => {
                 let term = *term;
                 votes.take_if_over(now).map(|votes| self.count(term, votes))
             }
-            Phase::Promising(_) | Phase::Fetching(_) | Phase::Marking(_) | Phase::Over => None,
+            Phase::Promising(_, until) => (now >= *until).then(|| Err(self.unfit())),
+            Phase::Fetching(_) | Phase::Marking(_) | Phase::Over => None,
         };
         steps.map_or_else(Vec::new, |steps| steps.unwrap_or_else(|defeat| self.lose(defeat)))
     }
 
-    fn after_poll(&mut self, polled: &BTreeMap<NodeId, Polled>) -> Result<Vec<Step>, Defeat> {
+    fn after_poll(&mut self, polled: &BTreeMap<NodeId, Polled>, now: Duration) -> Result<Vec<Step>, Defeat> {
         let Attempt { stream, own, .. } = &self.attempt;
         let could_win = |(node, of): &(&NodeId, &Polled)| *node != own && of.standing.counts(node, stream);
         let mut rivals: Vec<_> = polled.iter().filter(could_win).collect();
-        rivals.sort_by_key(|(_, of)| Reverse(of.rank()));
+        rivals.sort_by_key(|(_, of)| (of.cannot_write, Reverse(of.rank())));
         self.rivals = rivals.into_iter().map(|(node, _)| node.clone()).collect();
+        let unwritable = polled.iter().filter(|(_, of)| of.cannot_write);
+        self.unwritable = unwritable.map(|(node, _)| node.clone()).collect();
         self.check_poll(polled)?;
         let term = next_term(stream, polled.values().map(|polled| polled.standing));
-        self.phase = Phase::Promising(term);
+        self.phase = Phase::Promising(term, now + MAJORITY_WITHIN);
         Ok(vec![Step::AskForVote(own.clone(), term)])
     }
 
@@ -255,12 +267,20 @@ impl Candidate {
             return Err(self.unfit());
         }
         let is_agreed = is_majority(stream, |voter| counted(&voter.node).is_some_and(|of| of.agrees));
-        if occasion != Occasion::Asked && (!is_agreed || polled.values().any(|of| of.serves)) {
+        let is_served = polled.values().any(|of| of.serves);
+        if occasion != Occasion::Asked && (!is_agreed || is_served) {
             return Err(Defeat::Failed("the other voters have a home".to_owned()));
+        }
+        let has_writer = polled
+            .keys()
+            .filter_map(counted)
+            .any(|of| !of.cannot_write && !of.is_leaving);
+        if self.unwritable.contains(own) && (is_served || (has_writer && failures < ATTEMPTS_OF_WRITERS)) {
+            return Err(self.unfit());
         }
         let staying = self.attempt.ranking.iter();
         let staying = staying.filter_map(|node| Some((node, counted(node).filter(|of| !of.is_leaving)?)));
-        let best = staying.min_by_key(|(_, of)| Reverse(of.rank()));
+        let best = staying.min_by_key(|(_, of)| (of.cannot_write, Reverse(of.rank())));
         if occasion == Occasion::HomeIsLost && failures < ATTEMPTS_OF_BEST && best.is_some_and(|(best, _)| best != own)
         {
             return Err(Defeat::Failed("another voter has the best log".to_owned()));
@@ -291,7 +311,7 @@ impl Candidate {
         let mine = ballots.get(own).ok_or_else(|| self.unfit())?;
         let votes: Vec<Vote> = ballots.values().map(Ballot::vote).collect();
         let best = election::best(stream, own, &votes).and_then(|best| ballots.get(&best.node));
-        let best = best.ok_or_else(|| Defeat::Failed("too few voters have voted for it".to_owned()))?;
+        let best = best.ok_or_else(|| self.too_few(&ballots))?;
 
         let mut removed = mine.offer.removed.clone();
         for other in ballots.values().map(|other| &other.offer.removed) {
@@ -330,6 +350,16 @@ impl Candidate {
         let Won { term, last, .. } = won;
         self.phase = Phase::Marking(won);
         Step::MarkAsHome { term, last }
+    }
+
+    /// Why these ballots are no majority.
+    fn too_few(&self, ballots: &BTreeMap<NodeId, Ballot>) -> Defeat {
+        let silent = self.unwritable.iter().filter(|node| !ballots.contains_key(*node));
+        let silent: Vec<NodeId> = silent.cloned().collect();
+        if silent.is_empty() {
+            return Defeat::Failed("too few voters have voted for it".to_owned());
+        }
+        Defeat::Unwritable(silent)
     }
 
     fn unfit(&self) -> Defeat {

@@ -30,6 +30,8 @@ pub struct Polled {
     pub agrees: bool,
     /// Whether it is about to stop.
     pub is_leaving: bool,
+    /// Whether it would have to refuse appends as the home: its disk fails, or lacks room. It may still be able to vote.
+    pub cannot_write: bool,
 }
 
 impl Polled {

@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use bellwether_mesh::{Feature, living, on_disk};
 use bellwether_message::NodeId;
-use tokio::time::sleep;
+use bellwether_store::DiskTrouble;
+use tokio::time::{sleep, timeout};
 
 use super::Serving;
 use super::restoring::too_few;
 use crate::copies::{CopyError, CopyState, IsWhole, Session, Stand, ask_about_copy, storage};
 use crate::log::Stream;
+use crate::questions::ELECTED_WITHIN;
 use crate::requests::{MoveError, StreamError};
 use crate::rules::election::FIRST_TERM;
 use crate::rules::replication::{Event, Succession};
@@ -26,8 +28,30 @@ use crate::rules::{Definition, StreamId, majority};
 const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl Serving {
-    /// Hands a stream of this node over to another one. It is served until the successor has nearly everything.
+    /// Hands a stream of this node over to another one. If the disk here fails or hangs, a voter is
+    /// [asked to take the stream](super::giving_way), and the caller has to ask that new home.
     pub(crate) async fn hand_over(self: &Arc<Self>, id: StreamId, to: NodeId) -> Result<Definition, MoveError> {
+        let (known, mut health) = (self.directory.own_definition(id)?, self.node.health.changes());
+        let is_broken = |trouble: &Option<DiskTrouble>| match trouble {
+            Some(DiskTrouble::Hangs) => true,
+            Some(DiskTrouble::Fails(_)) => known.has_elections(),
+            _ => false,
+        };
+        let trouble = tokio::select! {
+            biased;
+            Some(trouble) = async { health.wait_for(is_broken).await.ok()?.clone() } => trouble,
+            moved = self.hand_over_in_order(id, to) => return moved,
+        };
+        let is_replaced = timeout(ELECTED_WITHIN, self.directory.elected_instead(id, &known.home));
+        if known.has_elections() && is_replaced.await.is_ok() {
+            return Err(self.directory.gone(id, &known.name).into());
+        }
+        let why = format!("no other voter takes it, and the disk of `{}` {trouble}", known.home);
+        Err(MoveError::Failed(why))
+    }
+
+    /// The stream is served until the successor has nearly everything.
+    async fn hand_over_in_order(self: &Arc<Self>, id: StreamId, to: NodeId) -> Result<Definition, MoveError> {
         let (this, stream) = (self.clone(), self.open_own(id).await?);
         if to == *self.node.own() {
             return Ok(stream.copying.definition.borrow().clone());

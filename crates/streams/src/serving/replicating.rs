@@ -1,4 +1,4 @@
-//! The task that takes the steps of the [rule of replication](Replication) for an open stream.
+//! The task that takes the steps of the [rule of replication](crate::replication::Replication) for an open stream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::Serving;
 use crate::copies::{at, changed};
 use crate::directory::info;
 use crate::log::Stream;
-use crate::rules::replication::{Event, Replication, Step};
+use crate::rules::replication::{Event, Step};
 use crate::rules::{Definition, StreamProblem};
 
 /// Type of the alert about missing copies.
@@ -62,16 +62,10 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
                 }
             }
         }
-        if copying.is_disk_broken() && copying.definition.borrow().has_elections() {
-            let leaving = leave_broken_disk(serving.clone(), stream.clone());
-            serving.node.supervisor.spawn("hand-over of a stream", leaving);
-        }
-        let look_at = copying.look_at_disk_at();
         let tick_at = copying.tick_at();
         let has_copies = definition.borrow().copies() > 0;
         tokio::select! {
             () = copying.wake.notified() => {}
-            () = at(look_at) => {}
             _ = definition.changed() => rank_candidates(&serving, &stream),
             () = changed(&mut members), if has_copies => rank_candidates(&serving, &stream),
             () = at(tick_at), if tick_at.is_some() => copying.on(Event::Tick),
@@ -80,19 +74,6 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
     if has_alert && serving.directory.home_of(stream.id).is_none() {
         host.end_alert(MISSING, &stream.name(), "the stream is deleted");
     }
-}
-
-/// Has a holder elected. This needs no disk here: the other voters are a majority, and have all that was answered.
-async fn leave_broken_disk(serving: Arc<Serving>, stream: Arc<Stream>) {
-    let Ok(known) = serving.directory.own_definition(stream.id) else {
-        return;
-    };
-    tracing::error!(stream = %known.name, "the disk fails or hangs: another voter is asked to take the stream");
-    let current = |rule: &Replication, _| Vec::from_iter(rule.current_holders().cloned());
-    serving
-        .elections
-        .ask_to_stand(&known, &stream.copying.with_rule(current))
-        .await;
 }
 
 fn rank_candidates(serving: &Serving, stream: &Stream) {

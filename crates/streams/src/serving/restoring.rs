@@ -9,7 +9,7 @@ use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
 use bytes::Bytes;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Serving;
 use crate::copies::{CopyError, CopyState, CopyUpdate, Source, State, Survey, Surveyed, ask_about_copy, storage};
@@ -21,14 +21,18 @@ use crate::rules::{Cut, Definition, Removed, Restoration, StreamId};
 const SURVEY_WITHIN: Duration = Duration::from_secs(5);
 
 /// Makes sure that the files of a stream of this node have everything, before they are opened. Returns its definition
-/// then.
-pub(super) async fn become_complete(serving: &Arc<Serving>, id: StreamId) -> Result<Definition, StreamError> {
+/// then. With voters, it has to win an election by the time `elected_by`.
+pub(super) async fn become_complete(
+    serving: &Arc<Serving>,
+    id: StreamId,
+    elected_by: Instant,
+) -> Result<Definition, StreamError> {
     let mut stream = serving.directory.own_definition(id)?;
     if !stream.has_elections() {
         stream = compare_with_copies(serving, stream).await?;
     }
     match stream.has_elections() {
-        true => serving.elections.be_elected(id).await,
+        true => serving.elections.be_elected(id, elected_by).await,
         false => Ok(stream),
     }
 }

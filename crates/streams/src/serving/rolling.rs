@@ -11,6 +11,14 @@ use super::Serving;
 use crate::log::Stream;
 use crate::rules::{Definition, StreamName};
 
+/// The voters to which a stream may be handed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Successors {
+    ThatCanWrite,
+    /// Those that can write are preferred. The others still give reads.
+    Any,
+}
+
 impl Serving {
     /// A stream whose files this node is still getting since its start, as long as that makes progress.
     pub(crate) fn filling(&self) -> Option<StreamName> {
@@ -64,7 +72,7 @@ impl Serving {
                 )
                 .await;
                 if stream.copying.definition.borrow().has_elections() {
-                    this.hand_to_any_voter(&stream).await;
+                    this.hand_to_any_voter(&stream, Successors::Any).await;
                 }
             }
         });
@@ -74,8 +82,8 @@ impl Serving {
     }
 
     /// Hands a stream with elections to a voter that has caught up, and is not about to stop.
-    async fn hand_to_any_voter(self: &Arc<Self>, stream: &Arc<Stream>) {
-        let current = stream.copying.current_holders();
+    pub(super) async fn hand_to_any_voter(self: &Arc<Self>, stream: &Arc<Stream>, successors: Successors) {
+        let (current, mut unwritable) = (stream.copying.current_holders(), Vec::new());
         // The order of the prospects differs from stream to stream, so the streams of this node go to several nodes.
         let prospects = self.node.placement(stream.id).prospects.into_iter();
         for node in prospects
@@ -83,8 +91,15 @@ impl Serving {
             .filter(|node| current.contains(node))
         {
             let known = stream.copying.definition.borrow().clone();
-            let polled = self.elections.poll(&node, &known).await;
-            if polled.is_ok_and(|polled| !polled.is_leaving) && self.hand_over(stream.id, node).await.is_ok() {
+            match self.elections.poll(&node, &known).await {
+                Ok(polled) if polled.is_leaving => {}
+                Ok(polled) if polled.cannot_write => unwritable.push(node),
+                Ok(_) if self.hand_over(stream.id, node).await.is_ok() => return,
+                _ => {}
+            }
+        }
+        for node in unwritable.into_iter().filter(|_| successors == Successors::Any) {
+            if self.hand_over(stream.id, node).await.is_ok() {
                 return;
             }
         }

@@ -172,3 +172,50 @@ fn a_candidate_that_cannot_store_its_own_vote_asks_nobody_else() {
     poll(&mut candidate, has(5), has(5));
     assert_eq!(candidate.on(Event::Voted(node("b"), None), NOW), unfit());
 }
+
+#[test]
+fn a_candidate_whose_own_vote_hangs_gives_up() {
+    let (mut candidate, _) = begin(Occasion::IsHome, 0, &["b", "c"]);
+    poll(&mut candidate, has(5), has(5));
+    assert_eq!(candidate.on(Event::Tick, candidate.next_due().unwrap()), unfit());
+}
+
+fn cannot_write(last: u64) -> Polled {
+    Polled {
+        cannot_write: true,
+        ..has(last)
+    }
+}
+
+#[test]
+fn a_voter_that_cannot_write_stands_only_if_no_other_does() {
+    let stands = [Step::AskForVote(node("b"), NEXT_TERM)];
+    for occasion in [Occasion::IsHome, Occasion::Asked, Occasion::HomeIsLost] {
+        let steps = |failures, b, c| poll(&mut begin(occasion, failures, &["b", "c"]).0, b, c);
+        assert_eq!(steps(0, cannot_write(6), has(5)), unfit());
+        assert_eq!(steps(0, has(5), cannot_write(6)), stands);
+        assert_eq!(steps(0, cannot_write(6), cannot_write(5)), stands);
+        assert_eq!(steps(ATTEMPTS_OF_WRITERS, cannot_write(6), has(5)), stands);
+    }
+}
+
+#[test]
+fn a_stream_does_not_go_from_one_full_disk_to_another() {
+    let (mut candidate, _) = begin(Occasion::Asked, 0, &["a", "b", "c"]);
+    let home = Polled {
+        serves: true,
+        cannot_write: true,
+        ..Polled::default()
+    };
+    candidate.on(Event::Polled(node("a"), Some(home)), NOW);
+    assert_eq!(poll(&mut candidate, cannot_write(5), cannot_write(5)), unfit());
+}
+
+#[test]
+fn a_vote_that_a_full_disk_cannot_store_is_named_as_the_cause() {
+    let (mut candidate, _) = begin(Occasion::IsHome, 0, &["b", "c"]);
+    poll(&mut candidate, has(5), cannot_write(5));
+    candidate.on(voted(ballot("b", 5)), NOW);
+    let steps = candidate.on(Event::Voted(node("c"), None), NOW);
+    assert_eq!(steps, [Step::Lose(Defeat::Unwritable(vec![node("c")]))]);
+}
