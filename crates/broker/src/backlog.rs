@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{
-    Absorbed, Batch, BatchBuilder, Draft, Envelope, SealError, Sealer, Segment, Source, Timestamp,
+    Absorbed, Batch, BatchBuilder, Draft, Envelope, Pattern, SealError, Sealer, Segment, Source, Timestamp,
 };
 
 use crate::InstanceSettings;
@@ -269,6 +269,13 @@ impl Backlog {
     pub(crate) fn envelopes_from(&mut self, seq: u64) -> impl Iterator<Item = Envelope> {
         self.batches_from(seq)
             .flat_map(|BatchTail { batch, from }| batch.range(from..usize::MAX))
+    }
+
+    /// The seqs of the messages that `pattern` receives, among the `count` messages from `seq` on.
+    pub(crate) fn matching_seqs(&mut self, pattern: &Pattern, seq: u64, count: u64) -> impl Iterator<Item = u64> {
+        let messages = self.envelopes_from(seq).take(count as usize);
+        let matching = messages.filter(|message| pattern.receives(message.topic()));
+        matching.map(|message| message.seq())
     }
 
     pub(crate) fn len(&self) -> usize {

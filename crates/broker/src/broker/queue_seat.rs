@@ -45,9 +45,8 @@ impl Broker {
             .saturating_sub(MAX_SEARCHED)
             .max(state.backlog.oldest() - 1)
             .min(last);
-        let messages = state.backlog.envelopes_from(before + 1).take((last - before) as usize);
-        let matching = messages.filter(|message| pattern.receives(message.topic()));
-        matching.last().map_or(before, |message| message.seq())
+        let matching = state.backlog.matching_seqs(pattern, before + 1, last - before);
+        matching.last().unwrap_or(before)
     }
 
     /// Tells the queue groups which peers are down or gone. Call it when the members change, and about once a second.
@@ -101,9 +100,7 @@ impl QueueSeat {
             if all.count > MAX_SEARCHED || all.first < state.backlog.oldest() {
                 return Some(all);
             }
-            let messages = state.backlog.envelopes_from(all.first).take(all.count as usize);
-            let matching = messages.filter(|message| pattern.receives(message.topic()));
-            Dropped::of(matching.map(|message| message.seq()))
+            Dropped::of(state.backlog.matching_seqs(pattern, all.first, all.count))
         });
         (state.backlog.head(), dropped)
     }
