@@ -172,7 +172,7 @@ impl State {
         let earlier = match catch_ups.take_open_end(&last.source.node) {
             Some(open_end) => open_end,
             None if catch_ups.first > known.attached_after => Earlier::None,
-            None => known.previous.map_or(Earlier::Any, Earlier::After),
+            None => known.earlier(),
         };
         let missed = Missed {
             source: last.source.clone(),
@@ -260,16 +260,14 @@ impl State {
             let (seq, missed, is_told) = match gate {
                 CLOSED if !catch_ups.is_promised(self.now) => (0, None, true),
                 // No catch-up has covered the epochs before this one either.
-                CLOSED if catch_ups.first <= known.attached_after => {
-                    (0, Some(known.previous.map_or(Earlier::Any, Earlier::After)), false)
-                }
+                CLOSED if catch_ups.first <= known.attached_after => (0, Some(known.earlier()), false),
                 CLOSED => {
                     let seq = catch_ups.passed(slot);
                     (seq, Some(Earlier::Unread(Place { epoch, seq })), false)
                 }
                 _ if known.has_ended => (0, None, true),
                 _ => {
-                    let seq = last.seq.max(known.passed).max(gate - 1);
+                    let seq = self.passed(slot).max(gate - 1);
                     let is_told = known.gone_after.is_some_and(|gone| catch_ups.latest <= gone);
                     (seq, Some(Earlier::Rest(Place { epoch, seq })), is_told)
                 }

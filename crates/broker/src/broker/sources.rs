@@ -7,6 +7,7 @@ use bellwether_message::{Epoch, Instance, Pattern, Source};
 
 use super::catch_up::Pushed;
 use super::{Broker, Exchange};
+use crate::catch_up::Earlier;
 use crate::gates::{CLOSED, Gate, Scope, SourceSlot};
 use crate::queue_group::Dropped;
 
@@ -31,6 +32,13 @@ pub(super) struct SlotState {
     pub(super) attached_after: u64,
     /// Number of the newest subscription when its end was reported as unknown. `None` again if it comes back.
     pub(super) gone_after: Option<u64>,
+}
+
+impl SlotState {
+    /// The earlier epochs of its node that a pattern group may have missed, if the group is older than this source.
+    pub(super) fn earlier(&self) -> Earlier {
+        self.previous.map_or(Earlier::Any, Earlier::After)
+    }
 }
 
 impl Broker {
