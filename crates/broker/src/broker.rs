@@ -30,9 +30,9 @@ use bellwether_message::{Epoch, Instance, KeyRing, Sealer, Source, SubscriptionS
 use tokio::sync::Notify;
 
 pub use self::capacity::FreeCapacity;
-use self::catch_up::Pushed;
 pub use self::catch_up::Waiting;
 pub(crate) use self::exchange::Exchange;
+use self::exchange::Pushed;
 pub use self::feed::{BacklogExtent, FeedWatch};
 pub use self::publish::PublishError;
 pub use self::publish_many::Wakeups;

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::task::Waker;
 use std::time::Duration;
 
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, Pattern, Place};
 
 use super::Broker;
+use super::exchange::Pushed;
 use super::state::{State, list_if_filling};
 use crate::catch_up::{Earlier, Missed, Running, unknown_end};
 use crate::delivery::{Delivery, EpochEnded};
@@ -31,13 +31,6 @@ impl Waiting {
     pub fn is_subscribed(&self) -> bool {
         self.group.strong_count() > 0
     }
-}
-
-/// Deliveries that were lost by overflow, and the readers to wake once the lock is released.
-#[derive(Debug, Default)]
-pub(super) struct Pushed {
-    pub(super) lost: u64,
-    pub(super) wake: Vec<Waker>,
 }
 
 impl Broker {

@@ -5,7 +5,7 @@ use std::task::Waker;
 use bellwether_message::{Batch, Instance, Pattern};
 
 use super::Broker;
-use super::catch_up::Pushed;
+use super::exchange::Pushed;
 use super::state::list_if_filling;
 use crate::counters::DropReason;
 use crate::delivery::{Delivery, EpochEnded, Gap, GapCause};

@@ -10,7 +10,6 @@ use bellwether_message::views::ClientInfo;
 use bellwether_message::{Envelope, Epoch, Instance, MessageId, Sealer, Source, WallClock};
 use tokio::sync::watch;
 
-use super::catch_up::Pushed;
 use super::state::State;
 use super::storage::StoredProgress;
 use crate::counters::{Counters, DropReason};
@@ -113,4 +112,11 @@ impl Exchange {
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
+}
+
+/// Deliveries that were lost by overflow, and the readers to wake once the lock is released.
+#[derive(Debug, Default)]
+pub(super) struct Pushed {
+    pub(super) lost: u64,
+    pub(super) wake: Vec<Waker>,
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern, Source};
 
-use super::catch_up::Pushed;
+use super::exchange::Pushed;
 use super::state::State;
 use super::{Broker, Exchange};
 use crate::delivery::{Delivery, Gap, GapCause};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, Pattern, Source};
 
-use super::catch_up::Pushed;
+use super::exchange::Pushed;
 use super::{Broker, Exchange};
 use crate::catch_up::Earlier;
 use crate::gates::{CLOSED, Gate, Scope, SourceSlot};

@@ -3,7 +3,7 @@
 use bellwether_message::Instance;
 
 use super::Broker;
-use super::catch_up::Pushed;
+use super::exchange::Pushed;
 use crate::delivery::{Delivery, EpochEnded};
 
 impl Broker {

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Batch, Envelope, Instance, Pattern, Source};
 
-use super::catch_up::Pushed;
+use super::exchange::Pushed;
 use super::state::State;
 use super::{Broker, Exchange, SubscribeError};
 use crate::delivery::Gap;
