@@ -1,7 +1,5 @@
 //! Delivers messages of other sources to the subscriptions of this node.
 
-use std::task::Waker;
-
 use bellwether_message::{Batch, Instance, Pattern};
 
 use super::Broker;
@@ -85,12 +83,12 @@ impl Broker {
     /// its gate lets through.
     pub fn deliver_gap(&self, slot: SourceSlot, gap: &Gap) {
         let exchange = self.exchange(gap.instance);
-        let mut wake = Vec::new();
+        let mut pushed = Pushed::default();
         let mut missed = 0u64;
         {
             let mut state = exchange.lock();
             for group in state.all_groups() {
-                missed = missed.saturating_add(group.lock().push_gap(slot, gap, &mut wake));
+                missed = missed.saturating_add(group.lock().push_gap(slot, gap, &mut pushed.wake));
             }
             state.tap_gap(slot, gap);
             state.set_last_seq(slot, gap.last);
@@ -102,21 +100,21 @@ impl Broker {
             GapCause::BacklogOverrun => counters.dropped(DropReason::BacklogOverrun).add(missed),
             _ => counters.dropped(DropReason::LinkOverrun).add(missed),
         }
-        wake.into_iter().for_each(Waker::wake);
+        exchange.finish(pushed);
     }
 
     /// Notifies the members of queue groups that the source may have chosen them for messages that will not arrive.
     /// Other subscriptions still get these messages.
     pub fn deliver_lost_choices(&self, slot: SourceSlot, gap: &Gap) {
-        let mut wake = Vec::new();
+        let (exchange, mut pushed) = (self.exchange(gap.instance), Pushed::default());
         {
-            let mut state = self.exchange(gap.instance).lock();
+            let mut state = exchange.lock();
             for worker in state.queue_groups.values().flat_map(QueueGroup::workers) {
-                worker.lock().push_gap(slot, gap, &mut wake);
+                worker.lock().push_gap(slot, gap, &mut pushed.wake);
             }
             state.tap_lost_choices(slot, gap);
         }
-        wake.into_iter().for_each(Waker::wake);
+        exchange.finish(pushed);
     }
 
     /// Notifies one member of a queue group that messages of another source may have reached no member.
@@ -128,16 +126,16 @@ impl Broker {
 
     /// Notifies subscriptions that another source's feed has ended.
     pub fn deliver_end(&self, slot: SourceSlot, ended: &EpochEnded) {
-        let mut wake = Vec::new();
+        let (exchange, mut pushed) = (self.exchange(ended.instance), Pushed::default());
         {
-            let mut state = self.exchange(ended.instance).lock();
+            let mut state = exchange.lock();
             for group in state.all_groups() {
                 let (mut inner, mut ended) = (group.lock(), ended.clone());
                 // A catch-up accounts for everything before the gate, even if the link has not come so far.
                 if group.catches_up && ended.tail_unknown {
                     ended.last_seq = ended.last_seq.max(inner.live_from(slot).saturating_sub(1));
                 }
-                inner.push_if_open(slot, Delivery::EpochEnded(ended), &mut wake);
+                inner.push_if_open(slot, Delivery::EpochEnded(ended), &mut pushed.wake);
             }
             // Each reader of a tap decides by itself when a silent source counts as gone.
             let subscribed = state.subscribed;
@@ -150,6 +148,6 @@ impl Broker {
                 None => {}
             }
         }
-        wake.into_iter().for_each(Waker::wake);
+        exchange.finish(pushed);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Waker;
 
 use bellwether_message::{Instance, KeyRing, Sealer};
 
+use super::exchange::Pushed;
 use super::state::list_if_filling;
 use super::{Broker, Exchange};
 use crate::settings::InstanceSettings;
@@ -26,7 +26,7 @@ impl Broker {
     /// [`Overflow::Disconnect`](crate::Overflow) such a subscription ends.
     pub fn change_settings(&self, instance: Instance, settings: InstanceSettings) {
         let (exchange, now) = (self.exchange(instance), self.now());
-        let (mut wake, mut lost) = (Vec::new(), 0);
+        let mut pushed = Pushed::default();
         {
             let mut locked = exchange.lock();
             let state = &mut *locked;
@@ -39,12 +39,11 @@ impl Broker {
             let groups: Vec<_> = state.all_groups().cloned().collect();
             for group in groups {
                 let mut inner = group.lock();
-                lost += inner.ring.apply(&settings, &mut wake);
+                pushed.lost += inner.ring.apply(&settings, &mut pushed.wake);
                 list_if_filling(&mut state.filling, &group, &mut inner);
             }
         }
-        exchange.count_lost(lost);
-        wake.into_iter().for_each(Waker::wake);
+        exchange.finish(pushed);
     }
 
     /// The present sealer of this node's feed of an instance.
