@@ -28,7 +28,7 @@ pub(super) const MAX_TAPPED_PATTERNS: usize = MAX_PATTERNS / 2;
 const MAX_LEFT_GROUPS: usize = 64;
 /// After this many messages that do not match, they are reported as skipped without delay.
 const MANY_SKIPPED: u64 = 1024;
-/// Number of this node's own feed. That of another source is one more than its slot.
+/// Number of this node's own feed. [`feed_of`] numbers the feeds of other sources.
 const OWN_FEED: usize = 0;
 
 /// A tap on one instance. Dropping it removes its patterns.
@@ -158,7 +158,7 @@ impl Drop for Tap {
         let mut pushed = Pushed::default();
         if let Some(tap) = lost.filter(|_| !is_planted(Planted::DeadRelayKeepsTurns)) {
             for ((feed, group), messages) in tap.on_the_way.into_all() {
-                state.deliver_dropped(feed.checked_sub(1).map(SourceSlot), &group, messages, &mut pushed);
+                state.deliver_dropped(slot_of(feed), &group, messages, &mut pushed);
             }
         }
         drop(state);
@@ -272,13 +272,13 @@ impl State {
     /// The writer of a feed that taps of this scope pass on, the last seq that is accounted for here, and whether the
     /// feed has ended.
     fn progress(&self, scope: Scope, feed: usize) -> Option<(&Arc<Source>, u64, bool)> {
-        let Some(slot) = feed.checked_sub(1) else {
+        let Some(slot) = slot_of(feed) else {
             let own = (self.sealer.source(), self.backlog.head(), self.has_own_feed_ended);
             return (scope == Scope::Zone).then_some(own);
         };
-        let (last, known) = (self.last_seqs.get(slot)?.as_ref()?, self.slots.get(slot)?);
+        let (last, known) = (self.last_seqs.get(slot.0)?.as_ref()?, self.slots.get(slot.0)?);
         let is_passed_on = known.scope == scope;
-        is_passed_on.then_some((&last.source, last.seq.max(known.passed), known.has_ended))
+        is_passed_on.then_some((&last.source, self.passed(slot), known.has_ended))
     }
 
     /// Tells the reader of a tap if more of its patterns are live in a feed, or the feed has ended.
@@ -291,14 +291,11 @@ impl State {
         let (stated_version, stated_from) = before.map_or((0, 0), |stated| (stated.version, stated.from));
         let (mut version, mut from) = (tap.version, stated_from.max(passed + 1));
         // Nothing can be missing of this node's own feed, or of one that has ended.
-        if let Some(slot) = feed
-            .checked_sub(1)
-            .filter(|_| !has_ended && stated_version < tap.version)
-        {
+        if let Some(slot) = slot_of(feed).filter(|_| !has_ended && stated_version < tap.version) {
             let mut last_open = stated_version;
             for (added, pattern) in tap.patterns.range(stated_version + 1..=tap.version) {
                 let gates = self.gates(tap.scope).get(pattern);
-                match gates.map_or(CLOSED, |gates| gates.get(SourceSlot(slot)).live_from) {
+                match gates.map_or(CLOSED, |gates| gates.get(slot).live_from) {
                     CLOSED if !is_planted(Planted::TapLiveTooEarly) => {
                         version = last_open;
                         break;
@@ -372,15 +369,18 @@ impl State {
 
     /// To be called when gates of a source have opened, or its feed has ended.
     pub(super) fn restate_taps(&mut self, slot: SourceSlot) {
-        self.for_each_tap(|state, id| state.restate(id, slot.0 + 1));
+        self.for_each_tap(|state, id| state.restate(id, feed_of(slot)));
     }
 
     pub(super) fn forget_in_taps(&mut self, slot: SourceSlot) {
-        let stated = self.taps.values_mut().filter_map(|tap| tap.stated.get_mut(slot.0 + 1));
+        let stated = self
+            .taps
+            .values_mut()
+            .filter_map(|tap| tap.stated.get_mut(feed_of(slot)));
         stated.for_each(|stated| *stated = None);
         self.taps
             .values_mut()
-            .for_each(|tap| tap.on_the_way.forget_feed(slot.0 + 1));
+            .for_each(|tap| tap.on_the_way.forget_feed(feed_of(slot)));
     }
 
     /// Records that a source's feed is accounted for up to this seq.
@@ -388,12 +388,12 @@ impl State {
         if let Some(known) = self.slots.get_mut(slot.0) {
             known.passed = known.passed.max(through);
         }
-        self.for_each_tap(|state, id| state.report_skips(id, slot.0 + 1, false));
+        self.for_each_tap(|state, id| state.report_skips(id, feed_of(slot), false));
     }
 
     /// Chooses among the taps in a queue group for a message, by its seq. `None` stands for this node's own feed.
     pub(super) fn choose_tap(&self, slot: Option<SourceSlot>, group: &Pattern, seq: u64) -> Option<usize> {
-        let feed = slot.map_or(OWN_FEED, |slot| slot.0 + 1);
+        let feed = slot.map_or(OWN_FEED, feed_of);
         let members = self.taps.iter().filter(|(_, tap)| tap.is_in_group(feed, group));
         let members: Vec<usize> = members.map(|(id, _)| *id).collect();
         // The sender may choose in turn, so that all seqs that arrive here have the same remainder.
@@ -403,7 +403,7 @@ impl State {
 
     /// A tap that has left a queue group, for a message that was on its way.
     pub(super) fn tap_that_has_left(&self, slot: SourceSlot, group: &Pattern) -> Option<usize> {
-        let has_left = |tap: &TapState| tap.stated(slot.0 + 1).is_some() && tap.left_groups.contains(group);
+        let has_left = |tap: &TapState| tap.stated(feed_of(slot)).is_some() && tap.left_groups.contains(group);
         self.taps.iter().find(|(_, tap)| has_left(tap)).map(|(id, _)| *id)
     }
 
@@ -417,7 +417,13 @@ impl State {
             for (index, envelope) in range.clone().zip(batch.clone().range(range)) {
                 let here;
                 (here, chosen) = chosen.split_at(chosen.partition_point(|(of, ..)| *of <= index));
-                push(&mut self.taps, (slot.0 + 1, &envelope), matching, here, &self.settings);
+                push(
+                    &mut self.taps,
+                    (feed_of(slot), &envelope),
+                    matching,
+                    here,
+                    &self.settings,
+                );
             }
         }
     }
@@ -432,9 +438,9 @@ impl State {
 
     /// Tells the taps in queue groups that these may have missed messages.
     pub(super) fn tap_lost_choices(&mut self, slot: SourceSlot, gap: &Gap) {
-        let is_affected = |tap: &&mut TapState| !tap.queue_groups.is_empty() && tap.stated(slot.0 + 1).is_some();
+        let is_affected = |tap: &&mut TapState| !tap.queue_groups.is_empty() && tap.stated(feed_of(slot)).is_some();
         for tap in self.taps.values_mut().filter(is_affected) {
-            let lost = Tapped::LostChoices(slot.0 + 1, gap.first, gap.last);
+            let lost = Tapped::LostChoices(feed_of(slot), gap.first, gap.last);
             tap.buffer.push(lost, 0, &self.settings);
         }
     }
@@ -443,7 +449,7 @@ impl State {
     pub(super) fn tap_dropped(&mut self, slot: Option<SourceSlot>, group: &Pattern, dropped: Dropped) {
         let tap = self.choose_tap(slot, group, dropped.last);
         if let Some(tap) = tap.and_then(|id| self.taps.get_mut(&id)) {
-            let feed = slot.map_or(OWN_FEED, |slot| slot.0 + 1);
+            let feed = slot.map_or(OWN_FEED, feed_of);
             tap.on_the_way.add(feed, group, dropped);
             tap.buffer
                 .push(Tapped::Dropped(feed, group.clone(), dropped), 0, &self.settings);
@@ -452,12 +458,23 @@ impl State {
 
     pub(super) fn tap_gap(&mut self, slot: SourceSlot, gap: &Gap) {
         for tap in self.taps.values_mut().filter(|_| !is_planted(Planted::GapNotPassedOn)) {
-            if let Some(stated) = tap.stated_mut(slot.0 + 1) {
+            if let Some(stated) = tap.stated_mut(feed_of(slot)) {
                 stated.through = stated.through.max(gap.last);
-                tap.buffer.push(Tapped::Gap(slot.0 + 1, gap.clone()), 0, &self.settings);
+                tap.buffer
+                    .push(Tapped::Gap(feed_of(slot), gap.clone()), 0, &self.settings);
             }
         }
     }
+}
+
+/// The number by which taps name the feed of another source.
+fn feed_of(slot: SourceSlot) -> usize {
+    slot.0 + 1
+}
+
+/// The slot of the source that writes a feed. `None` for [`OWN_FEED`].
+fn slot_of(feed: usize) -> Option<SourceSlot> {
+    feed.checked_sub(1).map(SourceSlot)
 }
 
 /// Adds a message once to each tap that matches it or was chosen for it.
