@@ -40,6 +40,14 @@ struct Topic {
     messages: u64,
 }
 
+/// A topic with the index of its entry, so that a run of messages hashes it once. Valid until another topic is looked up,
+/// which may drop all entries.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FoundTopic<'a> {
+    topic: &'a [u8],
+    index: usize,
+}
+
 /// Receivers of the messages of one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Route {
@@ -118,19 +126,35 @@ impl Routes {
     }
 
     /// Returns the route of `topic` and adds `messages` to its counter.
+    #[inline]
     pub(crate) fn lookup(&mut self, topic: &[u8], messages: usize) -> &Route {
+        let found = self.find(topic);
+        self.route(found, messages)
+    }
+
+    /// Finds the entry of a topic, or adds one.
+    #[inline]
+    pub(crate) fn find<'a>(&mut self, topic: &'a [u8]) -> FoundTopic<'a> {
         let index = match self.by_name.get(topic) {
             Some(index) => *index,
-            None => {
-                if self.topics.len() >= MAX_TOPICS {
-                    (self.by_name, self.topics, self.cached) = Default::default();
-                    self.watch_sets.clear();
-                }
-                self.by_name.insert(topic.into(), self.topics.len());
-                self.topics.push(Topic::default());
-                self.topics.len() - 1
-            }
+            None => self.add_topic(topic),
         };
+        FoundTopic { topic, index }
+    }
+
+    fn add_topic(&mut self, topic: &[u8]) -> usize {
+        if self.topics.len() >= MAX_TOPICS {
+            (self.by_name, self.topics, self.cached) = Default::default();
+            self.watch_sets.clear();
+        }
+        self.by_name.insert(topic.into(), self.topics.len());
+        self.topics.push(Topic::default());
+        self.topics.len() - 1
+    }
+
+    /// Returns the present route of a topic that was [found](Self::find), and adds `messages` to its counter.
+    #[inline]
+    pub(crate) fn route(&mut self, FoundTopic { topic, index }: FoundTopic<'_>, messages: usize) -> &Route {
         let Some(entry) = self.topics.get_mut(index) else {
             return &NO_RECEIVERS;
         };

@@ -18,6 +18,7 @@ use crate::delivery::Delivery;
 use crate::gates::Scope;
 use crate::pattern_group::PatternGroup;
 use crate::queue_group::{self, Chosen, QueueGroup};
+use crate::routes::FoundTopic;
 
 /// Why a message was not published. No seq was used for it.
 #[derive(Debug, thiserror::Error)]
@@ -142,7 +143,8 @@ impl Exchange {
                 .publish(signed, draft, (now, time), &state.settings)
                 .map_err(|source: SealError| PublishError::Seal { source })?;
             self.counters.published.add_locked(1);
-            let has_left = self.deliver_own(state, draft.topic.as_str(), (seq, None), &mut wakeups.wakers);
+            let topic = state.routes.find(draft.topic.as_str().as_bytes());
+            let has_left = self.deliver_own(state, topic, (seq, None), &mut wakeups.wakers);
             wakeups.raised = state.raise_signals();
             (seq, has_left)
         };
@@ -158,11 +160,11 @@ impl Exchange {
     pub(super) fn deliver_own(
         &self,
         state: &mut State,
-        topic: &str,
+        topic: FoundTopic<'_>,
         (seq, envelope): (u64, Option<Envelope>),
         wake: &mut Vec<Waker>,
     ) -> bool {
-        let route = state.routes.lookup(topic.as_bytes(), 1);
+        let route = state.routes.route(topic, 1);
         if let Some(watches) = &route.watches {
             state.watches.on_match(watches, seq);
         }

@@ -86,8 +86,12 @@ impl Exchange {
     /// [Delivers](Self::deliver_own) the newest messages. They are read only now, so that they are signed side by side,
     /// and the subscriptions share the memory of the backlog.
     fn deliver_all(&self, state: &mut State, topic: &str, seqs: Range<u64>, wake: &mut Vec<Waker>) -> bool {
+        if seqs.is_empty() {
+            return false;
+        }
+        let topic = state.routes.find(topic.as_bytes());
         let mut envelopes = Vec::new();
-        if !seqs.is_empty() && !state.routes.lookup(topic.as_bytes(), 0).is_empty() {
+        if !state.routes.route(topic, 0).is_empty() {
             envelopes.reserve_exact((seqs.end - seqs.start) as usize);
             envelopes.extend(state.backlog.envelopes_from(seqs.start));
         }
