@@ -131,12 +131,7 @@ impl Draft {
     /// # Errors
     /// The first limit that is not kept. Nothing was published.
     pub fn check(&self, max_payload: usize) -> Result<(), DraftError> {
-        if self.payload.len() > max_payload {
-            return Err(DraftError::PayloadTooLarge {
-                bytes: self.payload.len(),
-                limit: max_payload,
-            });
-        }
+        check_payload_size(&self.payload, max_payload)?;
         if self.event.is_empty() {
             return Err(DraftError::Empty { field: "event" });
         }
@@ -156,6 +151,18 @@ impl Draft {
             check_text("reply_to", address, MAX_REPLY_TO_BYTES)?;
         }
         Ok(())
+    }
+}
+
+/// Checks the size of a payload against `limit`, the instance's maximum in bytes.
+///
+/// # Errors
+/// [`DraftError::PayloadTooLarge`].
+#[inline]
+pub fn check_payload_size(payload: &[u8], limit: usize) -> Result<(), DraftError> {
+    match payload.len() {
+        bytes if bytes > limit => Err(DraftError::PayloadTooLarge { bytes, limit }),
+        _ => Ok(()),
     }
 }
 

@@ -62,7 +62,7 @@ pub use self::content_type::ContentType;
 pub use self::digest::Digest;
 pub use self::draft::{
     DEFAULT_EVENT, DEFAULT_MAX_PAYLOAD_BYTES, Draft, DraftError, MAX_CONTENT_TYPE_BYTES, MAX_EVENT_BYTES, MAX_ID_BYTES,
-    MAX_PAYLOAD_BYTES, MAX_REPLY_TO_BYTES,
+    MAX_PAYLOAD_BYTES, MAX_REPLY_TO_BYTES, check_payload_size,
 };
 pub use self::envelope::Envelope;
 pub use self::epoch::{Epoch, Place, Source};

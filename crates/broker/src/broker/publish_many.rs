@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_message::{Draft, DraftError, Instance, Timestamp};
+use bellwether_message::{Draft, Instance, Timestamp, check_payload_size};
 
 use super::state::State;
 use super::{Broker, Exchange, PublishError};
@@ -110,10 +110,7 @@ impl State {
         limit: usize,
         times: (Duration, Timestamp),
     ) -> Result<(), PublishError> {
-        if payload.len() > limit {
-            let bytes = payload.len();
-            return Err(DraftError::PayloadTooLarge { bytes, limit }.into());
-        }
+        check_payload_size(payload, limit)?;
         self.check_open()?;
         let appended = self.backlog.publish_with_others(&self.sealer, (draft, payload), times);
         appended.map(drop).map_err(|source| PublishError::Seal { source })
