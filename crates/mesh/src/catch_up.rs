@@ -79,7 +79,8 @@ impl Mesh {
     async fn history_of(&self, node: &NodeId, instance: Instance, waiting: &[Waiting]) -> Option<Option<History>> {
         let (mut members, mut known_at) = (self.watch_members(), Instant::now());
         while waiting.iter().any(Waiting::is_subscribed) {
-            let is_member = members.borrow_and_update().iter().any(|member| member.node == *node);
+            members.mark_unchanged();
+            let is_member = self.shared.is_member_in_any_zone(node);
             match self.ask(&HISTORY, node, &Question::new(instance, waiting)).await {
                 Ok(history) => return Some(Some(history)),
                 Err(NoAnswer::Refused) => return Some(None),
@@ -127,14 +128,7 @@ impl Mesh {
                 }
             };
             tracing::debug!(%source, %instance, err = &err as &dyn std::error::Error, "missed messages cannot be fetched");
-            if !err.may_pass()
-                || !self
-                    .shared
-                    .all_members()
-                    .borrow()
-                    .iter()
-                    .any(|member| member.node == source.node)
-            {
+            if !err.may_pass() || !self.shared.is_member_in_any_zone(&source.node) {
                 break;
             }
             let _ = timeout(ASK_AGAIN_AFTER, members.changed()).await;

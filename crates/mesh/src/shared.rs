@@ -296,7 +296,7 @@ impl Shared {
         copies.lacks(instance, start)
     }
 
-    /// Whether any member fulfils a condition. This node is one, too.
+    /// Whether any member of this zone fulfils a condition. This node is one, too.
     pub(crate) fn has_member(&self, is_meant: impl Fn(&Member) -> bool) -> bool {
         self.members.borrow().iter().any(is_meant)
     }

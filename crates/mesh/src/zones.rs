@@ -181,6 +181,11 @@ impl Shared {
     pub(crate) fn all_members(&self) -> &watch::Sender<Vec<Member>> {
         self.zones.as_ref().map_or(&self.members, |zones| &zones.members)
     }
+
+    /// Whether a node is a member, in this zone or in another.
+    pub(crate) fn is_member_in_any_zone(&self, node: &NodeId) -> bool {
+        self.all_members().borrow().iter().any(|member| member.node == *node)
+    }
 }
 
 impl Mesh {
