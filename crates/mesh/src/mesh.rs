@@ -24,7 +24,7 @@ use bellwether_protocol::upstream::PastEpoch;
 use tokio::sync::watch;
 use tokio::time::Interval;
 
-pub(crate) use self::interest::Reach;
+pub(crate) use self::interest::Availability;
 pub use self::start::{MeshError, MeshSettings};
 use crate::copies;
 use crate::metrics::{GossipFigures, LinkFigures};

@@ -15,7 +15,7 @@ const ARRIVAL_POLL: Duration = Duration::from_millis(2);
 
 /// What arrives from a node, and what it can be asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum Availability {
     /// It is not a member.
     Unknown,
     /// Nothing arrives from it.
@@ -26,12 +26,12 @@ pub(crate) enum Reach {
 
 impl Mesh {
     /// What arrives from another node on these patterns.
-    pub(crate) fn reach(&self, node: &NodeId, instance: Instance, patterns: &[Pattern]) -> Reach {
+    pub(crate) fn availability(&self, node: &NodeId, instance: Instance, patterns: &[Pattern]) -> Availability {
         let is_it = |member: &&Member| member.node == *node;
         // The members must not stay borrowed while a link is asked.
         let member = self.shared.all_members().borrow().iter().find(is_it).cloned();
         let Some(member) = member.filter(|_| self.sees(node)) else {
-            return Reach::Unknown;
+            return Availability::Unknown;
         };
         let upstream = self.shared.sources.of(node);
         let is_linked = |source: &Source| {
@@ -40,10 +40,12 @@ impl Mesh {
             session.is_some_and(|session| session.peer == *source) || (other.is_some() && member.outbound)
         };
         match upstream.filter(|_| member.inbound && member.state != MemberState::Down) {
-            Some(upstream) if self.shared.broker.is_confirmed(upstream.slot, instance, patterns) => Reach::Arriving {
-                is_linked: is_linked(&upstream.source),
-            },
-            _ => Reach::Away,
+            Some(upstream) if self.shared.broker.is_confirmed(upstream.slot, instance, patterns) => {
+                Availability::Arriving {
+                    is_linked: is_linked(&upstream.source),
+                }
+            }
+            _ => Availability::Away,
         }
     }
 

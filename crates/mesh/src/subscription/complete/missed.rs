@@ -8,7 +8,7 @@ use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place};
 use bellwether_protocol::replay::ReplayStart;
 use tokio::time::{Instant, sleep};
 
-use crate::mesh::{Mesh, Reach};
+use crate::mesh::{Availability, Mesh};
 use crate::replay::{Replay, ReplayError};
 use crate::subscription::delivered::last_of;
 
@@ -57,7 +57,7 @@ impl Missed {
 
     /// Whether the node can be asked now.
     pub(super) fn can_ask(&self) -> bool {
-        self.reach() == Reach::Arriving { is_linked: true }
+        self.availability() == Availability::Arriving { is_linked: true }
     }
 
     /// Returns the next messages and gaps; `None` after the last. Cancel safe.
@@ -117,13 +117,14 @@ impl Missed {
         Ok(self.mesh.replay(source, *instance, patterns, self.start, through))
     }
 
-    fn reach(&self) -> Reach {
-        self.mesh.reach(&self.node, self.subscribed.0, &self.subscribed.1)
+    fn availability(&self) -> Availability {
+        self.mesh
+            .availability(&self.node, self.subscribed.0, &self.subscribed.1)
     }
 
     fn unanswered(&self) -> Unanswered {
         Unanswered {
-            is_member: self.reach() != Reach::Unknown,
+            is_member: self.availability() != Availability::Unknown,
         }
     }
 }

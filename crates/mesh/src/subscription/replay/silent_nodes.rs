@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use super::positions::Start;
 use super::round::Sink;
 use super::{Item, ReplayTask, Unsubscribed};
-use crate::mesh::Reach;
+use crate::mesh::Availability;
 
 /// Time for which a node is awaited that is not a member of the mesh. Members that are down leave it after as long.
 const AWAITED_FOR: Duration = Duration::from_secs(5 * 60);
@@ -45,23 +45,23 @@ enum Step {
 }
 
 impl Awaited {
-    fn next_step(&mut self, reach: Reach, now: Instant) -> Step {
-        if reach != Reach::Unknown {
+    fn next_step(&mut self, availability: Availability, now: Instant) -> Step {
+        if availability != Availability::Unknown {
             self.unknown_since = None;
         }
-        match reach {
-            Reach::Unknown => {
+        match availability {
+            Availability::Unknown => {
                 let until = *self.unknown_since.get_or_insert(now) + AWAITED_FOR;
                 match now >= until {
                     true => Step::Ask { is_last: true },
                     false => Step::Wait(Some(until)),
                 }
             }
-            Reach::Away => {
+            Availability::Away => {
                 self.arriving_since = None;
                 Step::Wait(None)
             }
-            Reach::Arriving { is_linked } => {
+            Availability::Arriving { is_linked } => {
                 let until = *self.arriving_since.get_or_insert(now) + ASKED_FOR;
                 let ask_at = self.asked_at.filter(|_| is_linked).map(|at| at + ASK_AGAIN_AFTER);
                 if now >= until || is_linked && ask_at.is_none_or(|at| now >= at) {
@@ -87,8 +87,8 @@ impl ReplayTask<'_> {
             let mut check_at: Option<Instant> = None;
             let mut next = None;
             for (node, awaited) in &mut silent {
-                let reach = mesh.reach(node, self.instance, &self.patterns);
-                match awaited.next_step(reach, Instant::now()) {
+                let availability = mesh.availability(node, self.instance, &self.patterns);
+                match awaited.next_step(availability, Instant::now()) {
                     Step::Ask { is_last } => {
                         next = Some((node.clone(), is_last));
                         break;
@@ -186,20 +186,23 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const LINKED: Reach = Reach::Arriving { is_linked: true };
-    const ONE_WAY: Reach = Reach::Arriving { is_linked: false };
+    const LINKED: Availability = Availability::Arriving { is_linked: true };
+    const ONE_WAY: Availability = Availability::Arriving { is_linked: false };
 
     #[test]
     fn a_node_is_asked_once_it_is_back_and_again_until_its_new_messages_have_waited_long_enough() {
         let (mut awaited, back) = (Awaited::default(), Instant::now());
-        assert_eq!(awaited.next_step(Reach::Away, back - SECOND), Step::Wait(None));
+        assert_eq!(awaited.next_step(Availability::Away, back - SECOND), Step::Wait(None));
         assert_eq!(awaited.next_step(LINKED, back), Step::Ask { is_last: false });
         let again = back + ASK_AGAIN_AFTER;
         assert_eq!(awaited.next_step(LINKED, back + SECOND / 2), Step::Wait(Some(again)));
         assert_eq!(awaited.next_step(LINKED, again), Step::Ask { is_last: false });
         assert_eq!(awaited.next_step(LINKED, back + ASKED_FOR), Step::Ask { is_last: true });
         // It went away in between.
-        assert_eq!(awaited.next_step(Reach::Away, back + ASKED_FOR), Step::Wait(None));
+        assert_eq!(
+            awaited.next_step(Availability::Away, back + ASKED_FOR),
+            Step::Wait(None)
+        );
         let later = back + 2 * ASKED_FOR;
         assert_eq!(awaited.next_step(LINKED, later), Step::Ask { is_last: false });
     }
@@ -211,7 +214,10 @@ mod tests {
         assert_eq!(awaited.next_step(ONE_WAY, now + ASKED_FOR), Step::Ask { is_last: true });
         let mut awaited = Awaited::default();
         let until = now + AWAITED_FOR;
-        assert_eq!(awaited.next_step(Reach::Unknown, now), Step::Wait(Some(until)));
-        assert_eq!(awaited.next_step(Reach::Unknown, until), Step::Ask { is_last: true });
+        assert_eq!(awaited.next_step(Availability::Unknown, now), Step::Wait(Some(until)));
+        assert_eq!(
+            awaited.next_step(Availability::Unknown, until),
+            Step::Ask { is_last: true }
+        );
     }
 }
