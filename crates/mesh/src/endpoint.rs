@@ -25,7 +25,7 @@ use crate::host::{SocketFactory, any_port_for};
 use crate::identity::{Identity, UnrelatedNode};
 use crate::socket::MeshSocket;
 use crate::unauthenticated::UnauthenticatedPeers;
-use crate::wakeups::Wakeups;
+use crate::wakeup_schedule::WakeupSchedule;
 
 /// Minimum interval between stateless resets of one endpoint. With quinn's default of 20 ms, a restarted node would
 /// reach only some of its peers' old connections at once.
@@ -49,7 +49,7 @@ pub(crate) struct QuicEndpoints {
     servers: Mutex<Vec<Endpoint>>,
     clients: Mutex<DialingEndpoints>,
     ports: Mutex<SourcePorts>,
-    wakeups: Wakeups,
+    wakeups: WakeupSchedule,
 }
 
 impl QuicEndpoints {
@@ -60,7 +60,7 @@ impl QuicEndpoints {
         listen: SocketAddr,
         second: Option<IpAddr>,
         unauthenticated: &Arc<UnauthenticatedPeers>,
-        wakeups: &Wakeups,
+        wakeups: &WakeupSchedule,
     ) -> io::Result<Self> {
         let bind = |address| listener(&*sockets, &identity, address, unauthenticated, wakeups);
         let first = bind(listen)?;
@@ -282,7 +282,7 @@ fn listener(
     identity: &Identity,
     address: SocketAddr,
     unauthenticated: &Arc<UnauthenticatedPeers>,
-    wakeups: &Wakeups,
+    wakeups: &WakeupSchedule,
 ) -> io::Result<Endpoint> {
     let mut config = EndpointConfig::new(Arc::new(identity.reset_key.clone()));
     let cid_key = identity.cid_key;
@@ -328,7 +328,7 @@ fn endpoint(
     server: Option<ServerConfig>,
     max_packet: u16,
     socket: MeshSocket,
-    wakeups: &Wakeups,
+    wakeups: &WakeupSchedule,
 ) -> io::Result<Endpoint> {
     // Peers must not clear the fixed bit at random (RFC 9287), because `MeshSocket` relies on it.
     config.grease_quic_bit(false);

@@ -24,7 +24,7 @@ use crate::identity::{COMMON_NAME, Identity, certified_features};
 use crate::mesh::{Mesh, MeshSettings};
 use crate::supervisor::Supervisor;
 use crate::testing::{broker, source};
-use crate::wakeups::Wakeups;
+use crate::wakeup_schedule::WakeupSchedule;
 
 /// An instance on the urgent lane, so that one connection in each direction is enough.
 const INSTANCE: Instance = Instance::Alerts;
@@ -144,7 +144,7 @@ async fn what_a_later_version_has_added_is_skipped() {
         let mesh = Mesh::start(settings, today.clone(), supervisor.clone(), Arc::new(UdpSockets));
         let mesh = mesh.await.unwrap();
         let identity = Identity::new(&keyring, &later.source().node, "c", None, Features::all()).unwrap();
-        let (unauthenticated, wakeups) = (Arc::default(), Wakeups::default());
+        let (unauthenticated, wakeups) = (Arc::default(), WakeupSchedule::default());
         let endpoints =
             QuicEndpoints::bind(Arc::new(UdpSockets), identity, any, None, &unauthenticated, &wakeups).unwrap();
 

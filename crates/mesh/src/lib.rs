@@ -46,7 +46,7 @@ mod sources;
 mod stored_register;
 mod subscription;
 mod tokio_socket;
-mod wakeups;
+mod wakeup_schedule;
 mod work_stream;
 mod writer;
 mod zones;

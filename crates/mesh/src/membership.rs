@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, watch};
 pub(crate) use self::message::GossipMessage;
 use self::rounds::{RoundTrips, Rounds};
 use self::transport::{Inbox, LinkSocket, LinkTransport, SendGossip, State};
-use crate::wakeups::Wakeups;
+use crate::wakeup_schedule::WakeupSchedule;
 
 /// Maximum number of gossip messages received and not yet handled. When full, a further one is dropped, like a
 /// datagram.
@@ -49,7 +49,7 @@ pub(crate) struct GossipSettings {
     pub(crate) cluster: String,
     pub(crate) interval: Duration,
     /// The moments at which this node wakes up. They begin with the first round of gossip.
-    pub(crate) wakeups: Wakeups,
+    pub(crate) wakeups: WakeupSchedule,
     pub(crate) round_trips: RoundTrips,
 }
 
@@ -245,7 +245,7 @@ mod tests {
             advertise: address(200),
             cluster: "c".to_owned(),
             interval: Duration::from_secs(1),
-            wakeups: Wakeups::default(),
+            wakeups: WakeupSchedule::default(),
             round_trips: Arc::new(Vec::new),
         };
         let (inbox, received) = mpsc::channel(INBOX);

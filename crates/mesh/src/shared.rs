@@ -40,7 +40,7 @@ use crate::seeds;
 use crate::sources::SourceConnections;
 use crate::supervisor::Supervisor;
 use crate::unauthenticated::UnauthenticatedPeers;
-use crate::wakeups::Wakeups;
+use crate::wakeup_schedule::WakeupSchedule;
 use crate::work_stream::WorkStream;
 use crate::zones::{self, Zones};
 
@@ -102,7 +102,7 @@ pub(crate) struct Shared {
     pub(crate) leaves_for_good: AtomicBool,
     pub(crate) duplicates: Mutex<Duplicates>,
     pub(crate) started: Instant,
-    pub(crate) wakeups: Wakeups,
+    pub(crate) wakeups: WakeupSchedule,
     pub(crate) has_joined: AtomicBool,
     /// Highest epoch of this node that a peer knows, if it is newer than the present one; otherwise 0.
     pub(crate) newer_epoch: AtomicU64,

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::message::{Entry, GossipMessage};
 use super::rounds::Rounds;
 use super::{Received, is_dialable};
-use crate::wakeups::Wakeups;
+use crate::wakeup_schedule::WakeupSchedule;
 
 /// chitchat's `Ack` of a `SynAck`, if the other node already knows everything: a third of all messages in a quiet mesh.
 /// It need not be sent.
@@ -50,7 +50,7 @@ pub(super) struct LinkSocket {
     pub(super) inbox: Inbox,
     pub(super) state: State,
     pub(super) rounds: Rounds,
-    pub(super) wakeups: Wakeups,
+    pub(super) wakeups: WakeupSchedule,
 }
 
 #[async_trait]

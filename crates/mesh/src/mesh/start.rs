@@ -32,7 +32,7 @@ use crate::questions::Answerers;
 use crate::shared::Shared;
 use crate::supervisor::Supervisor;
 use crate::unauthenticated::UnauthenticatedPeers;
-use crate::wakeups::Wakeups;
+use crate::wakeup_schedule::WakeupSchedule;
 use crate::work_stream::WorkStream;
 use crate::zones::Zones;
 
@@ -110,7 +110,7 @@ impl Mesh {
     ) -> BoxFuture<'static, Result<Self, MeshError>> {
         Box::pin(async move {
             let own = Source::clone(broker.source());
-            let (unauthenticated, wakeups) = (Arc::new(UnauthenticatedPeers::default()), Wakeups::default());
+            let (unauthenticated, wakeups) = (Arc::new(UnauthenticatedPeers::default()), WakeupSchedule::default());
             for member in &mut settings.known_members {
                 // The zone of this node may have changed.
                 member

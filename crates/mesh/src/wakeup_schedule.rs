@@ -21,12 +21,12 @@ const EXACT_WITHIN: Duration = Duration::from_secs(1);
 
 /// The moments at which a node wakes up. As quinn's runtime, it is tokio with less exact timers. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Wakeups {
+pub(crate) struct WakeupSchedule {
     /// The first moment, once gossip has begun.
     first: Arc<OnceLock<Instant>>,
 }
 
-impl Wakeups {
+impl WakeupSchedule {
     /// Records that gossip begins now. Later calls have no effect.
     pub(crate) fn begin(&self) {
         let _ = self.first.set(Instant::now());
@@ -60,7 +60,7 @@ impl Wakeups {
     }
 }
 
-impl Runtime for Wakeups {
+impl Runtime for WakeupSchedule {
     fn new_timer(&self, time: std::time::Instant) -> Pin<Box<dyn AsyncTimer>> {
         Box::pin(Timer {
             wakeups: self.clone(),
@@ -84,7 +84,7 @@ impl Runtime for Wakeups {
 /// A timer of a connection.
 #[derive(Debug)]
 struct Timer {
-    wakeups: Wakeups,
+    wakeups: WakeupSchedule,
     sleep: Pin<Box<Sleep>>,
 }
 
@@ -121,7 +121,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn periodic_work_begins_at_once_and_then_ticks_with_gossip() {
-        let (wakeups, began) = (Wakeups::default(), Instant::now());
+        let (wakeups, began) = (WakeupSchedule::default(), Instant::now());
         wakeups.begin();
         advance(ms(230)).await;
         wakeups.begin();
@@ -134,7 +134,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_long_timers_are_late() {
-        let (wakeups, began) = (Wakeups::default(), Instant::now());
+        let (wakeups, began) = (WakeupSchedule::default(), Instant::now());
         let mut timer = wakeups.new_timer((began + ms(1010)).into_std());
         poll_fn(|context| timer.as_mut().poll(context)).await;
         assert_eq!(began.elapsed(), ms(1010), "gossip has not begun");
