@@ -1,15 +1,15 @@
 //! Supervision of a node's tasks: one that ends too early stops the node.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_core::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// In a box, so that the runtime's code for a task is compiled once, not for each of them.
-type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Task = BoxFuture<'static, ()>;
 
 /// Spawns a node's tasks and notices when one ends that must not.
 ///
