@@ -139,6 +139,8 @@ pub mod subscriptions {
     #[doc(inline)]
     pub use bellwether_message::{SubscriptionScope, SubscriptionScopeError};
 
+    #[doc(hidden)]
+    pub use crate::reach::KnownNodes;
     pub use crate::reach::Reach;
     pub use crate::selection::SubscribeOptions;
     #[doc(hidden)]

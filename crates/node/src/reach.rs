@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bellwether_mesh::{Mesh, Subscription, living};
 use bellwether_message::views::LiveReport;
-use bellwether_message::{Instance, NodeId, Pattern};
+use bellwether_message::{Instance, NodeId, Pattern, SubscriptionScope};
 use tokio::sync::watch;
 
 use crate::node::Node;
@@ -27,8 +27,19 @@ pub struct Reach {
 impl Node {
     /// The nodes that a subscription reaches now.
     pub fn reach(&self, subscription: &Subscription) -> Reach {
-        let mesh = self.mesh().map(|mesh| mesh.in_scope(subscription.scope()));
-        Reach::of(mesh.as_ref(), subscription.instance(), subscription.patterns())
+        let known = self.known_nodes(subscription.scope());
+        Reach {
+            report: known.report(subscription.instance(), subscription.patterns()),
+            known: known.count(),
+            unreached: known.unreached.into_iter().collect(),
+            is_cut_off: self.is_cut_off(),
+        }
+    }
+
+    /// The nodes that this node knows in a scope now, for the reports of several subscriptions.
+    #[doc(hidden)]
+    pub fn known_nodes(&self, scope: SubscriptionScope) -> KnownNodes {
+        KnownNodes::of(self.mesh().map(|mesh| mesh.in_scope(scope)))
     }
 
     /// Whether this node knows other nodes, and reaches none of them. Silence then does not mean that nothing happens.
@@ -54,29 +65,52 @@ impl Node {
     }
 }
 
-impl Reach {
-    /// `mesh` is in the scope of the subscription.
-    pub(crate) fn of(mesh: Option<&Mesh>, instance: Instance, patterns: &[Pattern]) -> Self {
+/// The part of the [`Reach`] that is the same for all subscriptions with one scope, at one moment.
+#[derive(Debug)]
+pub struct KnownNodes {
+    /// In the scope of the subscriptions.
+    mesh: Option<Mesh>,
+    living: BTreeSet<NodeId>,
+    unreached: BTreeSet<NodeId>,
+}
+
+impl KnownNodes {
+    /// `mesh` is in the scope of the subscriptions.
+    pub(crate) fn of(mesh: Option<Mesh>) -> Self {
+        let members = mesh.as_ref().map(Mesh::members).unwrap_or_default();
+        Self {
+            unreached: mesh.as_ref().map(|mesh| mesh.unreached(&members)).unwrap_or_default(),
+            living: living(members).into_iter().map(|(node, _)| node).collect(),
+            mesh,
+        }
+    }
+
+    /// The nodes on which a subscription with these patterns is live.
+    pub fn report(&self, instance: Instance, patterns: &[Pattern]) -> LiveReport {
+        let mesh = self.mesh.as_ref();
         let not_yet = mesh
             .map(|mesh| mesh.unconfirmed(instance, patterns))
             .unwrap_or_default();
-        let unreached = mesh.map(Mesh::unreached).unwrap_or_default();
-        let living: BTreeSet<NodeId> = living(mesh.map(Mesh::members).unwrap_or_default())
-            .into_iter()
-            .map(|(node, _)| node)
-            .collect();
-        let live = living.difference(&unreached).filter(|node| !not_yet.contains(node));
-        Self {
-            // Without a mesh, this node is no member.
-            report: LiveReport {
-                live: live.count().max(1),
-                nodes: living.len().max(1),
-                not_yet,
-                joined: mesh.is_none_or(Mesh::has_joined),
-            },
-            known: living.union(&unreached).count().max(1),
-            unreached: unreached.into_iter().collect(),
-            is_cut_off: mesh.is_some_and(Mesh::is_cut_off),
+        let live = self
+            .living
+            .difference(&self.unreached)
+            .filter(|node| !not_yet.contains(node));
+        // Without a mesh, this node is no member.
+        LiveReport {
+            live: live.count().max(1),
+            nodes: self.living.len().max(1),
+            not_yet,
+            joined: mesh.is_none_or(Mesh::has_joined),
         }
+    }
+
+    /// See [`Reach::known`].
+    pub fn count(&self) -> usize {
+        self.living.union(&self.unreached).count().max(1)
+    }
+
+    /// See [`Reach::unreached`].
+    pub fn unreached(&self) -> &BTreeSet<NodeId> {
+        &self.unreached
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bellwether::subscriptions::{Reach, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
+use bellwether::subscriptions::{KnownNodes, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
 use bellwether::{Delivery, GapCause, Instance, LiveReport, Node, NodeId, Pattern, ReplayFrom, Subscription};
 use bellwether_access::{Caller, Denied, Permit, Session};
 use futures_core::Stream;
@@ -76,11 +76,11 @@ impl OpenSubscription {
             (options.from, options.client) = (from, session.client().cloned());
             (options.severity, options.scope) = (filter.severity, filter.scope);
             let node = node.clone();
-            waiting.spawn(async move { node.subscribe_with(instance, patterns, options).await });
+            waiting.spawn(async move { node.subscribe_without_report(instance, patterns, options).await });
         }
         let mut subscriptions = Vec::new();
         while let Some(subscribed) = waiting.join_next().await {
-            let (subscription, _) = subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
+            let subscription = subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
             subscriptions.push(subscription);
         }
         let mut this = Self {
@@ -105,14 +105,12 @@ impl OpenSubscription {
 
     /// The nodes on which it is live now.
     pub(super) fn report(&mut self) -> Subscribed {
-        let reaches: Vec<Reach> = self.subscriptions.iter().map(|each| self.node.reach(each)).collect();
-        // The same for all instances.
-        let (known, mut unreached) = reaches
-            .first()
-            .map(|reach| (reach.known, reach.unreached.clone()))
-            .unwrap_or_default();
-        self.is_cut_off = self.finds_cut(known, unreached.len());
-        unreached.truncate(MAX_NAMED);
+        let known = self.node.known_nodes(self.scope);
+        let reports = self.subscriptions.iter();
+        let reports = reports.map(|each| known.report(each.instance(), each.patterns()));
+        let report = merge_reports(reports.collect());
+        self.is_cut_off = self.finds_cut(&known);
+        let unreached: Vec<NodeId> = known.unreached().iter().take(MAX_NAMED).cloned().collect();
         self.unreached.clone_from(&unreached);
         let mut zones = match self.scope {
             SubscriptionScope::Zone => Vec::new(),
@@ -120,9 +118,9 @@ impl OpenSubscription {
         };
         zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
         Subscribed {
-            report: merge_reports(reaches.into_iter().map(|reach| reach.report).collect()),
+            report,
             warning: None,
-            known: (!unreached.is_empty()).then_some(known),
+            known: (!unreached.is_empty()).then(|| known.count()),
             unreached,
             cut_off: self.is_cut_off,
             unreached_zones: zones.into_iter().map(|zone| zone.zone).collect(),
@@ -130,8 +128,9 @@ impl OpenSubscription {
     }
 
     /// Whether this node is cut off. That ends only when messages of another node arrive again, not with its first link.
-    fn finds_cut(&self, known: usize, unreached: usize) -> bool {
-        let reached = known.saturating_sub(unreached);
+    fn finds_cut(&self, known: &KnownNodes) -> bool {
+        let unreached = known.unreached().len();
+        let reached = known.count().saturating_sub(unreached);
         self.node.is_cut_off() || self.is_cut_off && reached <= 1 && unreached > 0
     }
 
@@ -212,15 +211,10 @@ impl OpenSubscription {
         let Some(first) = self.subscriptions.first().filter(|_| !self.unreached.is_empty()) else {
             return self.node.is_cut_off() != self.is_cut_off;
         };
-        let Reach {
-            known,
-            unreached,
-            report,
-            ..
-        } = self.node.reach(first);
-        let is_any_back = self.unreached.iter().any(|node| unreached.binary_search(node).is_err());
-        let is_due = is_any_back || self.finds_cut(known, unreached.len()) != self.is_cut_off;
-        if is_due && !report.is_complete() && self.live.is_none() {
+        let known = self.node.known_nodes(self.scope);
+        let is_any_back = self.unreached.iter().any(|node| !known.unreached().contains(node));
+        let is_due = is_any_back || self.finds_cut(&known) != self.is_cut_off;
+        if is_due && self.live.is_none() && !known.report(first.instance(), first.patterns()).is_complete() {
             self.live = Some(live_on_all(&self.node, &self.subscriptions));
         }
         is_due

@@ -15,9 +15,8 @@ const SETTLE_FOR: Duration = Duration::from_millis(300);
 
 impl Mesh {
     /// The known nodes from which nothing arrives: members that are down or have no link to this node, nodes that only
-    /// gossip names, and remembered members that are missing.
-    pub fn unreached(&self) -> BTreeSet<NodeId> {
-        let members = self.members();
+    /// gossip names, and remembered members that are missing. `members` are the present [members](Self::members).
+    pub fn unreached(&self, members: &[Member]) -> BTreeSet<NodeId> {
         let unlinked = self.unlinked().into_iter().filter(|other| !other.inbound);
         let missing = self.missing_members().into_iter().map(|(member, _)| member);
         let missing = missing.filter(|member| member.zone.is_none() || !self.is_limited_to_zone);
@@ -28,7 +27,7 @@ impl Mesh {
         for member in members {
             match member.inbound {
                 true => nodes.remove(&member.node),
-                false => nodes.insert(member.node),
+                false => nodes.insert(member.node.clone()),
             };
         }
         nodes
@@ -61,7 +60,7 @@ impl Mesh {
         let mut before = None;
         loop {
             members.mark_unchanged();
-            let now = Some((self.is_cut_off(), self.unreached()));
+            let now = Some((self.is_cut_off(), self.unreached(&self.members())));
             if std::mem::replace(&mut before, now) != before {
                 self.shared.reach_changed.send_replace(());
             }

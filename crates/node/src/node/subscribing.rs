@@ -10,7 +10,7 @@ use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
 use super::Node;
-use crate::reach::Reach;
+use crate::reach::KnownNodes;
 use crate::selection::{SubscribeOptions, select};
 use crate::snapshot;
 
@@ -95,21 +95,37 @@ impl Node {
         &self,
         instance: Instance,
         patterns: impl IntoIterator<Item = Pattern>,
+        options: SubscribeOptions,
+    ) -> Result<(Subscription, LiveReport), SubscribeError> {
+        let scope = options.scope;
+        let subscription = self.subscribe_without_report(instance, patterns, options).await?;
+        let report = self.known_nodes(scope).report(instance, subscription.patterns());
+        Ok((subscription, report))
+    }
+
+    /// Subscribes like [`subscribe_with`](Self::subscribe_with), for a caller that makes one report for several
+    /// subscriptions.
+    ///
+    /// # Errors
+    /// [`SubscribeError`]; a queue group cannot be replayed.
+    #[doc(hidden)]
+    pub async fn subscribe_without_report(
+        &self,
+        instance: Instance,
+        patterns: impl IntoIterator<Item = Pattern>,
         SubscribeOptions {
             from,
             severity,
             scope,
             client,
         }: SubscribeOptions,
-    ) -> Result<(Subscription, LiveReport), SubscribeError> {
+    ) -> Result<Subscription, SubscribeError> {
         let (patterns, selection) = select(instance, patterns, severity);
         let broker = self.broker_for(client).in_scope(scope);
         let (mesh, supervisor) = (self.mesh(), self.supervisor());
         let subscription =
             bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;
-        let mesh = mesh.map(|mesh| mesh.in_scope(scope));
-        let report = Reach::of(mesh.as_ref(), instance, subscription.patterns()).report;
-        Ok((subscription.observed_by(self.spans().observer()), report))
+        Ok(subscription.observed_by(self.spans().observer()))
     }
 
     /// The broker for a subscription of a program that begins now.
@@ -133,7 +149,7 @@ impl Node {
                 mesh.confirmed(instance, &patterns).await;
             }
             drop(answering);
-            Reach::of(mesh.as_ref(), instance, &patterns).report
+            KnownNodes::of(mesh).report(instance, &patterns)
         }
     }
 
