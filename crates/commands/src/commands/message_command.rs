@@ -1,6 +1,6 @@
 //! Shell commands that handle a message: its payload is their standard input, and the rest is in their environment.
 
-use std::process::{self, Stdio};
+use std::process::{self, ExitStatus, Stdio};
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -108,8 +108,17 @@ pub(super) fn for_message(command: &str, message: &Message) -> Command {
     shell
 }
 
-/// Writes the payload to the standard input of a command, which need not read it.
-pub(super) async fn write_input(stdin: Option<ChildStdin>, payload: &[u8]) {
+/// Writes the payload to the standard input of a command, and waits for its end. The command need not read the payload.
+pub(super) async fn wait_with_input(child: &mut Child, payload: &[u8]) -> anyhow::Result<ExitStatus> {
+    let writing = write_input(child.stdin.take(), payload);
+    let status = tokio::select! {
+        status = child.wait() => status,
+        () = writing => child.wait().await,
+    };
+    status.context("cannot wait for the command")
+}
+
+async fn write_input(stdin: Option<ChildStdin>, payload: &[u8]) {
     if let Some(mut stdin) = stdin {
         let _ = stdin.write_all(payload).await;
     }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::arguments::values::in_queue;
 use crate::ask::NodeOptions;
-use crate::commands::message_command::{Guard, for_message, write_input};
+use crate::commands::message_command::{Guard, for_message, wait_with_input};
 use crate::commands::subscribe::notice::{gap_text, subscribed_text};
 use crate::duration;
 use crate::failure::{Failure, print_stderr, print_warnings};
@@ -187,9 +187,9 @@ async fn run(guard: &Guard, command: &str, time_limit: Duration, request: &Messa
 
 /// Returns the output of the command once it has ended. A process that it has left behind may still have the pipes.
 async fn communicate(child: &mut Child, input: &[u8]) -> anyhow::Result<Bytes> {
-    let mut writing = pin!(write_input(child.stdin.take(), input));
     let mut stdout = child.stdout.take().context("the command has no output")?;
-    let (mut output, mut is_written, mut is_read) = (Vec::new(), false, false);
+    let mut waiting = pin!(wait_with_input(child, input));
+    let (mut output, mut is_read) = (Vec::new(), false);
     let check = |output: &[u8]| {
         anyhow::ensure!(
             output.len() <= MAX_PAYLOAD_BYTES,
@@ -199,8 +199,7 @@ async fn communicate(child: &mut Child, input: &[u8]) -> anyhow::Result<Bytes> {
     };
     let status = loop {
         tokio::select! {
-            status = child.wait() => break status.context("cannot wait for the command")?,
-            () = &mut writing, if !is_written => is_written = true,
+            status = &mut waiting => break status?,
             read = stdout.read_buf(&mut output), if !is_read => is_read = read.context(CANNOT_READ)? == 0,
         }
         check(&output)?;

@@ -5,7 +5,6 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use bellwether::work::GroupName;
 use bellwether_client::Job;
 use tokio::io::AsyncReadExt;
@@ -13,7 +12,7 @@ use tokio::process::ChildStderr;
 use tokio::time::timeout;
 
 use super::JobAnswer;
-use crate::commands::message_command::{Guard, for_message, write_input};
+use crate::commands::message_command::{Guard, for_message, wait_with_input};
 use crate::failure::print_stderr;
 use crate::output::printable;
 use crate::stderr::Stderr;
@@ -88,28 +87,19 @@ impl JobCommand {
             command.env(variable(name), value);
         }
         let mut running = self.guard.run(&mut command)?;
-        let (stdin, stderr) = (running.child.stdin.take(), running.child.stderr.take());
-        let writing = write_input(stdin, &job.message().payload);
+        let stderr = running.child.stderr.take();
         let ending = async {
-            let (mut writing, mut reading) = (pin!(writing), pin!(copy_errors(stderr, errors)));
-            let (mut is_written, mut is_read) = (false, false);
-            loop {
-                tokio::select! {
-                    status = running.child.wait() => {
-                        if !is_read {
-                            let _ = timeout(ERRORS_WITHIN, reading).await;
-                        }
-                        return status;
-                    }
-                    () = &mut writing, if !is_written => is_written = true,
-                    () = &mut reading, if !is_read => is_read = true,
+            let mut waiting = pin!(wait_with_input(&mut running.child, &job.message().payload));
+            let mut reading = pin!(copy_errors(stderr, errors));
+            tokio::select! {
+                status = &mut waiting => {
+                    let _ = timeout(ERRORS_WITHIN, reading).await;
+                    status
                 }
+                () = &mut reading => waiting.await,
             }
         };
-        match timeout(self.time_limit, ending).await {
-            Ok(status) => Ok(Some(status.context("cannot wait for the command")?)),
-            Err(_) => Ok(None),
-        }
+        timeout(self.time_limit, ending).await.ok().transpose()
     }
 }
 
