@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use bellwether_client::Client;
 use serde::Deserialize;
 
+use crate::member_list::ListedMember;
+
 /// What keeps a node from its mesh, beside its seeds.
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Joining {
@@ -39,15 +41,9 @@ impl Joining {
 
 /// Describes the nodes that were refused lately because another one has their name.
 pub(crate) async fn names(client: &Client) -> Vec<String> {
-    #[derive(Deserialize)]
-    struct Member {
-        node: String,
-        /// Address of the second node, if there is one. Nodes of the first release do not report it.
-        duplicate: Option<String>,
-    }
-
-    let members: Vec<Member> = client.get("/v1/members").await.unwrap_or_default();
-    let second = |Member { node, duplicate }| Some(format!("`{node}` is also the name of a node at {}", duplicate?));
+    let members: Vec<ListedMember> = client.get("/v1/members").await.unwrap_or_default();
+    let second =
+        |ListedMember { node, duplicate, .. }| Some(format!("`{node}` is also the name of a node at {}", duplicate?));
     members.into_iter().filter_map(second).collect()
 }
 

@@ -13,6 +13,7 @@ mod failure;
 mod input;
 mod join_problems;
 mod logging;
+mod member_list;
 mod message_line;
 mod output;
 mod past;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use bellwether::streams::StreamName;
 use bellwether_message::NodeId;
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::{MOVED_WITHIN, PATH, failure, print_stream};
 use crate::ask::{Answer, Method, NodeOptions};
 use crate::failure::{Failure, print_stderr};
+use crate::member_list::ListedMember;
 use crate::output::{self, Format, printable};
 use crate::stream_list::ListedStream;
 
@@ -36,13 +36,6 @@ pub(super) struct Move {
     /// Go on from the copy on NODE even if it is the last one. Messages that were answered may be missing in it
     #[arg(long, requires = "lost")]
     accept_loss: bool,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    node: String,
-    state: String,
-    zone: Option<String>,
 }
 
 impl Move {
@@ -75,7 +68,7 @@ impl Move {
             )));
         }
         let mut streams: Vec<ListedStream> = node.ask_with(Method::Get, PATH, "", failure)?.parse()?;
-        let members: Vec<Member> = node.ask(Method::Get, "/v1/members", "")?.parse()?;
+        let members: Vec<ListedMember> = node.ask(Method::Get, "/v1/members", "")?.parse()?;
         let mut homes: BTreeMap<String, usize> = BTreeMap::new();
         for stream in &streams {
             *homes.entry(stream.home.clone()).or_default() += 1;
@@ -151,7 +144,7 @@ impl Move {
     fn successors<'a>(
         &'a self,
         stream: &ListedStream,
-        members: &'a [Member],
+        members: &'a [ListedMember],
         homes: &BTreeMap<String, usize>,
     ) -> Vec<&'a str> {
         if let Some(to) = &self.to {
@@ -161,9 +154,9 @@ impl Move {
         let others = members
             .iter()
             .filter(|member| member.node != stream.home && member.state != "down");
-        let mut others: Vec<&Member> = others.collect();
+        let mut others: Vec<&ListedMember> = others.collect();
         others.sort_by_key(|member| homes.get(&member.node));
-        let has_copy = |member: &&Member| stream.holders.contains(&member.node);
+        let has_copy = |member: &&ListedMember| stream.holders.contains(&member.node);
         if self.lost || others.iter().any(has_copy) {
             others.retain(has_copy);
         } else {
