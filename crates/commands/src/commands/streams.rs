@@ -254,7 +254,7 @@ impl Streams {
         match &self.action {
             None | Some(Action::List) => print_with_problems(&self.ask(Method::Get, PATH)?, COLUMNS),
             Some(Action::Show { stream }) => {
-                let answer = self.ask(Method::Get, &path_of(stream))?;
+                let answer = self.ask(Method::Get, &path_of(stream.as_str()))?;
                 print_stream(&answer)?;
                 print_warnings(stream_list::warnings(&[answer.parse()?]));
                 Ok(())
@@ -266,11 +266,11 @@ impl Streams {
             Some(Action::Purge(purge)) => self.purge(purge),
             Some(Action::Move(moved)) => moved.run(&self.node),
             Some(Action::Adopt { stream }) => {
-                let path = path_of(stream).segment("adopt");
+                let path = path_of(stream.as_str()).segment("adopt");
                 print_stream(&self.node.post_with_timeout(&path, MOVED_WITHIN)?)
             }
             Some(Action::Delete { stream }) => {
-                let answer = self.ask(Method::Delete, &path_of(stream))?;
+                let answer = self.ask(Method::Delete, &path_of(stream.as_str()))?;
                 answer.print_as(format_args!("deleted {stream}"))
             }
         }
@@ -286,15 +286,19 @@ impl Streams {
         settings.insert("patterns".to_owned(), list_of(&create.patterns));
         block_on(async {
             let client = self.node.connect().await?;
-            match client.get::<Value>(&path_of(stream)).await {
+            match client.get::<Value>(&path_of(stream.as_str())).await {
                 // Limits that are not given would be removed.
                 Ok(_) => {
                     let hint = format!("To change its settings, use `bellwether streams set {stream}`.");
                     Err(Failure::new(format!("there is a stream `{stream}` already")).hint(hint))
                 }
                 Err(err) if err.reason() == Some("unknown_stream") || err.reason() == Some("not_joined") => {
-                    self.put(&client, &with_home(path_of(stream), create.home.as_ref()), settings)
-                        .await
+                    self.put(
+                        &client,
+                        &with_home(path_of(stream.as_str()), create.home.as_ref()),
+                        settings,
+                    )
+                    .await
                 }
                 Err(err) => Err(failure(err, &client)),
             }
@@ -305,13 +309,13 @@ impl Streams {
     fn change(&self, set: &Set) -> Result<(), Failure> {
         block_on(async {
             let client = self.node.connect().await?;
-            let known = client.get(&path_of(&set.stream)).await;
+            let known = client.get(&path_of(set.stream.as_str())).await;
             let mut settings: Fields = known.map_err(|err| failure(err, &client))?;
             settings.extend(set.limits.fields());
             if !set.patterns.is_empty() {
                 settings.insert("patterns".to_owned(), list_of(&set.patterns));
             }
-            self.put(&client, &path_of(&set.stream), settings).await
+            self.put(&client, &path_of(set.stream.as_str()), settings).await
         })
     }
 
@@ -401,7 +405,7 @@ impl Streams {
     }
 
     fn purge(&self, purge: &Purge) -> Result<(), Failure> {
-        let mut query = path_of(&purge.stream).segment("messages").query();
+        let mut query = path_of(purge.stream.as_str()).segment("messages").query();
         query.add_given("pattern", purge.pattern.as_ref().map(Pattern::as_str));
         query.add_given("through", purge.through.map(|number| number.to_string()).as_deref());
         query.add_given("damaged", purge.damaged.then_some("true"));
@@ -524,8 +528,8 @@ impl Printer {
     }
 }
 
-fn path_of(stream: &StreamName) -> Path {
-    Path::new(PATH).segment(stream.as_str())
+fn path_of(stream: &str) -> Path {
+    Path::new(PATH).segment(stream)
 }
 
 /// Prints a list of streams or buckets, and on stderr their problems.

@@ -7,7 +7,7 @@ use bellwether_message::NodeId;
 use clap::Args;
 use serde_json::Value;
 
-use super::{MOVED_WITHIN, PATH, failure, print_stream};
+use super::{MOVED_WITHIN, PATH, failure, path_of, print_stream};
 use crate::ask::{Answer, Method, NodeOptions};
 use crate::failure::{Failure, print_stderr};
 use crate::member_list::ListedMember;
@@ -50,10 +50,7 @@ impl Move {
     }
 
     fn move_one(&self, node: &NodeOptions, stream: &str, to: &str) -> Result<Answer, Failure> {
-        let mut query = bellwether_client::Path::new(PATH)
-            .segment(stream)
-            .segment("move")
-            .query();
+        let mut query = path_of(stream).segment("move").query();
         query.add("to", to);
         query.add_given("lost", self.lost.then_some("true"));
         query.add_given("accept_loss", self.accept_loss.then_some("true"));
