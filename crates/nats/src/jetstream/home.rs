@@ -35,7 +35,7 @@ use super::subjects::is_name;
 use crate::server_context::ServerContext;
 use crate::subject::Naming;
 
-/// A stream with a home. [`HomeConfig`] has the rest of its configuration.
+/// A stream with a home.
 #[derive(Debug)]
 pub(crate) struct HomeStream {
     pub(crate) name: StreamName,
@@ -45,6 +45,8 @@ pub(crate) struct HomeStream {
     pub(crate) subjects: Vec<String>,
     pub(crate) patterns: Vec<Pattern>,
     pub(crate) created: Timestamp,
+    /// As it was when the stream was looked up. [`ServerContext::home_config`] has the present configuration.
+    config: Arc<HomeConfig>,
 }
 
 /// The streams that requests have named, each with the definition that it was made from: parsing the configuration costs
@@ -62,10 +64,11 @@ pub(crate) fn home_name(given: &str) -> Option<StreamName> {
 impl ServerContext {
     pub(super) fn home_stream(&self, name: &str) -> Option<Arc<HomeStream>> {
         let info = self.node.streams().get(&home_name(name)?)?;
-        Some(self.cached(info)).filter(|stream| stream.given_name == name)
+        Some(self.cached_home(info)).filter(|stream| stream.given_name == name)
     }
 
-    fn cached(&self, info: StreamInfo) -> Arc<HomeStream> {
+    /// The stream that a definition describes. Its configuration is parsed only if the definition has changed.
+    pub(super) fn cached_home(&self, info: StreamInfo) -> Arc<HomeStream> {
         let mut known = self.home_cache.0.lock();
         if let Some((_, stream)) = known.get(&info.name).filter(|(before, _)| *before == info) {
             return stream.clone();
@@ -79,9 +82,9 @@ impl ServerContext {
     }
 
     /// The configuration of a stream with a home.
-    pub(crate) fn home_config(&self, name: &StreamName) -> Result<HomeConfig, ApiError> {
+    pub(crate) fn home_config(&self, name: &StreamName) -> Result<Arc<HomeConfig>, ApiError> {
         let info = self.node.streams().get(name).ok_or(ApiError::STREAM_NOT_FOUND)?;
-        Ok(HomeConfig::of(&info, self.naming))
+        Ok(self.cached_home(info).config.clone())
     }
 
     /// Whether the mesh has no other node. Then clients get the errors of a NATS server without a cluster.
@@ -100,6 +103,7 @@ impl HomeStream {
             subjects: config.subjects(),
             patterns: info.settings.patterns.clone(),
             created: info.created_at,
+            config: Arc::new(config),
         }
     }
 }

@@ -298,7 +298,7 @@ impl Call {
         }
         let (own, others) = (
             config.filters(),
-            self.all_consumers(&Stream::with_home(&info, self.server.naming)),
+            self.all_consumers(&Stream::Home(self.server.cached_home(info))),
         );
         let overlaps = |other: &GroupConsumer| {
             let theirs = other.consumer.config.filters();

@@ -308,8 +308,8 @@ impl HomeConfig {
     }
 
     /// The configuration for a response.
-    pub(crate) fn into_json(self) -> Value {
-        Value::Object(self.0)
+    pub(crate) fn to_json(&self) -> Value {
+        Value::Object(self.0.clone())
     }
 
     pub(crate) fn number(&self, field: &str) -> i64 {

@@ -8,7 +8,6 @@ use bellwether_delivery::{DeniedTopics, may_receive_all};
 use bellwether_mesh::living;
 use serde_json::{Map, Value, json};
 
-use super::config::HomeConfig;
 use super::reading::PAGE;
 use crate::jetstream::api::{Call, NEVER, text};
 use crate::jetstream::config::patterns_of_filter;
@@ -31,8 +30,8 @@ impl Call {
     ) -> Result<Value, ApiError> {
         let streams = self.server.node.streams();
         let info = streams.find(name).await.map_err(ApiError::of_stream)?;
-        let naming = self.server.naming;
-        let (stream, config) = (Stream::with_home(&info, naming), HomeConfig::of(&info, naming));
+        let home = self.server.cached_home(info.clone());
+        let (config, stream) = (home.config.clone(), Stream::Home(home));
         if config.follows_interest() {
             // Clients look at the state right after they have published or acknowledged.
             self.server.node.remove_unneeded(name).await;
@@ -55,7 +54,7 @@ impl Call {
             );
         }
         Ok(json!({
-            "config": config.into_json(), "created": info.created_at.to_string(),
+            "config": config.to_json(), "created": info.created_at.to_string(),
             "ts": Timestamp::now().to_string(), "state": state, "cluster": self.cluster_of(&info, figures),
         }))
     }

@@ -86,7 +86,7 @@ impl Call {
                         SetStreamError::TooFewNodes { .. } if self.server.is_alone() => ApiError::TOO_MANY_REPLICAS,
                         err => ApiError::not_set(&err),
                     })?;
-                let config_of = |info: &StreamInfo| HomeConfig::of(info, naming).into_json();
+                let config_of = |info: &StreamInfo| HomeConfig::of(info, naming).to_json();
                 let [before, after] = [&known, &streams.get(&name)].map(|info| json!(info.as_ref().map(config_of)));
                 self.audit_stream((&name, given_name), &before, &after);
                 set.is_new
@@ -106,7 +106,7 @@ impl Call {
         stream: &Stream,
     ) -> Result<(), ApiError> {
         let consumers = self.created_consumers(stream);
-        let before = json!(self.server.home_config(name).ok().map(|config| config.into_json()));
+        let before = json!(self.server.home_config(name).ok().map(|config| config.to_json()));
         let is_deleted = self.server.node.streams().delete(name).await;
         if !is_deleted.map_err(ApiError::of_stream)? {
             return Err(ApiError::STREAM_NOT_FOUND);
