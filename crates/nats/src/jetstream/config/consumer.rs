@@ -183,8 +183,12 @@ impl ConsumerConfig {
         if config.deliver_subject.is_none() && (config.flow_control || config.deliver_group.is_some()) {
             return refused("flow_control and deliver_group need deliver_subject");
         }
-        let is_too_long = |filter: &String| patterns_of_filter(filter, naming) == Err(SubjectError::TooLong);
-        if config.filters().iter().any(is_too_long) {
+        let filters = config.filters();
+        let errors: Vec<SubjectError> = filters
+            .iter()
+            .filter_map(|filter| patterns_of_filter(filter, naming).err())
+            .collect();
+        if errors.contains(&SubjectError::TooLong) {
             return refused("a filter with wildcards, or below an instance, has at most 240 bytes and 15 tokens");
         }
         let is_inside = |filter: &String| {
@@ -198,8 +202,7 @@ impl ConsumerConfig {
                     false => is_subset(filter.as_bytes(), subject.as_bytes()),
                 })
         };
-        let is_foreign = |filter: &String| patterns_of_filter(filter, naming).is_err() || !is_inside(filter);
-        if config.filters().len() > MAX_SUBJECTS || config.filters().iter().any(is_foreign) {
+        if filters.len() > MAX_SUBJECTS || !errors.is_empty() || !filters.iter().all(is_inside) {
             return Err(ApiError::FILTER);
         }
         Ok(config)
