@@ -71,6 +71,16 @@ impl Naming {
         long_subject::topic_of(subject.filter(|subject| !self.is_reserved(subject))?)
     }
 
+    /// Whether clients see views: instances as streams, and other streams without a home.
+    pub(crate) fn shows_views(self) -> bool {
+        self == Self::Instances
+    }
+
+    /// Whether the listener does what a NATS server does, also where the default has to stay as it was released.
+    pub(crate) fn is_strict(self) -> bool {
+        self == Self::Own
+    }
+
     /// What stands in front of the name of an instance.
     pub(crate) fn root(self) -> &'static str {
         match self {

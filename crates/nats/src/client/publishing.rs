@@ -24,7 +24,7 @@ use crate::jetstream::view::View;
 use crate::jetstream::view::publishing::expected_last;
 use crate::operation::Publish;
 use crate::parser::parse_publish_to;
-use crate::subject::{Naming, SubjectError};
+use crate::subject::SubjectError;
 
 /// A message that is held back by the rate limit is tried again after this time at the latest: the limit may have
 /// changed.
@@ -244,7 +244,7 @@ impl Client {
 
     /// The node takes a message for a duplicate for two minutes. That is left to streams if they may have a shorter window.
     fn repetition(&self, target: Option<&Target>) -> Repetition {
-        if self.server.naming == Naming::Own || target.is_some_and(|target| target.has_short_window) {
+        if self.server.naming.is_strict() || target.is_some_and(|target| target.has_short_window) {
             Repetition::LeftToStreams
         } else {
             Repetition::Dropped

@@ -13,7 +13,6 @@ use crate::jetstream::home::HomeStream;
 use crate::jetstream::view::View;
 use crate::jetstream::view::sequence::sequence;
 use crate::server_context::ServerContext;
-use crate::subject::Naming;
 use crate::subject_pattern::{is_subset, overlap};
 
 /// A stream, as requests refer to it.
@@ -101,11 +100,7 @@ impl Stream {
 impl ServerContext {
     /// The stream with a name. While a view is being adopted, both kinds have its name, and the view is returned.
     pub(crate) fn stream(&self, name: &str) -> Result<Stream, ApiError> {
-        let view = self
-            .definitions()
-            .view(name)
-            .ok()
-            .filter(|_| self.naming == Naming::Instances);
+        let view = self.definitions().view(name).ok().filter(|_| self.naming.shows_views());
         match view {
             Some(created) if created.created.is_some() => Ok(Stream::View(created)),
             instance => {
@@ -127,9 +122,9 @@ impl ServerContext {
     /// Lists the streams by name, filtered by `subject`. An instance is listed last if it is used, or if the subject names
     /// it. A named instance is left out if a stream has the subject, since libraries expect one match.
     pub(crate) fn streams(&self, subject: Option<&str>) -> Vec<Stream> {
-        let mut views = match self.naming {
-            Naming::Instances => self.definitions().views(),
-            Naming::Own => Vec::new(),
+        let mut views = match self.naming.shows_views() {
+            true => self.definitions().views(),
+            false => Vec::new(),
         };
         let homes = self.node.streams().list();
         let mut streams: Vec<Stream> = homes.iter().map(|info| Stream::with_home(info, self.naming)).collect();

@@ -15,7 +15,7 @@ use crate::jetstream::view::View;
 use crate::jetstream::view::config::StreamStorage;
 use crate::jetstream::view::publishing::{check_last, publish_answer};
 use crate::operation::Publish;
-use crate::subject::{Naming, SubjectError};
+use crate::subject::SubjectError;
 use crate::token::{is_token, level};
 
 /// Longest wait until a stream with a home has what a client has published.
@@ -25,10 +25,7 @@ impl Client {
     /// The view that has a message, if its publisher wants an answer or may expect something.
     pub(in crate::client) fn answering_view(&self, message: &Publish<'_>) -> Option<Arc<View>> {
         let naming = self.server.naming;
-        message
-            .reply
-            .or(message.headers)
-            .filter(|_| naming == Naming::Instances)?;
+        message.reply.or(message.headers).filter(|_| naming.shows_views())?;
         let definitions = self.server.definitions();
         definitions
             .answering_view(naming.without_prefix(message.subject))

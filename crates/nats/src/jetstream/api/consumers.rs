@@ -21,7 +21,6 @@ use crate::jetstream::readers::Reader;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::sequence::sequence;
 use crate::server_context::WORK_GROUP;
-use crate::subject::Naming;
 use crate::subject_pattern::overlap;
 
 impl Call {
@@ -194,7 +193,7 @@ impl Call {
             // Released versions take another policy for a durable consumer.
             (Some(_), Some(earlier))
                 if earlier.config.ack_policy != config.ack_policy
-                    && (config.only_reads() || self.server.naming == Naming::Own) =>
+                    && (config.only_reads() || self.server.naming.is_strict()) =>
             {
                 return Err(ApiError::consumer_config("ack policy can not be updated"));
             }

@@ -20,7 +20,6 @@ use crate::jetstream::home::reading::HomeStart;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::subjects::{Kind, Request};
 use crate::server_context::ServerContext;
-use crate::subject::Naming;
 
 /// A consumer with its stream.
 #[derive(Debug, Clone)]
@@ -274,7 +273,7 @@ impl GroupConsumer {
                 .definitions()
                 .view(stream)
                 .ok()
-                .filter(|_| server.naming == Naming::Instances);
+                .filter(|_| server.naming.shows_views());
             Self::find_in(server, Stream::View(instance.ok_or(err)?), name)
         })
     }

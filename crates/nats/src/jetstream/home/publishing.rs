@@ -141,7 +141,7 @@ impl Targets {
                 is_sealed: config.flag("sealed"),
                 denies_purge: config.flag("deny_purge"),
                 has_max_age: config.flag("allow_msg_ttl") && config.number("max_age") > 0,
-                denies_ttl: server.naming == Naming::Own && !config.flag("allow_msg_ttl"),
+                denies_ttl: server.naming.is_strict() && !config.flag("allow_msg_ttl"),
                 allows_atomic: config.flag("allow_atomic"),
                 allows_fast: config.flag("allow_batched"),
             });

@@ -26,7 +26,7 @@ impl Call {
         match self.server.stream(self.request.stream()) {
             Ok(Stream::Home(_)) => true,
             Ok(Stream::View(view)) if !self.server.is_unused(&view) => false,
-            _ => self.server.naming == Naming::Own || self.server.node.streams().earlier_member().is_none(),
+            _ => !self.server.naming.shows_views() || self.server.node.streams().earlier_member().is_none(),
         }
     }
 
@@ -279,9 +279,10 @@ impl Call {
 /// Whether a message could be both in a view and in a stream.
 fn overlaps(view: &View, config: &HomeConfig, settings: &StreamSettings, naming: Naming) -> bool {
     let has = |pattern: &Pattern| settings.patterns.iter().any(|own| overlap(own, pattern));
-    match naming {
-        Naming::Instances => view.overlaps(&config.subjects()),
-        Naming::Own => view.instance == settings.instance && view.patterns().iter().any(has),
+    // The subjects of a view can only be compared with those of a listener that shows it.
+    match naming.shows_views() {
+        true => view.overlaps(&config.subjects()),
+        false => view.instance == settings.instance && view.patterns().iter().any(has),
     }
 }
 
