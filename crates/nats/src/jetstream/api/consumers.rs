@@ -260,7 +260,9 @@ impl Call {
     ) -> Result<GroupSettings, ApiError> {
         let mut settings = config.settings(home.instance, patterns, GroupBegin::Earliest);
         settings.stream = Some(home.name.clone());
-        // Clients keep the order in this way, so no message may overtake one that waits for its next delivery.
+        // Clients keep the order in this way, so no message may overtake one that waits for its next delivery. The
+        // first level is `$nats` for all subjects outside the instances. Below an instance it is the second token, so
+        // only messages with the same second token wait: work groups have no key that all messages share.
         settings.order_by = (settings.max_unacknowledged == 1).then_some(OrderKey::TopicLevel(1));
         if config.filters().is_empty() {
             settings.patterns.clear();
