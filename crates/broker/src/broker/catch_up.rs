@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::task::Waker;
 use std::time::Duration;
 
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, Pattern, Place};
 
 use super::Broker;
+use super::exchange::Pushed;
 use super::state::{State, list_if_filling};
 use crate::catch_up::{Earlier, Missed, Running, unknown_end};
 use crate::delivery::{Delivery, EpochEnded};
@@ -31,13 +31,6 @@ impl Waiting {
     pub fn is_subscribed(&self) -> bool {
         self.group.strong_count() > 0
     }
-}
-
-/// Deliveries that were lost by overflow, and the readers to wake once the lock is released.
-#[derive(Debug, Default)]
-pub(super) struct Pushed {
-    pub(super) lost: u64,
-    pub(super) wake: Vec<Waker>,
 }
 
 impl Broker {
@@ -172,7 +165,7 @@ impl State {
         let earlier = match catch_ups.take_open_end(&last.source.node) {
             Some(open_end) => open_end,
             None if catch_ups.first > known.attached_after => Earlier::None,
-            None => known.previous.map_or(Earlier::Any, Earlier::After),
+            None => known.earlier(),
         };
         let missed = Missed {
             source: last.source.clone(),
@@ -260,16 +253,14 @@ impl State {
             let (seq, missed, is_told) = match gate {
                 CLOSED if !catch_ups.is_promised(self.now) => (0, None, true),
                 // No catch-up has covered the epochs before this one either.
-                CLOSED if catch_ups.first <= known.attached_after => {
-                    (0, Some(known.previous.map_or(Earlier::Any, Earlier::After)), false)
-                }
+                CLOSED if catch_ups.first <= known.attached_after => (0, Some(known.earlier()), false),
                 CLOSED => {
                     let seq = catch_ups.passed(slot);
                     (seq, Some(Earlier::Unread(Place { epoch, seq })), false)
                 }
                 _ if known.has_ended => (0, None, true),
                 _ => {
-                    let seq = last.seq.max(known.passed).max(gate - 1);
+                    let seq = self.passed(slot).max(gate - 1);
                     let is_told = known.gone_after.is_some_and(|gone| catch_ups.latest <= gone);
                     (seq, Some(Earlier::Rest(Place { epoch, seq })), is_told)
                 }

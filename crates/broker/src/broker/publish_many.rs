@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_message::{Draft, DraftError, Instance, Timestamp};
+use bellwether_message::{Draft, Instance, Timestamp, check_payload_size};
 
 use super::state::State;
 use super::{Broker, Exchange, PublishError};
@@ -86,8 +86,12 @@ impl Exchange {
     /// [Delivers](Self::deliver_own) the newest messages. They are read only now, so that they are signed side by side,
     /// and the subscriptions share the memory of the backlog.
     fn deliver_all(&self, state: &mut State, topic: &str, seqs: Range<u64>, wake: &mut Vec<Waker>) -> bool {
+        if seqs.is_empty() {
+            return false;
+        }
+        let topic = state.routes.find(topic.as_bytes());
         let mut envelopes = Vec::new();
-        if !seqs.is_empty() && !state.routes.lookup(topic.as_bytes(), 0).is_empty() {
+        if !state.routes.route(topic, 0).is_empty() {
             envelopes.reserve_exact((seqs.end - seqs.start) as usize);
             envelopes.extend(state.backlog.envelopes_from(seqs.start));
         }
@@ -106,10 +110,7 @@ impl State {
         limit: usize,
         times: (Duration, Timestamp),
     ) -> Result<(), PublishError> {
-        if payload.len() > limit {
-            let bytes = payload.len();
-            return Err(DraftError::PayloadTooLarge { bytes, limit }.into());
-        }
+        check_payload_size(payload, limit)?;
         self.check_open()?;
         let appended = self.backlog.publish_with_others(&self.sealer, (draft, payload), times);
         appended.map(drop).map_err(|source| PublishError::Seal { source })

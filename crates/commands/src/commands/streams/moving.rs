@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use bellwether::streams::StreamName;
 use bellwether_message::NodeId;
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 
-use super::{MOVED_WITHIN, PATH, failure, print_stream};
+use super::{MOVED_WITHIN, PATH, failure, path_of, print_stream};
 use crate::ask::{Answer, Method, NodeOptions};
 use crate::failure::{Failure, print_stderr};
+use crate::member_list::ListedMember;
 use crate::output::{self, Format, printable};
 use crate::stream_list::ListedStream;
 
@@ -38,13 +38,6 @@ pub(super) struct Move {
     accept_loss: bool,
 }
 
-#[derive(Debug, Deserialize)]
-struct Member {
-    node: String,
-    state: String,
-    zone: Option<String>,
-}
-
 impl Move {
     pub(super) fn run(&self, node: &NodeOptions) -> Result<(), Failure> {
         match (&self.from, &self.stream, &self.node) {
@@ -57,10 +50,7 @@ impl Move {
     }
 
     fn move_one(&self, node: &NodeOptions, stream: &str, to: &str) -> Result<Answer, Failure> {
-        let mut query = bellwether_client::Path::new(PATH)
-            .segment(stream)
-            .segment("move")
-            .query();
+        let mut query = path_of(stream).segment("move").query();
         query.add("to", to);
         query.add_given("lost", self.lost.then_some("true"));
         query.add_given("accept_loss", self.accept_loss.then_some("true"));
@@ -75,7 +65,7 @@ impl Move {
             )));
         }
         let mut streams: Vec<ListedStream> = node.ask_with(Method::Get, PATH, "", failure)?.parse()?;
-        let members: Vec<Member> = node.ask(Method::Get, "/v1/members", "")?.parse()?;
+        let members: Vec<ListedMember> = node.ask(Method::Get, "/v1/members", "")?.parse()?;
         let mut homes: BTreeMap<String, usize> = BTreeMap::new();
         for stream in &streams {
             *homes.entry(stream.home.clone()).or_default() += 1;
@@ -151,7 +141,7 @@ impl Move {
     fn successors<'a>(
         &'a self,
         stream: &ListedStream,
-        members: &'a [Member],
+        members: &'a [ListedMember],
         homes: &BTreeMap<String, usize>,
     ) -> Vec<&'a str> {
         if let Some(to) = &self.to {
@@ -161,9 +151,9 @@ impl Move {
         let others = members
             .iter()
             .filter(|member| member.node != stream.home && member.state != "down");
-        let mut others: Vec<&Member> = others.collect();
+        let mut others: Vec<&ListedMember> = others.collect();
         others.sort_by_key(|member| homes.get(&member.node));
-        let has_copy = |member: &&Member| stream.holders.contains(&member.node);
+        let has_copy = |member: &&ListedMember| stream.holders.contains(&member.node);
         if self.lost || others.iter().any(has_copy) {
             others.retain(has_copy);
         } else {

@@ -21,7 +21,6 @@ use crate::jetstream::readers::Reader;
 use crate::jetstream::stream::Stream;
 use crate::jetstream::view::sequence::sequence;
 use crate::server_context::WORK_GROUP;
-use crate::subject::Naming;
 use crate::subject_pattern::overlap;
 
 impl Call {
@@ -194,7 +193,7 @@ impl Call {
             // Released versions take another policy for a durable consumer.
             (Some(_), Some(earlier))
                 if earlier.config.ack_policy != config.ack_policy
-                    && (config.only_reads() || self.server.naming == Naming::Own) =>
+                    && (config.only_reads() || self.server.naming.is_strict()) =>
             {
                 return Err(ApiError::consumer_config("ack policy can not be updated"));
             }
@@ -261,7 +260,9 @@ impl Call {
     ) -> Result<GroupSettings, ApiError> {
         let mut settings = config.settings(home.instance, patterns, GroupBegin::Earliest);
         settings.stream = Some(home.name.clone());
-        // Clients keep the order in this way, so no message may overtake one that waits for its next delivery.
+        // Clients keep the order in this way, so no message may overtake one that waits for its next delivery. The
+        // first level is `$nats` for all subjects outside the instances. Below an instance it is the second token, so
+        // only messages with the same second token wait: work groups have no key that all messages share.
         settings.order_by = (settings.max_unacknowledged == 1).then_some(OrderKey::TopicLevel(1));
         if config.filters().is_empty() {
             settings.patterns.clear();
@@ -298,7 +299,7 @@ impl Call {
         }
         let (own, others) = (
             config.filters(),
-            self.all_consumers(&Stream::with_home(&info, self.server.naming)),
+            self.all_consumers(&Stream::Home(self.server.cached_home(info))),
         );
         let overlaps = |other: &GroupConsumer| {
             let theirs = other.consumer.config.filters();

@@ -26,7 +26,7 @@ impl Call {
         match self.server.stream(self.request.stream()) {
             Ok(Stream::Home(_)) => true,
             Ok(Stream::View(view)) if !self.server.is_unused(&view) => false,
-            _ => self.server.naming == Naming::Own || self.server.node.streams().earlier_member().is_none(),
+            _ => !self.server.naming.shows_views() || self.server.node.streams().earlier_member().is_none(),
         }
     }
 
@@ -86,7 +86,7 @@ impl Call {
                         SetStreamError::TooFewNodes { .. } if self.server.is_alone() => ApiError::TOO_MANY_REPLICAS,
                         err => ApiError::not_set(&err),
                     })?;
-                let config_of = |info: &StreamInfo| HomeConfig::of(info, naming).into_json();
+                let config_of = |info: &StreamInfo| HomeConfig::of(info, naming).to_json();
                 let [before, after] = [&known, &streams.get(&name)].map(|info| json!(info.as_ref().map(config_of)));
                 self.audit_stream((&name, given_name), &before, &after);
                 set.is_new
@@ -106,7 +106,7 @@ impl Call {
         stream: &Stream,
     ) -> Result<(), ApiError> {
         let consumers = self.created_consumers(stream);
-        let before = json!(self.server.home_config(name).ok().map(|config| config.into_json()));
+        let before = json!(self.server.home_config(name).ok().map(|config| config.to_json()));
         let is_deleted = self.server.node.streams().delete(name).await;
         if !is_deleted.map_err(ApiError::of_stream)? {
             return Err(ApiError::STREAM_NOT_FOUND);
@@ -279,9 +279,10 @@ impl Call {
 /// Whether a message could be both in a view and in a stream.
 fn overlaps(view: &View, config: &HomeConfig, settings: &StreamSettings, naming: Naming) -> bool {
     let has = |pattern: &Pattern| settings.patterns.iter().any(|own| overlap(own, pattern));
-    match naming {
-        Naming::Instances => view.overlaps(&config.subjects()),
-        Naming::Own => view.instance == settings.instance && view.patterns().iter().any(has),
+    // The subjects of a view can only be compared with those of a listener that shows it.
+    match naming.shows_views() {
+        true => view.overlaps(&config.subjects()),
+        false => view.instance == settings.instance && view.patterns().iter().any(has),
     }
 }
 
