@@ -7,12 +7,11 @@ use std::task::{Context, Poll};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use bellwether::messages::MessageJson;
-use bellwether::status::MemberState;
 use bellwether::streams::{
     Lineage, MAX_STREAM_PATTERNS, Page, ReadStream, StreamError, StreamInfo, StreamItem, StreamMessage, StreamReader,
     Streams,
 };
-use bellwether::{Node, NodeId, Pattern};
+use bellwether::{Node, Pattern};
 use bellwether_access::{Caller, Permit};
 use bellwether_delivery::{ReachWatch, Reason, Refusal, may_receive_all, may_receive_stored};
 use bellwether_message::json::JsonWriter;
@@ -246,18 +245,7 @@ struct Following {
 impl Following {
     /// Whether this node reaches no other, or no majority of the stream's voters. Another home may have later messages then.
     fn finds_cut(&self) -> bool {
-        let voters = self
-            .streams
-            .get(&self.info.name)
-            .map(|present| present.voters)
-            .unwrap_or_default();
-        let members = self.node.members();
-        let is_up = |voter: &&NodeId| {
-            members
-                .iter()
-                .any(|member| member.node == **voter && member.state != MemberState::Down)
-        };
-        self.node.is_cut_off() || (!voters.is_empty() && 2 * voters.iter().filter(is_up).count() <= voters.len())
+        self.node.is_cut_off() || self.streams.is_cut_off_from_voters(&self.info.name)
     }
 
     /// Why there are no more messages.
