@@ -325,7 +325,10 @@ impl Inbound<'_> {
             tokio::select! {
                 ended = &mut pump => return ended,
                 Some(frame) = inbox.recv() => match frame {
-                    FromDialer::Ping(nonce) => control_stream::write(&mut send, &FromAcceptor::Pong(nonce)).await?,
+                    FromDialer::Ping(nonce) => {
+                        control_stream::write(&mut send, &FromAcceptor::Pong(nonce)).await?;
+                        self.shared.update(|roster, now| roster.on_pinged(&self.hello.source, now));
+                    }
                     FromDialer::Leaving => {
                         self.shared.update(|roster, _| roster.on_leaving(&self.hello.source));
                         if self.upstream.scope == Scope::Zone {

@@ -326,6 +326,14 @@ impl Roster {
         self.apply_rules(now);
     }
 
+    /// Records that the node has pinged this one, as it does when it misses this node's gossip.
+    pub fn on_pinged(&mut self, source: &Source, now: Duration) {
+        if let Some(row) = self.row(source) {
+            row.on_pinged(now);
+        }
+        self.apply_rules(now);
+    }
+
     /// Applies the rules at time `now`. Returns the epochs that have left the view.
     pub fn tick(&mut self, now: Duration) -> Vec<Source> {
         self.apply_rules(now);

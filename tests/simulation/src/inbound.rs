@@ -71,7 +71,11 @@ impl World {
                 Inbound::Serving(serving) => {
                     let source = serving.source.clone();
                     match control::decode::<FromDialer>(&frame) {
-                        Some(FromDialer::Ping(nonce)) => self.answer(id, &FromAcceptor::Pong(nonce)),
+                        Some(FromDialer::Ping(nonce)) => {
+                            self.answer(id, &FromAcceptor::Pong(nonce));
+                            let process = self.conns[id.0].end(Side::Acceptor).process;
+                            self.update(process, |roster, now| roster.on_pinged(&source, now));
+                        }
                         Some(FromDialer::Leaving) => {
                             let process = self.conns[id.0].end(Side::Acceptor).process;
                             self.update(process, |roster, _| roster.on_leaving(&source));

@@ -21,6 +21,19 @@ const RELINK_ROUND_TRIPS: u32 = 3;
 /// advertised address.
 const ONE_WAY_FOR: Duration = Duration::from_secs(5);
 
+/// Whether a member receives what this node sends. Its gossip shows only that it can send.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Hearing {
+    /// Nothing speaks against it. Has the time of the last answer to a ping.
+    Assumed(Option<Duration>),
+    /// It has pinged this node, so it misses this node's gossip. It is to be pinged in return.
+    Doubted,
+    /// It was pinged in return at this time.
+    Tested(Duration),
+    /// It has not answered, and is down. It was last pinged at this time.
+    Lost(Duration),
+}
+
 /// A member other than this node.
 #[derive(Debug)]
 pub(super) struct Row {
@@ -40,6 +53,7 @@ pub(super) struct Row {
     pinged_at: Option<Duration>,
     /// When it last answered a ping, as long as its gossip has not arrived again.
     answered_at: Option<Duration>,
+    hearing: Hearing,
     /// When it was last found to be down.
     pub(super) down_at: Duration,
     /// Start of the time without a link in either direction.
@@ -70,6 +84,7 @@ impl Row {
             gossiped: false,
             pinged_at: None,
             answered_at: None,
+            hearing: Hearing::Assumed(None),
             down_at: now,
             unlinked_at: None,
             leaving: false,
@@ -95,6 +110,7 @@ impl Row {
             self.state = MemberState::Alive;
         }
         self.pinged_at = None;
+        self.hearing = Hearing::Assumed(None);
     }
 
     /// Records the address that gossip names. Only a change counts: after a move, gossip lags behind the links.
@@ -112,6 +128,17 @@ impl Row {
     pub(super) fn on_pong(&mut self, now: Duration) {
         self.pinged_at = None;
         self.answered_at = Some(now);
+        self.hearing = Hearing::Assumed(Some(now));
+    }
+
+    /// Records that it has pinged this node. Right after it has answered a ping, that is its ping in return.
+    pub(super) fn on_pinged(&mut self, now: Duration) {
+        if let Hearing::Assumed(answered) = self.hearing
+            && self.state == MemberState::Alive
+            && answered.is_none_or(|at| now.saturating_sub(at) >= ANSWER_WITHIN + self.round_trip)
+        {
+            self.hearing = Hearing::Doubted;
+        }
     }
 
     /// Whether it has been linked in one direction only for [`ONE_WAY_FOR`]. Returns true once.
@@ -138,6 +165,29 @@ impl Row {
     /// `in_grace`: this process was paused, so silence means nothing.
     pub(super) fn apply_rules(&mut self, gossips: bool, in_grace: bool, now: Duration) -> bool {
         self.gossiped |= gossips;
+        let tests_hearing = self.test_hearing(in_grace, now);
+        let is_deaf = matches!(self.hearing, Hearing::Lost(_));
+        (!is_deaf && self.follow_gossip(gossips, in_grace, now)) || tests_hearing
+    }
+
+    /// Takes a member down that can send, but not receive. Returns whether it has to be pinged.
+    fn test_hearing(&mut self, in_grace: bool, now: Duration) -> bool {
+        let is_over = |at: Duration| now.saturating_sub(at) >= ANSWER_WITHIN + self.round_trip;
+        let (hearing, pings) = match self.hearing {
+            Hearing::Doubted | Hearing::Tested(_) if in_grace || !self.outbound => (Hearing::Assumed(None), false),
+            Hearing::Doubted => (Hearing::Tested(now), true),
+            Hearing::Tested(at) | Hearing::Lost(at) if is_over(at) => (Hearing::Lost(now), self.outbound),
+            unchanged => (unchanged, false),
+        };
+        self.hearing = hearing;
+        if matches!(hearing, Hearing::Lost(_)) && self.state != MemberState::Down {
+            self.take_down(now);
+        }
+        pings
+    }
+
+    /// Suspects a member whose gossip stops, and takes it down. Returns whether it has to be pinged.
+    fn follow_gossip(&mut self, gossips: bool, in_grace: bool, now: Duration) -> bool {
         let is_linked = self.inbound || self.outbound;
         if is_linked || in_grace {
             self.unlinked_at = None;

@@ -353,3 +353,21 @@ fn late_news_that_an_earlier_epoch_has_left_keeps_the_gossip_of_the_present_one(
     run_ticks(&mut roster, 0, 3_000);
     assert_eq!(state(&roster, "b"), Some(MemberState::Alive));
 }
+
+#[test]
+fn a_member_that_gossips_and_pings_but_does_not_answer_is_down_until_it_does() {
+    let (mut roster, b) = (linked_with_b(Direction::Out), source("b", 1));
+    roster.on_gossip(vec![gossiped("b", 1, 2)], ms(0));
+    roster.on_pinged(&b, ms(100));
+    assert_eq!(roster.take_pings(), [b.node.clone()]);
+    run_ticks(&mut roster, 200, 1_000);
+    assert_eq!(state(&roster, "b"), Some(MemberState::Alive));
+    run_ticks(&mut roster, 1_100, 2_100);
+    assert_eq!(state(&roster, "b"), Some(MemberState::Down));
+    assert_eq!(roster.take_pings().len(), 2, "it is pinged again each second");
+
+    roster.on_pong(&b, ms(2_200));
+    assert_eq!(state(&roster, "b"), Some(MemberState::Alive));
+    roster.on_pinged(&b, ms(2_201));
+    assert_eq!(roster.take_pings(), [], "two nodes must not ping each other for ever");
+}
