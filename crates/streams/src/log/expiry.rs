@@ -17,7 +17,7 @@ use super::stream::Stream;
 use super::writer::Writer;
 use crate::requests::{PurgeError, version_of};
 use crate::rules::admission::marker_append;
-use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges};
+use crate::rules::{Ages, Expect, Expiring, Marker, Purge, Ranges, SteadyClock};
 
 /// Messages that are removed before the stream serves its other requests.
 const AT_ONCE: usize = 128;
@@ -48,10 +48,13 @@ impl Stream {
 pub(crate) async fn run_expiry(stream: Arc<Stream>) {
     let (mut next, mut stored) = (stream.next_expiry.subscribe(), stream.stored.subscribe());
     let asking = async {
+        let mut shown = stream.node.broker.timestamp();
         loop {
-            let due = *next.borrow_and_update();
-            let left = due.map(|due| due.since(stream.node.broker.timestamp()));
-            if left.is_some_and(|left| left.is_zero()) {
+            let (due, now) = (*next.borrow_and_update(), stream.node.broker.timestamp());
+            let left = due.map(|due| due.since(now));
+            // What was put off while the clock was ahead must not wait until the clock shows that time again.
+            let is_set_back = now < std::mem::replace(&mut shown, now);
+            if is_set_back || left.is_some_and(|left| left.is_zero()) {
                 // The writer answers by setting `next_expiry`. Waiting for that keeps further requests from piling
                 // up in the queue.
                 stream.ask(Request::Expire);
@@ -91,6 +94,11 @@ impl Writer {
             return;
         }
         let now = stream.node.broker.timestamp();
+        // A step of the clock shows only against an earlier reading, so it is also read when nothing is due.
+        self.steady_clock.is_steady(stream.node.uptime(), now, Duration::ZERO);
+        if self.put_off_at.take_if(|at| now < *at).is_some() {
+            self.expiring = Expiring::default();
+        }
         if self.awaiting_copies.is_some() {
             // The log ends with messages that are not committed. Nothing is removed until enough copies are back.
             stream.next_expiry.send_replace(Some(now.after(AGAIN_AFTER)));
@@ -132,6 +140,13 @@ impl Writer {
             let Ok(topic) = Topic::new(message.topic()) else {
                 continue;
             };
+            let expires_at = message.head().headers().expires_at();
+            let age = expires_at.map_or(Duration::ZERO, |end| end.since(message.timestamp()));
+            if !self.steady_clock.is_steady(stream.node.uptime(), now, age) {
+                self.expiring.add(now.after(SteadyClock::doubt_for(age)), number);
+                self.put_off_at = Some(now);
+                continue;
+            }
             let is_value = sets_value(message.head().headers());
             let is_of_key = is_bucket && stream.newest(topic.as_str()).map_err(storage)?.number == number;
             let has_history = version_of(&message) > 1 && stream.settings().max_messages_per_topic != Some(1);

@@ -39,6 +39,8 @@ pub(crate) struct Writer {
     pub(super) clock: AgeClock,
     pub(super) steady_clock: SteadyClock,
     pub(super) expiring: Expiring,
+    /// The time of the clock when the removal of a message was last put off, because the clock was doubted.
+    pub(super) put_off_at: Option<Timestamp>,
     /// Topics that have become empty by age, and are to get a marker.
     pub(super) markers: Vec<(Topic, Marker)>,
     /// What was written last, as long as too few copies have it.
@@ -172,6 +174,7 @@ impl Writer {
             clock,
             steady_clock: SteadyClock::default(),
             expiring: Expiring::default(),
+            put_off_at: None,
             markers: Vec::new(),
             awaiting_copies: None,
             has_failed: false,

@@ -134,7 +134,12 @@ impl SteadyClock {
         if before.is_none_or(|(then, shown)| now.since(shown) > uptime.saturating_sub(then) + SMALL_STEP) {
             self.since = uptime;
         }
-        uptime.saturating_sub(self.since) >= MAX_DOUBT.min(age / 8)
+        uptime.saturating_sub(self.since) >= Self::doubt_for(age)
+    }
+
+    /// How long a step forward is doubted before messages of this age are removed.
+    pub(crate) fn doubt_for(age: Duration) -> Duration {
+        MAX_DOUBT.min(age / 8)
     }
 }
 

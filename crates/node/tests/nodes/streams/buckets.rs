@@ -1,8 +1,10 @@
 //! Buckets: reads beside writes, keys that end, a longer history, and a second bucket of one name.
 
 use std::fs;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use bellwether::host::Host;
 use bellwether::streams::{
     Append, AppendError, Bucket, Expect, KeyCondition, KeyError, ReadStream, SetOptions, SetStreamError, StreamError,
     StreamMessage,
@@ -326,4 +328,38 @@ async fn a_program_with_a_node_changes_keys_under_conditions() {
     let ending = values.clone().max_age(SECOND);
     ending.set("door", "d", KeyCondition::HasNoValue).await.unwrap();
     eventually("the value ends", async || values.get("door").await.unwrap().is_none()).await;
+}
+
+/// Milliseconds by which the clock of a node is ahead.
+static AHEAD: AtomicI64 = AtomicI64::new(0);
+
+#[tokio::test]
+async fn a_clock_that_is_briefly_ahead_removes_no_key_by_its_own_age() {
+    let clock = || Timestamp::from_millis(Timestamp::now().as_millis() + AHEAD.load(Ordering::Relaxed));
+    let lab = Lab::default();
+    let host = Host {
+        clock,
+        ..Host::default()
+    };
+    let node = lab.builder("a").host(host).start().await.unwrap();
+    create(&node, 1, None).await;
+    let values = node.streams().bucket(&locks());
+    let hour = values.clone().max_age(3_600 * SECOND);
+    hour.set("login", "mine", KeyCondition::Any).await.unwrap();
+    // It is due after the login, so its marker shows that the home has looked at both.
+    let ending = values.clone().max_age(SECOND);
+    AHEAD.store(7_200_000, Ordering::Relaxed);
+    let revision = ending.set("short", "mine", KeyCondition::Any).await.unwrap();
+    let topic = locks().topic("short").unwrap();
+    let has_ended = async || {
+        values
+            .newest(&topic)
+            .await
+            .unwrap()
+            .is_some_and(|newest| newest.number > revision)
+    };
+    eventually("the short key has its marker", has_ended).await;
+    AHEAD.store(0, Ordering::Relaxed);
+    assert!(values.get("login").await.unwrap().is_some());
+    node.shutdown().await;
 }
