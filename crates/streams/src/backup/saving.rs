@@ -29,15 +29,15 @@ pub(crate) async fn save_part(
     // The progress of the work groups is taken before the messages are read, so that no group counts a message as
     // done that the backup lacks.
     let progress = serving.groups.states(id, term);
-    let reading = move || {
-        loop {
-            let part = stream.look(|moment| read_part(&stream, &moment, after, progress.as_ref()));
-            if let Some(part) = part.stale().transpose() {
-                return part;
-            }
+    let progress = Arc::new(progress);
+    loop {
+        let (open, progress) = (stream.clone(), progress.clone());
+        let reading = move || open.look(|moment| read_part(&open, &moment, after, Option::as_ref(&progress)));
+        // A home that was replaced lacks later appends, and still has what was purged since.
+        if let Some(part) = on_disk(&*serving.node.disk, reading).await.present(&stream).await?? {
+            return Ok(part);
         }
-    };
-    on_disk(&*serving.node.disk, reading).await
+    }
 }
 
 /// Without the `progress` of the work groups, the part is not the last one. `None` if something was removed since the
