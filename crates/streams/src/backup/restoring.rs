@@ -276,11 +276,13 @@ impl Restores {
             let mut settings = part.settings.clone();
             // With `captures_from`, the restored stream would once more capture all messages that the nodes retain.
             settings.additions.captures_from = None;
-            let term = saved.term.max(deleted.as_ref().map_or(0, |deleted| deleted.term)) + 1;
+            let deleted_in = deleted.as_ref().map_or(0, |deleted| deleted.term);
+            let term = saved.term.max(deleted_in) + 1;
             let definition = Definition {
                 change: deleted.map_or(0, |deleted| deleted.change) + 1,
                 settings: Some(settings),
                 is_branch: saved.is_branch,
+                deleted_in,
                 ..Definition::new(saved.name.clone(), id, self.node.own().clone(), saved.created_at)
             }
             .in_term(term);

@@ -270,6 +270,11 @@ impl CopyFiles {
         scan.copy_next(&mut Vec::new(), 1, self.last())
     }
 
+    /// Whether the stream was deleted, and restored from a backup, since this copy last caught up.
+    pub(super) fn is_from_before_deletion(&self, stream: &Definition) -> bool {
+        (1..stream.deleted_in).contains(&self.standing().copied_in)
+    }
+
     pub(super) fn rewritten(&self) -> Rewritten {
         // The flag is read before the rewrites of the log. A pass stores its result before it clears the flag, so a
         // pass that is reported as ended is also reported with its result.

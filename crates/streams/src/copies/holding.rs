@@ -460,6 +460,10 @@ impl Copies {
         let this = self.clone();
         let branching = async move {
             let found = this.in_session((id, session), move |files, is_branching, stream| {
+                if files.last() > last && !*is_branching && files.is_from_before_deletion(stream) {
+                    tracing::info!(stream = %stream.name, "a copy has missed the deletion of a stream that was restored since: its later messages are dropped");
+                    files.cut(last)?;
+                }
                 if files.last() > last && !*is_branching && files.is_unanswered_after(last, stream)? {
                     let messages = files.last() - last;
                     tracing::info!(stream = %stream.name, messages, "messages that were never answered are dropped after an election");

@@ -101,6 +101,9 @@ pub struct Definition {
     /// Of a deleted bucket: its last revision. `None` if its home was lost, or of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<u64>,
+    /// Of a stream that was restored from a backup after its deletion: the term of that deletion. Otherwise 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deleted_in: u64,
 }
 
 impl Definition {
@@ -119,6 +122,7 @@ impl Definition {
             earlier_homes: Vec::new(),
             is_branch: false,
             ended_at: None,
+            deleted_in: 0,
         }
     }
 

@@ -12,6 +12,7 @@ use bellwether_tests::deadline::{SOON, eventually, soon, until};
 use bellwether_tests::embedded::*;
 use serde_json::{Value, json};
 
+use crate::streams::elections::{settled, three_voters, voter};
 use crate::streams::of_the_mesh::{append, orders, read, settings};
 
 /// Size of a payload of which three fill a part.
@@ -349,4 +350,49 @@ async fn a_restored_process_goes_on_with_its_open_runs_and_repeats_no_other() {
         job.done();
     }
     assert_eq!(shipped, [b"2", b"3"]);
+}
+
+#[tokio::test]
+async fn a_home_without_its_voters_gives_no_backup() {
+    let lab = Lab::default();
+    let [a, b, c] = three_voters(&lab).await;
+    put(&a, "orders:1", "perhaps not the last").await;
+    b.shutdown().await;
+    c.shutdown().await;
+    let saved = a.save_part(&orders(), None).await;
+    assert!(matches!(saved, Err(StreamError::NoMajority(_))), "{saved:?}");
+    a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_voter_that_has_missed_a_deletion_and_a_restore_brings_nothing_back() {
+    let lab = Lab::default();
+    let [a, b, c] = three_voters(&lab).await;
+    put(&a, "orders:1", "saved").await;
+    let parts = save(&a, &orders()).await;
+    put(&a, "orders:1", "deleted").await;
+    put(&a, "orders:1", "deleted, too").await;
+    settled(&a, "abc").await;
+    c.shutdown().await;
+    assert!(a.streams().delete(&orders()).await.unwrap());
+    let d = voter(&lab, "d", &[&a]).await;
+    wait_until_linked([&a, &b, &d]).await;
+    restore(&a, &parts).await.unwrap();
+    settled(&a, "abd").await;
+
+    let c = voter(&lab, "c", &[&a]).await;
+    let has_deleted = || {
+        let folders = fs::read_dir(lab.folder().join("c/streams/c")).unwrap().flatten();
+        let files = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
+        let mut contents = files.filter_map(|file| fs::read(file.path()).ok());
+        contents.any(|bytes| String::from_utf8_lossy(&bytes).contains("deleted, too"))
+    };
+    until("no file has the deleted messages", || !has_deleted()).await;
+    assert_eq!(
+        (read(&c).await, c.streams().list().len()),
+        (vec!["1 saved".to_owned()], 1)
+    );
+    for node in [a, b, c, d] {
+        node.shutdown().await;
+    }
 }
