@@ -172,6 +172,8 @@ planted! {
     AbsentSeatDropped,
     /// A relay that is dead, or no longer read, is still chosen by queue groups, and no member is told.
     DeadRelayKeepsTurns,
+    /// A voter that has lost the end of its log counts as if it had never had it.
+    LostTailCounts,
 }
 
 impl Planted {
@@ -256,6 +258,9 @@ impl Planted {
         Self::VoteNotSynced,
         Self::ReadNotConfirmed,
     ];
+
+    /// The bugs of elections with damaged logs, which only the model of elections must find.
+    pub const DAMAGED_VOTERS: [Self; 1] = [Self::LostTailCounts];
 
     /// The bugs that give a wrong answer or lose work in silence, which the simulation of whole nodes must find.
     pub const SILENT: [Self; 5] = [

@@ -15,7 +15,7 @@ use bellwether_catalogue::event_type::CheckError;
 use bellwether_mesh::{Feature, Member, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
-use bellwether_store::{Disk, DiskHealth, ListedDisk};
+use bellwether_store::{Disk, DiskHealth, ListedDisk, ReceiptFile};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -131,6 +131,11 @@ impl NodeContext {
     /// The folder with the log of a stream.
     pub(crate) fn folder_of(&self, stream: StreamId) -> PathBuf {
         self.folder.join(stream.to_string())
+    }
+
+    /// Reads how far this node has acknowledged a stream as a voter. May block.
+    pub(crate) fn receipt_of(&self, stream: StreamId) -> io::Result<ReceiptFile> {
+        ReceiptFile::open(self.disk.clone(), &self.folder, &stream.to_string())
     }
 
     /// Deletes a folder with its files, if there is one. May block.

@@ -119,6 +119,9 @@ pub(crate) struct Surveyed {
     pub(crate) rewritten: Rewritten,
     #[serde(default)]
     pub(crate) standing: Standing,
+    /// As in a [vote](crate::election::Vote::lost_through).
+    #[serde(default)]
+    pub(crate) lost_through: u64,
 }
 
 /// A vote, with all that the voter has beside its messages.

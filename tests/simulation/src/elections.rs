@@ -33,6 +33,8 @@ pub struct Bounds {
     crashes: u8,
     /// Disks that are emptied.
     emptied: u8,
+    /// Logs that lose their last group, although it was synced.
+    damaged: u8,
     /// Changes of the voters.
     changes: u8,
     /// Reads at a home that lacks what was answered.
@@ -54,11 +56,12 @@ impl FromStr for Bounds {
                 "groups" => (&mut bounds.groups, MAX_GROUPS),
                 "crashes" => (&mut bounds.crashes, 6),
                 "emptied" => (&mut bounds.emptied, 6),
+                "damaged" => (&mut bounds.damaged, 6),
                 "changes" => (&mut bounds.changes, 6),
                 "reads" => (&mut bounds.reads, 6),
                 "purges" => (&mut bounds.purges, 6),
                 _ => {
-                    let known = "spares, elections, groups, crashes, emptied, changes, reads or purges";
+                    let known = "spares, elections, groups, crashes, emptied, damaged, changes, reads or purges";
                     return Err(format!("`{name}` is no bound: name {known}"));
                 }
             };

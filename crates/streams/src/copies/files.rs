@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_store::states::StateFolder;
-use bellwether_store::{Journal, Rewrites, StreamCopy, StreamLog, StreamRewriter, StreamScan};
+use bellwether_store::{Journal, Receipt, ReceiptFile, Rewrites, StreamCopy, StreamLog, StreamRewriter, StreamScan};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -138,6 +138,8 @@ pub(crate) struct CopyFiles {
     node: Arc<NodeContext>,
     id: StreamId,
     log: StreamCopy,
+    /// Written only while the copy has an id, so that it can vote.
+    receipt: ReceiptFile,
     pub(super) removed: Arc<Removed>,
     purges: Journal,
     /// What was stored with the last purge. This node numbers the purges itself: each home begins with a number of its own.
@@ -171,8 +173,9 @@ impl CopyFiles {
         }
         let (purges, removed, counted) = StoredPurge::read_all(node, id)?;
         let (bridge, progress) = Progress::read(node, id)?;
-        Ok(Self {
+        let this = Self {
             log: StreamCopy::open(node.disk.clone(), node.folder_of(id), id.writer(), random(id.0))?,
+            receipt: node.receipt_of(id)?,
             node: node.clone(),
             id,
             removed: Arc::new(removed),
@@ -186,7 +189,36 @@ impl CopyFiles {
             scan: None,
             is_rewritten: Arc::default(),
             is_used: false,
-        })
+        };
+        if this.lost_through() > 0 {
+            let (first, last) = (this.end() + 1, this.lost_through());
+            tracing::error!(stream = %id, first, last, "the disk has lost the last messages of a stream: this node's vote counts only beside a copy that has them");
+        }
+        Ok(this)
+    }
+
+    /// If the log lacks messages at its end that this voter has acknowledged, the number of the last of these; otherwise 0.
+    pub(super) fn lost_through(&self) -> u64 {
+        let acknowledged = self.receipt.get().last;
+        let is_lost = acknowledged > self.end() && self.standing().copy != 0;
+        if is_lost { acknowledged } else { 0 }
+    }
+
+    /// Notes how far the log is, before anybody is told. Messages that it has lost stay acknowledged until it `is_whole`.
+    fn acknowledge(&mut self, is_whole: bool) -> io::Result<()> {
+        let last = self.end();
+        if self.standing().copy == 0 || (!is_whole && last <= self.receipt.get().last) {
+            return Ok(());
+        }
+        let is_answered = false;
+        self.receipt.write(Receipt { last, is_answered })
+    }
+
+    /// Takes the acknowledgement of the messages after the number `last` back, before they are removed on purpose.
+    fn withdraw_after(&mut self, last: u64) -> io::Result<()> {
+        let receipt = self.receipt.get();
+        let last = last.min(receipt.last);
+        self.receipt.write(Receipt { last, ..receipt })
     }
 
     pub(super) fn log(&self) -> StreamLog {
@@ -257,13 +289,18 @@ impl CopyFiles {
             if let Some(groups) = groups {
                 state.groups = groups;
             }
-        })
+        })?;
+        self.acknowledge(true)
     }
 
     /// Whether the messages after the number `last` are what an election can have left over: one group, which was never
     /// answered. The home writes the next one only after a majority has it.
     pub(super) fn is_unanswered_after(&self, last: u64, stream: &Definition) -> io::Result<bool> {
         if !stream.has_elections() || stream.term.saturating_sub(self.standing().copied_in) >= TERMS_AFTER_LOSS {
+            return Ok(false);
+        }
+        // This node has answered them as the home. The voters that have elected the next home must have lost them.
+        if self.receipt.get().is_answered && self.receipt.get().last > last {
             return Ok(false);
         }
         let mut scan = StreamScan::new(self.log(), last + 1);
@@ -311,6 +348,7 @@ impl CopyFiles {
     pub(super) fn rest(&mut self) -> bool {
         if !self.is_used {
             self.log.close();
+            self.receipt.close();
         }
         std::mem::take(&mut self.is_used) | self.index.rest()
     }
@@ -413,7 +451,7 @@ impl CopyFiles {
         }
         let copied_in = update.copied_in.filter(|term| *term != self.standing().copied_in);
         if update.groups.is_none() && update.home_in.or(copied_in).is_none() && update.is_whole == self.is_whole() {
-            return Ok(());
+            return self.acknowledge(update.is_whole);
         }
         self.change_state(|state| {
             state.is_whole |= update.is_whole;
@@ -422,7 +460,8 @@ impl CopyFiles {
             if let Some(groups) = update.groups {
                 (state.groups, state.groups_change) = (groups, update.groups_change);
             }
-        })
+        })?;
+        self.acknowledge(update.is_whole)
     }
 
     /// Notes what the batches of an update lack, and what they may have, before they are appended.
@@ -455,6 +494,9 @@ impl CopyFiles {
     /// Makes the files a copy that ends at the number `last`, or earlier.
     pub(super) fn cut(&mut self, last: u64) -> io::Result<()> {
         self.change_state(|state| state.home_in = None)?;
+        if last < self.last() {
+            self.withdraw_after(last)?;
+        }
         self.index.cut(last)?;
         self.log.cut(last)?;
         // The log may now end before `last`: it is empty if all its files began after that number.
@@ -467,6 +509,7 @@ impl CopyFiles {
             (state.home_in, state.is_whole) = (None, false);
             (state.standing.copy, state.standing.copied_in) = (0, 0);
         })?;
+        self.withdraw_after(0)?;
         self.index.cut(0)?;
         self.log.cut(0)
     }

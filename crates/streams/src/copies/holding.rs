@@ -244,6 +244,7 @@ impl Copies {
             let polled = slot.files.as_ref().map(|files| Polled {
                 standing: files.standing(),
                 last: files.end(),
+                lost_through: files.lost_through(),
                 is_whole: files.is_whole(),
                 ..Polled::default()
             });
@@ -331,6 +332,7 @@ impl Copies {
                 log: files.outline(),
                 is_whole: files.is_whole(),
                 rewritten: files.rewritten(),
+                lost_through: files.lost_through(),
             };
             (slot.files, slot.session) = (Some(files), Some((surveyed.session, stream)));
             Ok(surveyed)
@@ -580,6 +582,7 @@ impl Copies {
             let (journal, _) = Journal::open_if_there(self.node.disk.clone(), states, &id.to_string(), |_| Some(()))?;
             journal.delete()?;
         }
+        self.node.receipt_of(id)?.delete()?;
         let folder = self.node.folder_of(id);
         self.node.remove_folder(&folder.join(TOPICS))?;
         self.node.remove_folder(&folder)

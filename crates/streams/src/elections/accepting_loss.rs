@@ -5,13 +5,25 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use super::Elections;
+use super::standing::Lost;
 use crate::copies::CopyError;
 use crate::requests::MoveError;
+use crate::rules::candidate::{Defeat, Occasion};
 use crate::rules::canvass::MAJORITY_WITHIN;
 use crate::rules::election::{TERMS_AFTER_LOSS, next_term};
 use crate::rules::{Definition, StreamId};
 
 impl Elections {
+    /// Whether an election fails because too few voters have copies that count. Makes an attempt to find that out.
+    pub(crate) async fn lacks_majority(self: &Arc<Self>, id: StreamId) -> bool {
+        let Some(stream) = self.directory.by_id(id).filter(Definition::has_elections) else {
+            return false;
+        };
+        drop(self.hold(id).await);
+        let attempt = self.stand(&stream, Occasion::HomeIsLost, u32::MAX).await;
+        matches!(attempt, Err(Lost::Defeat(Defeat::NoMajority(_))))
+    }
+
     /// Makes this node the only voter and the home of a stream, with the copy that it has.
     pub(crate) async fn go_on_alone(self: &Arc<Self>, id: StreamId) -> Result<Definition, MoveError> {
         let (stream, own) = (self.directory.latest(id).await?, self.node.own());

@@ -140,6 +140,7 @@ impl Election<'_> {
                     offer: source.offer.clone(),
                     standing: source.surveyed.standing,
                     rewritten: source.surveyed.rewritten,
+                    lost_through: source.surveyed.lost_through,
                 };
                 self.votes.insert(voter.clone(), (source, vote.has_own_groups));
                 Event::Voted(voter, Some(Box::new(ballot)))

@@ -90,7 +90,13 @@ pub(crate) fn open_files(
         (&definition.name, window),
         (node.broker.timestamp(), node.uptime()),
     )?;
-    let writer = Writer::new(writer, keys, log.age_clock(), &node.broker.sealer(instance));
+    let writer = Writer::new(
+        writer,
+        node.receipt_of(id)?,
+        keys,
+        log.age_clock(),
+        &node.broker.sealer(instance),
+    );
     let opened = Opened {
         log,
         topics,

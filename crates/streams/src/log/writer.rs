@@ -9,7 +9,7 @@ use std::{error, io};
 
 use bellwether_broker::StorageProblem;
 use bellwether_message::{Batch, BatchBuilder, Sealer, Timestamp, Topic};
-use bellwether_store::{AgeClock, BodyPlace, StreamWriter, WriteError};
+use bellwether_store::{AgeClock, BodyPlace, Receipt, ReceiptFile, StreamWriter, WriteError};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -31,6 +31,7 @@ const WARN_INTERVAL: Duration = Duration::from_hours(1);
 #[derive(Debug)]
 pub(crate) struct Writer {
     pub(crate) log: StreamWriter,
+    receipt: ReceiptFile,
     keys: AppendedKeys,
     ids: MessageIds,
     /// From then on, forgotten ids are logged again.
@@ -160,6 +161,7 @@ impl WriteBatch {
 impl Writer {
     pub(super) fn new(
         log: StreamWriter,
+        receipt: ReceiptFile,
         (keys, ids): (AppendedKeys, MessageIds),
         clock: AgeClock,
         sealer: &Sealer,
@@ -167,6 +169,7 @@ impl Writer {
         Self {
             sealer: Arc::new(sealer.for_source(log.source())),
             log,
+            receipt,
             keys,
             ids,
             warns_at: Duration::ZERO,
@@ -256,6 +259,7 @@ impl Writer {
     pub(crate) fn rest(&mut self, stream: &Stream) {
         self.note_keys(stream);
         self.log.close();
+        self.receipt.close();
         self.oldest.close();
     }
 
@@ -496,6 +500,11 @@ impl Writer {
             return Ok(());
         }
         assert!(batch.last <= self.log.synced(), "a commit goes beyond what is synced");
+        if stream.copying.quorum().has_rounds() {
+            let (last, is_answered) = (batch.last, true);
+            // Fails only for a receipt that goes back. Until the next one, this node's vote may count for less.
+            let _ = self.receipt.write(Receipt { last, is_answered });
+        }
         stream.with_state(|state| {
             assert_eq!(state.last + places.len() as u64, batch.last, "a commit skips numbers");
             state.before_batch = Some(state.readable());

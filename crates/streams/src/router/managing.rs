@@ -208,6 +208,9 @@ impl Router {
                 Err(Refused::CopiesAway(..) | Refused::Lost) => {}
                 _ => return Err(MoveError::HomeIsRunning { home }),
             },
+            // Most voters are running, but their copies may be emptied or damaged.
+            Err(MoveError::Stream(StreamError::HomeAway { .. })) if self.serving.elections.lacks_majority(id).await => {
+            }
             moved => return moved,
         }
         self.serving.elections.go_on_alone(id).await

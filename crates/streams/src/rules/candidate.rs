@@ -63,6 +63,8 @@ pub struct Ballot {
     pub standing: Standing,
     /// How far its files are rewritten.
     pub rewritten: Rewritten,
+    /// As in a [`Vote`].
+    pub lost_through: u64,
 }
 
 /// What has happened at the candidate.
@@ -252,11 +254,15 @@ impl Candidate {
     fn check_poll(&self, polled: &BTreeMap<NodeId, Polled>) -> Result<(), Defeat> {
         let Attempt { stream, own, .. } = &self.attempt;
         let (occasion, failures) = (self.attempt.occasion, self.attempt.failures);
-        let counted = |node: &NodeId| {
+        let listed = |node: &NodeId| {
             polled
                 .get(node)
                 .filter(|of| of.serves || of.standing.counts(node, stream))
         };
+        let whole = polled.keys().filter_map(listed).filter(|of| of.lost_through == 0);
+        let best_whole = whole.map(Polled::rank).max();
+        let is_covered = |of: &&Polled| Some((false, of.standing.copied_in, of.lost_through)) <= best_whole;
+        let counted = |node: &NodeId| listed(node).filter(|of| of.lost_through == 0 || is_covered(of));
         if !is_majority(stream, |voter| counted(&voter.node).is_some()) {
             let voters = stream.voters.iter().map(|voter| voter.node.clone());
             return Err(Defeat::NoMajority(
@@ -378,6 +384,7 @@ impl Ballot {
             node: self.offer.node.clone(),
             standing: self.standing,
             last: self.offer.last(),
+            lost_through: self.lost_through,
         }
     }
 }

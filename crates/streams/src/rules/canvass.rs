@@ -22,6 +22,8 @@ pub struct Polled {
     pub standing: Standing,
     /// Number of its last message.
     pub last: u64,
+    /// As in a [vote](crate::election::Vote::lost_through).
+    pub lost_through: u64,
     /// Whether its copy has caught up since it was begun.
     pub is_whole: bool,
     /// Whether it has the stream open as its home. Nothing else is known then.

@@ -10,7 +10,9 @@
 //!    is read or answered until a majority that counts has it.
 //! 5. The home [changes one voter at a time](next_change), while a majority has its definition and all that is written.
 //! 6. An answer that writes nothing waits until a majority has accepted an update that was sent after the request.
-//! 7. Clocks and gossip decide only when a node stands for election.
+//! 7. A voter that has [lost the end of its log](Vote::lost_through) counts only if a whole log among the votes reaches as
+//!    far. Otherwise the lost messages may have been committed, and only the voters that are away can tell.
+//! 8. Clocks and gossip decide only when a node stands for election.
 //!
 //! If the home is the only voter, there are no elections, and the rules of [`Holders`](crate::Holders) apply.
 
@@ -109,9 +111,15 @@ pub struct Vote {
     pub standing: Standing,
     /// Number of its last message.
     pub last: u64,
+    /// If its log lacks messages at the end that it has acknowledged, the number of the last of these; otherwise 0.
+    pub lost_through: u64,
 }
 
 impl Vote {
+    fn is_whole(&self) -> bool {
+        self.lost_through == 0 || is_planted(Planted::LostTailCounts)
+    }
+
     /// The higher one is the better log. A longer one from an earlier term may lack what was answered since.
     pub fn rank(&self) -> (u64, u64) {
         match is_planted(Planted::LongestLogWins) {
@@ -128,10 +136,12 @@ pub fn is_majority(stream: &Definition, meets: impl Fn(&Voter) -> bool) -> bool 
 
 /// The vote whose log the `candidate` takes: its own, if none is better. `None` if it has not won.
 pub fn best<'a>(stream: &Definition, candidate: &NodeId, votes: &'a [Vote]) -> Option<&'a Vote> {
-    let counted = || votes.iter().filter(|vote| vote.standing.counts(&vote.node, stream));
-    let has_voted = |node: &NodeId| counted().any(|vote| vote.node == *node);
-    let best = counted().max_by_key(|vote| (vote.rank(), vote.node == *candidate));
-    best.filter(|_| has_voted(candidate) && is_majority(stream, |voter| has_voted(&voter.node)))
+    let listed = || votes.iter().filter(|vote| vote.standing.counts(&vote.node, stream));
+    let best = listed().filter(|vote| vote.is_whole());
+    let best = best.max_by_key(|vote| (vote.rank(), vote.node == *candidate))?;
+    let counts = |vote: &Vote| vote.is_whole() || (vote.standing.copied_in, vote.lost_through) <= best.rank();
+    let is_counted = |voter: &Voter| listed().any(|vote| vote.node == voter.node && counts(vote));
+    (listed().any(|vote| vote.node == *candidate) && is_majority(stream, is_counted)).then_some(best)
 }
 
 /// The term in which a candidate stands, if voters have these standings.
@@ -305,6 +315,7 @@ mod tests {
             node: node(name),
             standing,
             last,
+            lost_through: 0,
         }
     }
 

@@ -174,6 +174,7 @@ fn ballot(voter: usize, standing: Standing, files: Files) -> Ballot {
     Ballot {
         offer: Offer { node, log, removed },
         standing: real(standing),
+        lost_through: files.lost_through.into(),
         rewritten: Rewritten {
             through: files.is_erased.into(),
             erased: files.is_erased.into(),

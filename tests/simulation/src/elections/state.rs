@@ -54,6 +54,8 @@ pub(super) struct Standing {
 pub(super) struct Files {
     pub(super) log: Log,
     pub(super) purge: Purge,
+    /// If the log has lost groups that its receipt names, the number of groups that it had; otherwise 0.
+    pub(super) lost_through: u8,
     /// Whether the log is rewritten without the messages of its first group.
     pub(super) is_erased: bool,
 }
@@ -145,7 +147,12 @@ impl State {
 
     /// A home has all that was answered up to its term.
     fn lacks(&self, home: &Node) -> Option<&'static str> {
-        let (Files { log, purge, is_erased }, up_to_its_term) = (home.files, 1..=home.standing.copied_in);
+        let (
+            Files {
+                log, purge, is_erased, ..
+            },
+            up_to_its_term,
+        ) = (home.files, 1..=home.standing.copied_in);
         let mut lacked = self.answered_in.iter().skip(log.agreed_with(self.answered));
         if lacked.any(|term| up_to_its_term.contains(term)) {
             Some("an answered message is lost")

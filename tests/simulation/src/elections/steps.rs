@@ -56,6 +56,7 @@ impl State {
                 add(rules, at, None, &|next, _| next.crash_before_sync(at, is_stored));
             }
             add(rules, at, None, &|next, _| next.lose_disk(at));
+            add(rules, at, None, &|next, _| next.lose_last_group(at));
             match node.role {
                 Role::Holder => {}
                 Role::Candidate(candidate) => {
@@ -132,6 +133,23 @@ impl State {
         Some("loses its disk")
     }
 
+    /// A node is restarted, and finds its last group damaged. A home has a receipt only for what it has committed.
+    fn lose_last_group(&mut self, at: usize) -> Done {
+        spend(&mut self.left.damaged)?;
+        let node = &mut self.nodes[at];
+        let groups = node.files.log.len();
+        node.files.log.0[groups.checked_sub(1)?] = 0;
+        let has_receipt = match node.role {
+            Role::Home(home) => home.committed.is_none_or(|committed| usize::from(committed) == groups),
+            Role::Holder | Role::Candidate(_) => true,
+        };
+        if has_receipt {
+            node.files.lost_through = node.files.lost_through.max(groups as u8);
+        }
+        (node.role, node.follows) = (Role::Holder, None);
+        Some("loses its last group")
+    }
+
     /// A node stands with the definition that `told` knows, in a term above the one that `polled` has promised.
     fn stand(&mut self, at: usize, told: usize, polled: usize, rules: &mut Rules) -> Done {
         spend(&mut self.left.elections)?;
@@ -188,6 +206,7 @@ impl State {
             Next::MarkAsHome(_, last) if self.nodes[at].files.log.len() < last.into() => Happened::Marked(false),
             Next::MarkAsHome(term, _) => {
                 (self.nodes[at].standing.copied_in, self.nodes[at].synced) = (term, term);
+                self.nodes[at].files.lost_through = 0;
                 self.tell(at, candidate, Happened::Marked(true), rules);
                 return Some("marks its files as those of the home");
             }
@@ -224,6 +243,7 @@ impl State {
                 self.broken = Some("an election leaves a branch");
             }
             files.log.0[agreed..].fill(0);
+            files.lost_through = 0;
             Some("cuts its log for")
         } else if last == 0 && files.is_erased != source.is_erased {
             files.is_erased = source.is_erased;
@@ -233,6 +253,9 @@ impl State {
             Some("stores the purges of")
         } else if last < source.log.len() {
             files.log.0[last] = source.log.0[last];
+            if usize::from(files.lost_through) <= last + 1 {
+                files.lost_through = 0;
+            }
             Some("stores a group of")
         } else {
             None
@@ -288,6 +311,7 @@ impl State {
         if lacks_term {
             node.standing.copied_in = term;
         }
+        node.files.lost_through = 0;
         let copy = node.standing.copy;
         self.on_ack(from, at, copy, rules)?;
         done.or(Some("stores the term of, and answers"))

@@ -60,6 +60,7 @@ fn ballot(voter: &str, last: u64) -> Ballot {
         },
         standing: CAUGHT_UP,
         rewritten: Rewritten::default(),
+        lost_through: 0,
     }
 }
 
@@ -218,4 +219,27 @@ fn a_vote_that_a_full_disk_cannot_store_is_named_as_the_cause() {
     candidate.on(voted(ballot("b", 5)), NOW);
     let steps = candidate.on(Event::Voted(node("c"), None), NOW);
     assert_eq!(steps, [Step::Lose(Defeat::Unwritable(vec![node("c")]))]);
+}
+
+#[test]
+fn a_voter_that_has_lost_its_last_messages_counts_only_beside_a_log_that_has_them() {
+    let damaged = Polled {
+        lost_through: 5,
+        ..has(4)
+    };
+    let steps = |c| poll(&mut begin(Occasion::Asked, 0, &["b", "c"]).0, damaged, c);
+    assert_eq!(
+        steps(has(4)),
+        [Step::Lose(Defeat::NoMajority(vec![node("a"), node("b")]))]
+    );
+    assert_eq!(steps(has(5)), [Step::AskForVote(node("b"), NEXT_TERM)]);
+
+    let damaged = Ballot {
+        lost_through: 5,
+        ..ballot("b", 4)
+    };
+    let (_, steps) = count(damaged.clone(), ballot("c", 4));
+    assert_eq!(steps, failed("too few voters have voted for it"));
+    let (_, steps) = count(damaged, ballot("c", 5));
+    assert!(matches!(&steps[1], Step::Fetch { source, .. } if *source == node("c")));
 }

@@ -8,12 +8,13 @@ use bellwether_message::planted::{Planted, plant};
 use bellwether_simulation::Bounds;
 
 /// The bounds that are checked unless others are named. All at once would be too many states.
-const USUAL: [&str; 5] = [
+const USUAL: [&str; 6] = [
     "elections=3,groups=2",
     "elections=2,groups=2,crashes=1,reads=1",
     "elections=2,groups=1,emptied=1,changes=2",
     "elections=2,groups=1,purges=1",
     "elections=1,groups=1,spares=1,changes=2",
+    "elections=2,groups=2,damaged=1",
 ];
 
 /// Checks the model within each of the bounds. Without any, the usual ones must hold, and show each planted bug.
@@ -31,10 +32,12 @@ pub(crate) fn check(named: &[String]) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    for bug in Planted::ELECTIONS.into_iter().filter(|_| named.is_empty()) {
+    let bugs = Planted::ELECTIONS.into_iter().chain(Planted::DAMAGED_VOTERS);
+    for bug in bugs.filter(|_| named.is_empty()) {
         let bounds = parse(match bug {
             Planted::VotersChangedAlone | Planted::TwoVotersAtOnce | Planted::EarlierDefinitionGetsVote => USUAL[4],
             Planted::EmptiedCopyKeepsId => USUAL[2],
+            Planted::LostTailCounts => USUAL[5],
             _ => USUAL[1],
         })?;
         plant(Some(bug));

@@ -29,6 +29,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             &Planted::ZONES,
             &Planted::SILENT,
             &Planted::ELECTIONS,
+            &Planted::DAMAGED_VOTERS,
         ];
         others.contains(bug) || of_whole_nodes.concat().contains(bug)
     };
