@@ -169,6 +169,15 @@ groups:
           summary: "{{ $labels.node }} cannot store or read messages of {{ $labels.instance }}"
           runbook: crates/manual/operations/runbooks.md#bellwethernotstored
 
+      - alert: BellwetherDiskFails
+        expr: max by (mesh, node) (bellwether_disk_problem{problem=~"fails|hangs"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the disk of {{ $labels.node }} fails or hangs"
+          runbook: crates/manual/operations/runbooks.md#bellwetherdiskfails
+
       - alert: BellwetherDiskSlow
         expr: |
           sum by (mesh, node, instance) (rate(bellwether_sync_seconds_total[5m]))

@@ -497,6 +497,30 @@ tests:
       - eval_time: 2m
         alertname: BellwetherNotStored
         exp_alerts: []
+  - name: BellwetherDiskFails fires
+    interval: 1m
+    input_series:
+      - series: 'bellwether_disk_problem{job="bellwether",node="a",problem="hangs"}'
+        values: "1x5"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: BellwetherDiskFails
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              node: a
+            exp_annotations:
+              summary: 'the disk of a fails or hangs'
+              runbook: crates/manual/operations/runbooks.md#bellwetherdiskfails
+  - name: BellwetherDiskFails does not fire
+    interval: 1m
+    input_series:
+      - series: 'bellwether_disk_problem{job="bellwether",node="a",problem="slow"}'
+        values: "1x5"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: BellwetherDiskFails
+        exp_alerts: []
   - name: BellwetherDiskSlow fires
     interval: 1m
     input_series:

@@ -114,6 +114,7 @@ pub(crate) async fn metrics(State(api): State<Api>, client: Client, headers: Hea
     let processes = node.processes().kept_here().into_iter();
     let processes = processes.map(|(process, figures)| (format!("process=\"{process}\""), figures));
     out.table(&PROCESSES, &processes.collect::<Vec<_>>());
+    write_disk(&api, &mut out);
     write_expiries(&api, &mut out);
     write_process(&mut out);
     if let Some(count) = api.dropped_log_lines {
@@ -136,6 +137,17 @@ fn write_job_times(api: &Api, out: &mut Exposition) {
             times.sum(),
         );
     }
+}
+
+fn write_disk(api: &Api, out: &mut Exposition) {
+    let trouble = api.node.disk_trouble().map(|trouble| trouble.name());
+    let sample = |problem| (format!("problem=\"{problem}\""), u8::from(trouble == Some(problem)));
+    let help = "1 if writes to the disk with the data directory have this problem.";
+    out.family(
+        "bellwether_disk_problem",
+        help,
+        ["fails", "hangs", "full", "slow"].map(sample),
+    );
 }
 
 /// Writes what depends on the clock: when certificate and tokens expire, and how far the clock is off.

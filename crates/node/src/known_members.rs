@@ -17,8 +17,8 @@ use std::time::Duration;
 use bellwether_config::Config;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{KnownMember, Mesh, on_thread};
-use bellwether_store::replace_file;
 use bellwether_store::states::{MEMBERS, UNREAD};
+use bellwether_store::{DiskHealth, replace_file};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -44,6 +44,7 @@ pub(crate) struct MembersFile {
     machine: Option<String>,
     /// False in a simulation, which has no threads.
     may_block: bool,
+    disk_health: DiskHealth,
     /// What the file has, if that is known. Locked during a write, so that the newest members are written last.
     written: Mutex<Option<Vec<KnownMember>>>,
 }
@@ -51,7 +52,7 @@ pub(crate) struct MembersFile {
 impl MembersFile {
     /// The file of a node. One without seeds and with a free port has none: its program starts its nodes afresh each
     /// time, and may wait for the first before it starts the second.
-    pub(crate) fn of(config: &Config, data_dir: &Path, may_block: bool) -> Option<Arc<Self>> {
+    pub(crate) fn of(config: &Config, data_dir: &Path, may_block: bool, disk_health: DiskHealth) -> Option<Arc<Self>> {
         let remembers = !config.secrets.is_empty() && (config.listen.port() != 0 || !config.seeds.is_empty());
         remembers.then(|| {
             Arc::new(Self {
@@ -59,6 +60,7 @@ impl MembersFile {
                 cluster: config.cluster.clone(),
                 machine: machine(),
                 may_block,
+                disk_health,
                 written: Mutex::default(),
             })
         })
@@ -119,7 +121,10 @@ impl MembersFile {
         *written = None;
         match stored.members.is_empty() {
             true => fs::remove_file(&self.path).or_else(|err| if is_absent(&err) { Ok(()) } else { Err(err) })?,
-            false => replace_file(&self.path, &serde_json::to_vec(&stored)?)?,
+            false => {
+                let json = serde_json::to_vec(&stored)?;
+                self.disk_health.watch(&self.path, || replace_file(&self.path, &json))?;
+            }
         }
         *written = Some(stored.members);
         Ok(())
@@ -164,7 +169,7 @@ fn is_absent(err: &io::Error) -> bool {
 
 /// The members that a node with this configuration would remember.
 pub fn remembered_members(config: &Config) -> Vec<KnownMember> {
-    let file = MembersFile::of(config, &config.data_directory(), true);
+    let file = MembersFile::of(config, &config.data_directory(), true, DiskHealth::default());
     let stored = file.and_then(|file| file.read().ok()?.filter(|stored| file.is_own(stored)));
     stored.map(|stored| stored.members).unwrap_or_default()
 }
@@ -197,6 +202,7 @@ mod tests {
             cluster: cluster.to_owned(),
             machine: machine.map(str::to_owned),
             may_block: true,
+            disk_health: DiskHealth::default(),
             written: Mutex::default(),
         }
     }

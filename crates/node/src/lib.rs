@@ -60,6 +60,7 @@
 pub mod backup;
 mod builder;
 mod directory_lock;
+mod disk_alerts;
 mod epoch_file;
 pub mod event_types;
 pub mod host;

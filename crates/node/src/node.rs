@@ -65,6 +65,8 @@ struct Inner {
     spans: Spans,
     feeds: Feeds,
     disk_health: DiskHealth,
+    /// Whether the data directory could be written at the start.
+    was_writable: bool,
     event_types: EventTypes,
     later: LaterMessages,
     elsewhere: Arc<Elsewhere>,
@@ -76,9 +78,12 @@ struct Inner {
 
 impl Node {
     /// How the writes to the disk with the [data directory](Self::data_dir) end.
-    #[doc(hidden)]
-    pub fn disk_health(&self) -> &DiskHealth {
+    pub(crate) fn disk_health(&self) -> &DiskHealth {
         &self.inner.disk_health
+    }
+
+    pub(crate) fn was_writable(&self) -> bool {
+        self.inner.was_writable
     }
 
     /// Returns a builder for a node with this id and defaults for all else: a free port of the loopback interface and

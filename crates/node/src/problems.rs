@@ -25,7 +25,16 @@ impl Node {
     pub(crate) fn problems_of(&self, members: &[Member], open: &[AlertView]) -> BTreeMap<NodeId, Vec<String>> {
         let of_instances = Instance::ALL.into_iter().filter_map(|of| self.storage_problem(of));
         let of_disk: BTreeSet<String> = of_instances.map(|problem| problem.to_string()).collect();
-        problems(members, &of_disk, open)
+        let mut found = problems(members, &of_disk, open);
+        if let Some(of_writes) = self.disk_problem() {
+            // It comes first, so that it is never left out. An alert about it may not be open, or be acknowledged.
+            let own = found.entry(self.id().clone()).or_default();
+            let alerted = format!("the disk of {} ", self.id());
+            own.retain(|problem| !problem.starts_with(&alerted));
+            own.insert(0, of_writes.chars().take(MAX_CHARS).collect());
+            own.truncate(MAX_PROBLEMS);
+        }
+        found
     }
 }
 

@@ -256,10 +256,9 @@ impl OwnAlert {
 
     /// Ignores errors: a failed broadcast has already been logged.
     fn publish(self, node: &ReportingNode) {
-        let context = self.context;
-        let sent = node
-            .integration()
-            .broadcast_alert(&self.alert_type, self.severity.name(), &self.message, context);
+        let mut integration = node.integration();
+        integration.is_for_own_alerts = true;
+        let sent = integration.broadcast_alert(&self.alert_type, self.severity.name(), &self.message, self.context);
         if let Ok(Sent::Published(id)) = sent {
             apply_own(node, id.seq);
         }

@@ -8,6 +8,7 @@ mod typed_messages;
 use std::sync::atomic::Ordering;
 
 use bellwether_broker::PublishError;
+use bellwether_catalogue::spelling::canonical_draft;
 use bellwether_catalogue::{Broadcast, LongNumbers, Message, NodeName, Options};
 use bellwether_message::{Draft, Headers, Instance, MessageId, NodeId, Topic};
 use serde::Serialize;
@@ -37,6 +38,8 @@ pub struct Integration {
     options: Options,
     numbers: LongNumbers,
     headers: Headers,
+    /// Whether it publishes the alerts of the node itself, which a disk that fails must not hold back.
+    pub(crate) is_for_own_alerts: bool,
 }
 
 /// Status of the integration. Serialized, it is the response to `GET /v1/integration`.
@@ -71,6 +74,7 @@ impl ReportingNode {
             options: Options::default(),
             numbers: LongNumbers::default(),
             headers: Headers::default(),
+            is_for_own_alerts: false,
         }
     }
 }
@@ -181,7 +185,15 @@ impl Integration {
     }
 
     fn deliver(&self, draft: Result<(Instance, Draft), PublishTypedError>) -> Outcome {
-        let published = draft.and_then(|(instance, draft)| Ok(self.node.publish(instance, &draft)?));
+        let published = draft.and_then(|(instance, draft)| {
+            if self.is_for_own_alerts {
+                return Ok(self
+                    .node
+                    .broker()
+                    .publish_despite_disk(instance, &canonical_draft(instance, &draft))?);
+            }
+            Ok(self.node.publish(instance, &draft)?)
+        });
         match published {
             Ok(id) => {
                 self.state().published.fetch_add(1, Ordering::Relaxed);

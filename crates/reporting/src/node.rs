@@ -12,6 +12,7 @@ use bellwether_config::{Config, IntegrationSettings};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Member, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
 use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Timestamp};
+use bellwether_store::DiskHealth;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use crate::agreement;
@@ -51,6 +52,8 @@ pub(crate) struct State {
     /// Version of the program.
     version: &'static str,
     pub(crate) data_dir: PathBuf,
+    /// Is told how the writes to files there end.
+    pub(crate) disk_health: DiskHealth,
     started: Instant,
     pub(crate) integration: IntegrationState,
     pub(crate) alerts: AlertsState,
@@ -68,7 +71,13 @@ pub(crate) struct State {
 
 impl ReportingNode {
     /// Starts the reports that the configuration enables. `data_dir` is the directory whose file system is monitored.
-    pub fn start(broker: Broker, mesh: Option<Mesh>, supervisor: Supervisor, config: &Config, data_dir: &Path) -> Self {
+    pub fn start(
+        broker: Broker,
+        mesh: Option<Mesh>,
+        supervisor: Supervisor,
+        config: &Config,
+        (data_dir, disk_health): (&Path, &DiskHealth),
+    ) -> Self {
         let settings = &config.integration;
         let node = Self {
             state: Arc::new(State {
@@ -78,6 +87,7 @@ impl ReportingNode {
                 listen: config.listen,
                 version: config.version,
                 data_dir: data_dir.to_owned(),
+                disk_health: disk_health.clone(),
                 started: Instant::now(),
                 integration: IntegrationState::new(settings.clone()),
                 alerts: AlertsState::new(&settings.alerting),

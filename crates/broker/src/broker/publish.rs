@@ -79,28 +79,52 @@ impl Broker {
     /// # Errors
     /// [`PublishError`]; nothing was published and no seq was used.
     pub fn publish(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
+        self.publish_if(instance, draft, Condition::None)
+    }
+
+    /// Publishes like [`publish`](Self::publish), also while the instance cannot be written to its disk, as long as its
+    /// backlog has space. For the alerts of the node itself: one of them says that the disk fails.
+    ///
+    /// # Errors
+    /// [`PublishError`]; nothing was published and no seq was used.
+    #[doc(hidden)]
+    pub fn publish_despite_disk(&self, instance: Instance, draft: &Draft) -> Result<MessageId, PublishError> {
+        self.publish_if(instance, draft, Condition::DespiteDisk)
+    }
+
+    #[inline]
+    fn publish_if(&self, instance: Instance, draft: &Draft, condition: Condition) -> Result<MessageId, PublishError> {
         let exchange = self.exchange(instance);
-        match exchange.publish(draft, None, self.now(), self.timestamp()) {
+        match exchange.publish(draft, condition, self.now(), self.timestamp()) {
             Ok(seq) => Ok(exchange.id_of((exchange.source.epoch, seq))),
             Err(not_published) => not_published.into_id(),
         }
     }
 }
 
+/// When a message is published, other than whenever its instance takes messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    None,
+    /// Only if there is no message on its topic after this seq.
+    NewestSeen(u64),
+    /// Also while the disk refuses writes.
+    DespiteDisk,
+}
+
 impl Exchange {
-    /// Publishes a message, unless `newest_seen` is given and there is a message on the topic after it. Returns its
-    /// seq. Blocks on nothing but the instance's lock.
+    /// Publishes a message under a condition. Returns its seq. Blocks on nothing but the instance's lock.
     ///
     /// The result fits into registers, so that it costs nothing to pass it on. Moving ids and errors from result to
     /// result took a tenth of a publisher's time.
     pub(super) fn publish(
         &self,
         draft: &Draft,
-        newest_seen: Option<u64>,
+        condition: Condition,
         now: Duration,
         time: Timestamp,
     ) -> Result<u64, Box<NotPublished>> {
-        let published = self.try_publish(draft, newest_seen, now, time);
+        let published = self.try_publish(draft, condition, now, time);
         if published.is_err() {
             self.counters.dropped(DropReason::Refused).add(1);
         }
@@ -110,7 +134,7 @@ impl Exchange {
     fn try_publish(
         &self,
         draft: &Draft,
-        newest_seen: Option<u64>,
+        condition: Condition,
         now: Duration,
         time: Timestamp,
     ) -> Result<u64, Box<NotPublished>> {
@@ -128,8 +152,12 @@ impl Exchange {
         let (seq, has_left) = {
             let mut locked = self.lock();
             let state = &mut *locked;
-            state.check_open()?;
-            if let Some(seen) = newest_seen
+            match state.check_open() {
+                Err(PublishError::Storage(_))
+                    if condition == Condition::DespiteDisk && !state.backlog.awaits_disk(&state.settings) => {}
+                checked => checked?,
+            }
+            if let Condition::NewestSeen(seen) = condition
                 && state.has_published_after(seen, draft.topic.as_str())
             {
                 return Err(PublishError::Overtaken.into());

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bellwether_message::{Draft, Envelope, Instance, MessageId};
 
+use super::publish::Condition;
 use super::{Broker, Exchange, PublishError};
 
 /// How a publisher marks a message that it may have published before.
@@ -83,9 +84,10 @@ impl Broker {
         newest_seen: Option<u64>,
     ) -> Result<u64, Box<NotPublished>> {
         let (exchange, now, time) = (self.exchange(instance), self.now(), self.timestamp());
+        let condition = newest_seen.map_or(Condition::None, Condition::NewestSeen);
         let Some(key) = attempt.key_of(draft) else {
             return match attempt.first_sent {
-                None => exchange.publish(draft, newest_seen, now, time),
+                None => exchange.publish(draft, condition, now, time),
                 Some(_) => Err(PublishError::UnknownOutcome.into()),
             };
         };
@@ -95,7 +97,7 @@ impl Broker {
         if let Some(message) = known.find_attempt(digest, attempt.first_sent, now)? {
             return Err(Box::new(NotPublished::Before(exchange.id_of(message))));
         }
-        let seq = exchange.publish(draft, newest_seen, now, time)?;
+        let seq = exchange.publish(draft, condition, now, time)?;
         known.add(digest, (exchange.source.epoch, seq), now);
         Ok(seq)
     }

@@ -95,10 +95,10 @@ impl Node {
                 false => (None, Vec::new()),
             };
             let earlier_epochs = epoch_file::earlier(&data_dir);
-            let mut epoch = take_epoch(&data_dir, clock, above.map(|(newer, _)| newer));
+            let (mut epoch, was_writable) = take_epoch(&data_dir, clock, above.map(|(newer, _)| newer));
             // The epoch file was lost or damaged, and the clock was set back.
             if let Some(newest) = Feeds::newest_epoch(&*disk, &data_dir, &config).filter(|newest| *newest >= epoch) {
-                epoch = take_epoch(&data_dir, clock, Some(newest));
+                (epoch, _) = take_epoch(&data_dir, clock, Some(newest));
             }
             let source = Source {
                 node: config.name.clone(),
@@ -114,11 +114,18 @@ impl Node {
             }
             let disk_health = DiskHealth::default();
             let disk: Arc<dyn Disk> = Arc::new(WatchedDisk::new(disk, disk_health.clone()));
+            // The node's small files are always in the real data directory, which a disk in memory does not have.
+            let health_of_files = if disk.may_block() {
+                disk_health.clone()
+            } else {
+                DiskHealth::default()
+            };
+            let was_writable = was_writable || !disk.may_block();
             // Before anything is published.
             let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
             let supervisor = Supervisor::default();
             let (sender, work_streams) = mpsc::channel(WORK_STREAMS);
-            let members_file = MembersFile::of(&config, &data_dir, disk.may_block());
+            let members_file = MembersFile::of(&config, &data_dir, disk.may_block(), health_of_files.clone());
             let mesh = match ring {
                 Some(ring) => {
                     let mut settings = mesh_settings(&config, ring);
@@ -142,7 +149,8 @@ impl Node {
                 supervisor.spawn_forever("store members", file.keep_current(mesh));
             }
             supervisor.spawn_forever("tick", tick(broker.clone(), mesh.clone()));
-            let reporting = ReportingNode::start(broker.clone(), mesh.clone(), supervisor.clone(), &config, &data_dir);
+            let files = (data_dir.as_path(), &health_of_files);
+            let reporting = ReportingNode::start(broker.clone(), mesh.clone(), supervisor.clone(), &config, files);
             let refused = above.map(|(_, refused)| refused.later_messages());
             let now = (broker.timestamp(), reporting.uptime());
             let (later, keeper) = LaterMessages::open(disk.clone(), &data_dir, now, refused);
@@ -197,6 +205,7 @@ impl Node {
                     spans,
                     feeds,
                     disk_health,
+                    was_writable,
                     event_types,
                     later,
                     elsewhere,
@@ -216,6 +225,8 @@ impl Node {
                 .spawn_forever("report absent workers", work::report_absent_workers(node.clone()));
             let reporting = crate::streams::report_problems(node.clone());
             node.supervisor().spawn_forever("report problems of streams", reporting);
+            let reporting = crate::disk_alerts::report(node.clone());
+            node.supervisor().spawn_forever("report the disk", reporting);
             storage::delete_when_captured(&node);
             let publishing = snapshot::publish_on_request(node.clone());
             node.supervisor().spawn_forever("publish snapshots", publishing);
@@ -282,13 +293,15 @@ pub enum StartError {
 }
 
 /// Takes the epoch of this start from the data directory, or from the clock where that cannot be written. It is above
-/// `newer`.
-fn take_epoch(directory: &Path, clock: WallClock, newer: Option<Epoch>) -> Epoch {
+/// `newer`. Also returns whether it was stored.
+fn take_epoch(directory: &Path, clock: WallClock, newer: Option<Epoch>) -> (Epoch, bool) {
     if let Some(newer) = newer {
         // If this fails, `next` reports it.
         let _ = epoch_file::raise(directory, newer);
     }
-    let epoch = epoch_file::next(directory, clock).unwrap_or_else(|err| {
+    let stored = epoch_file::next(directory, clock);
+    let is_stored = stored.is_ok();
+    let epoch = stored.unwrap_or_else(|err| {
         let err = &err as &dyn std::error::Error;
         tracing::warn!(
             err,
@@ -296,7 +309,8 @@ fn take_epoch(directory: &Path, clock: WallClock, newer: Option<Epoch>) -> Epoch
         );
         epoch_file::from_clock(clock)
     });
-    epoch.max(Epoch(newer.map_or(0, |newer| newer.0.saturating_add(1))))
+    let lowest = Epoch(newer.map_or(0, |newer| newer.0.saturating_add(1)));
+    (epoch.max(lowest), is_stored)
 }
 
 fn mesh_settings(config: &Config, ring: Arc<KeyRing>) -> MeshSettings {

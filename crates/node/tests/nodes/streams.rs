@@ -8,6 +8,7 @@ mod buckets;
 mod copies;
 mod cost;
 mod damage;
+mod disks;
 mod elections;
 mod files;
 pub(crate) mod of_the_mesh;

@@ -28,7 +28,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// Collects the alerts of the mesh, from when the integration is first enabled.
 pub(crate) async fn run(node: ReportingNode) {
     node.state.integration.until_enabled().await;
-    let mut file = AlertsFile::new(&node.state.data_dir);
+    let mut file = AlertsFile::new(&node.state.data_dir, node.state.disk_health.clone());
     node.state.alerts.learn(file.read().await);
     loop {
         collect_alerts(&node, &mut file).await;

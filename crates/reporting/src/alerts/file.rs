@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bellwether_store::states::{ALERTS, UNREAD};
-use bellwether_store::{read_records, replace_file, write_records};
+use bellwether_store::{DiskHealth, read_records, replace_file, write_records};
 use serde_json::value::RawValue;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
@@ -23,6 +23,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct AlertsFile {
     file: PathBuf,
+    disk_health: DiskHealth,
     /// Digest of the file's content, once this epoch has written it.
     written: Option<u64>,
     /// When the last write began.
@@ -32,9 +33,10 @@ pub(crate) struct AlertsFile {
 }
 
 impl AlertsFile {
-    pub(crate) fn new(data_dir: &Path) -> Self {
+    pub(crate) fn new(data_dir: &Path, disk_health: DiskHealth) -> Self {
         Self {
             file: data_dir.join(ALERTS),
+            disk_health,
             written: None,
             tried_at: None,
             writing: None,
@@ -61,10 +63,10 @@ impl AlertsFile {
             return;
         }
         self.tried_at = Some(Instant::now());
-        let (file, records) = (self.file.clone(), state.share());
+        let (file, records, health) = (self.file.clone(), state.share(), self.disk_health.clone());
         self.writing = Some(spawn_blocking(move || {
             let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok());
-            match replace_file(&file, &write_records(records)) {
+            match health.watch(&file, || replace_file(&file, &write_records(records))) {
                 Ok(()) => Some(digest),
                 Err(err) => {
                     tracing::debug!(file = %file.display(), %err, "cannot keep the alerts on disk");
@@ -133,7 +135,7 @@ mod tests {
         let state = AlertsState::new(&Alerting::default());
         let ended = r#"{"key":"disk_lost:a","end":{"at":{"time_ms":1,"seq":1},"known_since":0}}"#;
         state.learn(vec![serde_json::from_str(ended).unwrap()]);
-        let mut kept = AlertsFile::new(folder.path());
+        let mut kept = AlertsFile::new(folder.path(), DiskHealth::default());
         for expected in [0, 1] {
             kept.write_if_changed(&state).await;
             while kept.writing.as_ref().is_some_and(|writing| !writing.is_finished()) {

@@ -12,8 +12,8 @@ use std::time::Duration;
 use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer, Raw, Subject};
 use bellwether_message::views::ForeignNode;
 use bellwether_message::{Epoch, NodeId, Severity};
-use bellwether_store::replace_file;
 use bellwether_store::states::MESH;
+use bellwether_store::{DiskHealth, replace_file};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
@@ -91,8 +91,8 @@ pub(super) async fn run(node: ReportingNode) {
         }
         if identity.differs_on_disk(&written) {
             written = identity.clone();
-            let file = file.clone();
-            let _ = spawn_blocking(move || write_identity(&file, &identity)).await;
+            let (file, health) = (file.clone(), node.state.disk_health.clone());
+            let _ = spawn_blocking(move || write_identity(&file, &identity, &health)).await;
         }
     }
 }
@@ -172,9 +172,9 @@ fn read_identity(file: &Path) -> MeshIdentity {
     MeshIdentity::default()
 }
 
-fn write_identity(file: &Path, identity: &MeshIdentity) {
+fn write_identity(file: &Path, identity: &MeshIdentity, health: &DiskHealth) {
     let written = serde_json::to_vec(identity).map_err(Into::into);
-    if let Err(err) = written.and_then(|json| replace_file(file, &json)) {
+    if let Err(err) = written.and_then(|json| health.watch(file, || replace_file(file, &json))) {
         tracing::debug!(file = %file.display(), %err, "cannot store which mesh this node belongs to");
     }
 }

@@ -167,6 +167,7 @@ impl MeshState {
             storage::check(&self.instances),
             groups::check(&self.snapshots),
         ];
+        findings.extend(storage::check_disks(&self.snapshots));
         findings.extend(queried.and_then(zones::check));
         findings.extend(members::nats_subjects(&self.snapshots));
         if self.joining.address_problem.is_some() {

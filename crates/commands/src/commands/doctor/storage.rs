@@ -1,17 +1,20 @@
 //! Checks that a node stores the messages that it is to keep on disk, and that the other files in its data directory can
 //! be read.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use bellwether_client::InstanceInfo;
+use bellwether_client::{InstanceInfo, Snapshot};
+use bellwether_message::NodeId;
 use bellwether_store::states::check_states;
 use bellwether_store::{OsDisk, layout};
 
-use super::finding::{Finding, Verdict};
+use super::finding::{Finding, Verdict, shortened};
 use crate::commands::store::MISPLACED;
 
 const CHECK: &str = "storage";
 const FILES: &str = "data_files";
+const DISKS: &str = "disks";
 
 pub(super) fn check(instances: &[InstanceInfo]) -> Finding {
     let problems = || instances.iter().filter_map(|info| info.storage_problem.as_deref());
@@ -57,6 +60,32 @@ pub(super) fn check(instances: &[InstanceInfo]) -> Finding {
             .why("nothing can be published there")
             .advice("see the node's log for the error; publishing works again by itself once files can be written"),
     }
+}
+
+/// Names the nodes whose disks are slow, or take no writes. `None` if there are none.
+pub(super) fn check_disks(snapshots: &BTreeMap<NodeId, Snapshot>) -> Option<Finding> {
+    let of_disk = |(node, snapshot): (_, &'_ Snapshot)| {
+        let problem = snapshot
+            .problems
+            .iter()
+            .find_map(|problem| problem.strip_prefix("its disk "))?;
+        Some((problem.starts_with("is slow"), format!("the disk of {node} {problem}")))
+    };
+    let (are_slow, found): (Vec<bool>, Vec<String>) = snapshots.iter().filter_map(of_disk).unzip();
+    if found.is_empty() {
+        return None;
+    }
+    let found = shortened(found, "; ");
+    if are_slow.iter().all(|is_slow| *is_slow) {
+        let finding = Finding::new(DISKS, Verdict::Warning, found)
+            .why("appends and publishers wait for it; a write that takes five seconds moves the streams of that node away")
+            .advice("look for other programs that use the disk (`iostat -x 1`), and check it (`dmesg`, `smartctl`)");
+        return Some(finding);
+    }
+    let finding = Finding::new(DISKS, Verdict::Critical, found)
+        .why("that node stores nothing; its streams go to other voters, and those without voters refuse appends")
+        .advice("check that disk (`df -h`, `dmesg`, `smartctl`); the node tries it again every five seconds");
+    Some(finding)
 }
 
 /// Checks all files in a data directory except those with messages, which `bellwether store verify` reads. `None` if the
