@@ -16,14 +16,17 @@ use bellwether_work::rules::dispatcher::{JobEnd, Withdrawn};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::api::{NodeParts, Processes, definition_in};
+use super::error::ProcessError;
 use super::inbox::{Inbox, Reply, Request};
 use super::rules::log::{Batch, Logged, Position, content_of};
 use super::rules::run::OpenJob;
 use super::rules::runs::{Replay, Runs};
 use super::rules::settings::{Definition, Step, Task};
-use super::{NodeParts, ProcessError, Processes, STUCK_ALERT, definition_in};
 use bellwether_streams::{ReadStream, StreamError};
 
+/// Type of the alert about runs that wait for a person.
+pub(crate) const STUCK_ALERT: &str = "process_stuck";
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How often open jobs are compared with their work groups, which may have lost them in a crash.
