@@ -28,6 +28,7 @@ mod job;
 mod job_times;
 pub(crate) mod joining;
 mod now;
+mod pause;
 mod progress;
 mod ring_map;
 mod selection;

@@ -4,6 +4,7 @@ mod between_nodes;
 mod cost;
 mod in_memory;
 mod over;
+mod pauses;
 mod storage;
 mod streams;
 

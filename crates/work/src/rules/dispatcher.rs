@@ -32,6 +32,8 @@ pub use self::removing::{Removal, Removals};
 use crate::rules::ahead::Ahead;
 use crate::rules::done_before::DoneBefore;
 use crate::rules::job_times::JobTimes;
+use crate::rules::now::Now;
+use crate::rules::pause::Pause;
 use crate::rules::progress::Progress;
 use crate::rules::record::{Changes, Delivered};
 use crate::rules::ring_map::RingMap;
@@ -128,7 +130,27 @@ struct Job {
     has_given_up: bool,
     key: Option<Arc<str>>,
     expires_at: Option<Timestamp>,
+    /// The pause until its next delivery, as it is stored. A job that is neither delayed nor handed out has one only if it
+    /// was restored with it, and is delayed when its turn comes.
+    pause: Option<Pause>,
     stage: Stage,
+}
+
+impl Job {
+    /// What is stored of the job.
+    fn delivered(&self) -> Delivered {
+        let to = match &self.stage {
+            Stage::HandedOut { to, .. } => Some(to.clone()),
+            _ => None,
+        };
+        let (deliveries, pause) = (self.deliveries, self.pause);
+        Delivered { deliveries, to, pause }
+    }
+
+    /// The rest of its pause; `None` if it has none, or that is over.
+    fn pause_left(&self, now: Now) -> Option<Duration> {
+        Some(self.pause?.left(now)).filter(|left| !left.is_zero())
+    }
 }
 
 #[derive(Debug)]

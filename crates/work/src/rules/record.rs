@@ -10,6 +10,7 @@ use bellwether_message::codec::{self, Decode, Encode};
 use bellwether_message::{Epoch, NodeId, Pattern, Place, Source};
 use bellwether_streams::Ranges;
 
+use crate::rules::pause::Pause;
 use crate::rules::ring_map::RingMap;
 
 /// Maximum number of changes that are collected. If the disk is slower, the whole state is written instead.
@@ -38,6 +39,9 @@ pub enum Record {
     FinishedLast(u64),
     /// The messages up to this place are selected by these patterns, which the group had before a change.
     EarlierPatterns(Place, Vec<String>),
+    /// Messages that are not handed out again before a time: epoch, first and last seq, that time in milliseconds since 1970,
+    /// and the length of the pause in milliseconds. It follows their `HandedOut`, and applies until their next one.
+    Due(Epoch, u64, u64, i64, u32),
 }
 
 impl Record {
@@ -56,6 +60,7 @@ impl Record {
             Self::Begin(_, Place { epoch, .. })
             | Self::Done(epoch, ..)
             | Self::HandedOut(epoch, ..)
+            | Self::Due(epoch, ..)
             | Self::EarlierPatterns(Place { epoch, .. }, _)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
             Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) => {}
@@ -69,11 +74,12 @@ impl Record {
     }
 }
 
-/// The number of deliveries of a message, and the node that has it.
+/// The number of deliveries of a message, the node that has it, and the pause until its next delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Delivered {
     pub(crate) deliveries: u32,
     pub(crate) to: Option<Arc<Source>>,
+    pub(crate) pause: Option<Pause>,
 }
 
 /// Changes that are not on disk yet.
@@ -107,9 +113,8 @@ impl Changes {
         }
     }
 
-    pub(crate) fn on_delivered(&mut self, place: Place, deliveries: u32, to: Option<&Arc<Source>>) {
-        let to = to.cloned();
-        self.delivered.insert(place, Delivered { deliveries, to });
+    pub(crate) fn on_delivered(&mut self, place: Place, delivered: Delivered) {
+        self.delivered.insert(place, delivered);
         self.check_size();
     }
 
@@ -142,7 +147,7 @@ impl Changes {
     pub(crate) fn take(&mut self) -> Option<Vec<Record>> {
         let changes = std::mem::take(self);
         let delivered = changes.delivered.iter();
-        let delivered = delivered.map(|(place, known)| (place, known.deliveries, known.to.as_deref()));
+        let delivered = delivered.map(|(place, known)| (place, known.clone()));
         // The `Dead` records come before the `Done` records: if a crash cuts the write short, a dead letter must not
         // count as done.
         let dead = changes
@@ -154,25 +159,26 @@ impl Changes {
     }
 }
 
-/// The records of a state. Of messages that follow each other and share the rest, there is one. `delivered` has the
-/// number of deliveries of each message, and the node that has it.
+/// The records of a state. Of messages that follow each other and share the rest, there is one.
 pub(crate) fn records<'a>(
-    delivered: impl IntoIterator<Item = (Place, u32, Option<&'a Source>)>,
+    delivered: impl IntoIterator<Item = (Place, Delivered)>,
     done: impl IntoIterator<Item = (&'a Epoch, &'a Ranges)>,
     again: impl IntoIterator<Item = Place>,
 ) -> Vec<Record> {
-    let mut records = Vec::new();
-    let mut before = None;
-    for (Place { epoch, seq }, deliveries, to) in delivered {
-        let shared = Some((epoch, deliveries, to));
-        match records.last_mut() {
-            Some(Record::HandedOut(_, _, last, ..)) if before == shared && *last + 1 == seq => *last = seq,
-            _ => {
-                let (node, its_epoch) = to.map_or((String::new(), Epoch(0)), |to| (to.node.to_string(), to.epoch));
-                records.push(Record::HandedOut(epoch, seq, seq, deliveries, node, its_epoch));
+    let mut ranges: Vec<(Place, u64, Delivered)> = Vec::new();
+    for (place, delivered) in delivered {
+        match ranges.last_mut() {
+            Some((first, last, shared)) if place == Place::after(first.epoch, *last) && *shared == delivered => {
+                *last = place.seq;
             }
+            _ => ranges.push((place, place.seq, delivered)),
         }
-        before = shared;
+    }
+    let mut records = Vec::new();
+    for (Place { epoch, seq }, last, Delivered { deliveries, to, pause }) in ranges {
+        let (node, its_epoch) = to.map_or((String::new(), Epoch(0)), |to| (to.node.to_string(), to.epoch));
+        records.push(Record::HandedOut(epoch, seq, last, deliveries, node, its_epoch));
+        records.extend(pause.map(|pause| Record::Due(epoch, seq, last, pause.due_ms, pause.length_ms)));
     }
     for (epoch, ranges) in done {
         records.extend(ranges.iter().map(|(first, last)| Record::Done(*epoch, first, last)));
@@ -227,9 +233,19 @@ impl Restored {
                     // Limit the range, so that one record cannot take unbounded memory. A record covers only jobs that
                     // were in memory together, which rarely exceed this limit.
                     let last = last.min(first.saturating_add(MAX_CHANGES as u64));
-                    let delivered = Delivered { deliveries, to };
+                    let delivered = Delivered {
+                        deliveries,
+                        to,
+                        pause: None,
+                    };
                     let places = (first..=last).map(|seq| (Place { epoch, seq }, delivered.clone()));
                     this.delivered.extend(places);
+                }
+                Record::Due(epoch, first, last, due_ms, length_ms) => {
+                    let from_first = this.delivered.range_mut(Place { epoch, seq: first }..);
+                    for (_, delivered) in from_first.take_while(|(place, _)| **place <= Place { epoch, seq: last }) {
+                        delivered.pause = Some(Pause { due_ms, length_ms });
+                    }
                 }
                 Record::Again(place) => this.again.push(place),
                 Record::AwaitsEarlier => this.awaits_earlier = true,
@@ -257,7 +273,7 @@ mod tests {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 9] = [
+        let records: [(Record, &[u8]); 10] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
@@ -270,12 +286,13 @@ mod tests {
                 Record::EarlierPatterns(place, vec!["t".to_owned()]),
                 b"\x08\x01\x02\x01\x01t",
             ),
+            (Record::Due(epoch, 2, 3, 4, 5), b"\x09\x01\x02\x03\x08\x05"),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);
             assert_eq!(Record::decode(bytes), Some(record));
         }
-        assert_eq!(Record::decode(b"\x09\x01"), None, "of a later version");
+        assert_eq!(Record::decode(b"\x7f\x01"), None, "of a later version");
         assert_eq!(Record::decode(b"\x03"), None, "damaged");
     }
 }

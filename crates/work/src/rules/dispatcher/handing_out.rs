@@ -10,6 +10,7 @@ use bellwether_message::{Envelope, Place, Source};
 
 use super::{Dispatcher, Job, Outcome, Stage};
 use crate::rules::now::Now;
+use crate::rules::pause::Pause;
 use crate::rules::record::Delivered;
 
 /// One delivery of a message of this node.
@@ -84,6 +85,11 @@ impl Dispatcher {
                 self.settle(place);
                 continue;
             }
+            if let Some(left) = job.pause_left(now) {
+                self.delay(place, left, now);
+                continue;
+            }
+            job.pause = None;
             // Saturating, because `recall` takes the number of deliveries from another node, which may send any number.
             job.deliveries = job.deliveries.saturating_add(1);
             let (delivery, envelope) = (job.deliveries, job.envelope.clone());
@@ -110,11 +116,15 @@ impl Dispatcher {
         }
     }
 
-    /// Records that a node has the job for its workers.
+    /// Records that a node has the job for its workers. If the job has a pause, its time for an answer has begun earlier.
     pub(super) fn set_handed_out(&mut self, place: Place, to: &Arc<Source>, now: Now) {
-        let deliveries = self.jobs.get(&place).map_or(0, |job| job.deliveries);
-        let until = self.begin_ack_wait(deliveries, now);
+        let (deliveries, begun) = self
+            .jobs
+            .get(&place)
+            .map_or((0, None), |job| (job.deliveries, job.pause));
+        let (until, pause) = self.begin_ack_wait(deliveries, begun, now);
         if let Some(job) = self.jobs.get_mut(&place) {
+            job.pause = pause;
             job.stage = Stage::HandedOut {
                 to: to.clone(),
                 since: now.elapsed,
@@ -124,25 +134,39 @@ impl Dispatcher {
             if let Some(changes) = &mut self.changes {
                 match is_planted(Planted::JobDoneWhenHandedOut) {
                     true => changes.on_done(place.epoch, place.seq, place.seq),
-                    false => changes.on_delivered(place, job.deliveries, Some(to)),
+                    false => changes.on_delivered(place, job.delivered()),
                 }
             }
         }
     }
 
-    /// Begins the time for an answer to this delivery, and returns its end.
-    pub(super) fn begin_ack_wait(&mut self, delivery: u32, now: Now) -> Duration {
-        let until = now.elapsed.saturating_add(self.settings.ack_wait_of(delivery));
+    /// Begins the time for an answer to this delivery, or continues the time that was `begun`, and returns its end.
+    ///
+    /// If each delivery has a time of its own, workers fail by not answering, as with the `backoff` of NATS. That time is then
+    /// the pause between two deliveries, and is returned as one, too.
+    pub(super) fn begin_ack_wait(
+        &mut self,
+        delivery: u32,
+        begun: Option<Pause>,
+        now: Now,
+    ) -> (Duration, Option<Pause>) {
+        let wait = begun.map_or_else(|| self.settings.ack_wait_of(delivery), |begun| begun.left(now));
+        let until = now.elapsed.saturating_add(wait);
         self.unlisted = Some(self.unlisted.map_or(until, |first| first.min(until)));
-        until
+        let is_pause = !self.settings.later_ack_waits.is_empty();
+        (until, begun.or_else(|| is_pause.then(|| Pause::new(wait, now))))
     }
 
-    /// Hands out the jobs of these nodes again, because they are gone.
+    /// Hands out the jobs of these nodes again, because they are gone. A job with a pause waits for the end of that.
     pub fn hand_back_from(&mut self, is_gone: impl Fn(&Source) -> bool, now: Now) {
         for delivered in self.restored.values_mut() {
-            delivered.to = delivered.to.take().filter(|to| !is_gone(to));
+            delivered.to = delivered
+                .to
+                .take()
+                .filter(|to| delivered.pause.is_some() || !is_gone(to));
         }
-        let lost = self.handed_out_jobs(|to, _| is_gone(to));
+        let has_pause = |place| self.jobs.get(&place).is_some_and(|job| job.pause.is_some());
+        let lost = self.handed_out_jobs(|to, job| is_gone(to) && !has_pause(job.place));
         for job in lost {
             self.on_outcome(job, Outcome::Dropped, now);
         }
@@ -154,7 +178,7 @@ impl Dispatcher {
         for (place, delivered) in &mut self.restored {
             let (place, delivery) = (*place, delivered.deliveries);
             if delivered.to.as_ref() == Some(by) && !held.contains(&JobRef { place, delivery }) {
-                delivered.to = None;
+                (delivered.to, delivered.pause) = (None, None);
                 delivered.deliveries = delivery.saturating_sub(1);
             }
         }
@@ -169,17 +193,17 @@ impl Dispatcher {
     fn recall(&mut self, JobRef { place, delivery }: JobRef, by: &Arc<Source>, now: Now) {
         match self.jobs.get_mut(&place) {
             Some(job) => {
-                if job.deliveries < delivery && matches!(job.stage, Stage::Ready) {
-                    job.deliveries = delivery;
-                    self.ready.remove(&place);
+                if job.deliveries < delivery && matches!(job.stage, Stage::Ready | Stage::Delayed { .. }) {
+                    (job.deliveries, job.pause) = (delivery, None);
+                    self.withdraw(place);
                     self.set_handed_out(place, by, now);
                 }
             }
             None => {
                 let known = self.restored.get(&place).map_or(0, |known| known.deliveries);
                 if known < delivery && !self.is_done(place) {
-                    let (deliveries, to) = (delivery, Some(by.clone()));
-                    self.restored.insert(place, Delivered { deliveries, to });
+                    let (deliveries, to, pause) = (delivery, Some(by.clone()), None);
+                    self.restored.insert(place, Delivered { deliveries, to, pause });
                     self.is_beginning = false;
                 }
             }

@@ -9,6 +9,7 @@ use bellwether_message::{Batch, Epoch, Place};
 use super::{Dispatcher, JobEnd, JobRef, Stage};
 use crate::rules::job::Answer;
 use crate::rules::now::Now;
+use crate::rules::pause::Pause;
 use crate::rules::settings::MAX_ACK_WAIT;
 
 /// The outcome of a job.
@@ -43,7 +44,7 @@ impl Dispatcher {
             return self.on_done_through(place, now);
         }
         if self.restored.contains_key(&place) {
-            return self.on_early_outcome(job, &outcome);
+            return self.on_early_outcome(job, &outcome, now);
         }
         let Some((since, until, is_done)) = self.answered_in_time(job) else {
             return outcome == Outcome::Answered(Answer::Done) && self.on_late_done(job);
@@ -65,7 +66,7 @@ impl Dispatcher {
             // `Working` and `DoneThrough` never get here: both have returned above.
             Outcome::Answered(Answer::Done | Answer::Working) | Outcome::DoneThrough => self.finish(place),
             Outcome::Answered(Answer::Retry { after, reason }) => {
-                let after = after.min(MAX_ACK_WAIT).max(self.settings.retry_delay(job.delivery));
+                let after = self.retry_after(after, job.delivery);
                 let reason = Some(reason.as_str()).filter(|reason| !reason.is_empty());
                 self.on_failure(place, reason.unwrap_or("the workers have failed"), after, now);
             }
@@ -94,6 +95,11 @@ impl Dispatcher {
         true
     }
 
+    /// The pause after a failed delivery, for which the worker has asked to wait `asked`.
+    fn retry_after(&self, asked: Duration, delivery: u32) -> Duration {
+        asked.min(MAX_ACK_WAIT).max(self.settings.retry_delay(delivery))
+    }
+
     /// All jobs up to a place that were handed out are done, also if the time for an answer is over. Returns whether there
     /// were any.
     fn on_done_through(&mut self, last: Place, now: Now) -> bool {
@@ -116,16 +122,21 @@ impl Dispatcher {
     /// Lets the time for an answer to a job begin again.
     fn extend(&mut self, place: Place, now: Now) {
         let deliveries = self.jobs.get(&place).map_or(0, |job| job.deliveries);
-        let later = self.begin_ack_wait(deliveries, now);
+        let (later, pause) = self.begin_ack_wait(deliveries, None, now);
         if let Some(job) = self.jobs.get_mut(&place)
             && let Stage::HandedOut { until, .. } = &mut job.stage
         {
             *until = later;
+            if std::mem::replace(&mut job.pause, pause) != pause
+                && let Some(changes) = &mut self.changes
+            {
+                changes.on_delivered(place, job.delivered());
+            }
         }
     }
 
     /// Handles the outcome of a job that was handed out before this node was restarted, and was not read since.
-    fn on_early_outcome(&mut self, job: JobRef, outcome: &Outcome) -> bool {
+    fn on_early_outcome(&mut self, job: JobRef, outcome: &Outcome, now: Now) -> bool {
         let place = job.place;
         if *outcome == Outcome::Answered(Answer::Done) {
             self.counts.acknowledged += 1;
@@ -135,6 +146,10 @@ impl Dispatcher {
             self.note_handed_out(place);
             return true;
         }
+        let pause = match outcome {
+            Outcome::Answered(Answer::Retry { after, .. }) => self.retry_after(*after, job.delivery),
+            _ => Duration::ZERO,
+        };
         let known = self.restored.get_mut(&place);
         let Some(delivered) = known.filter(|known| known.deliveries == job.delivery && known.to.is_some()) else {
             return false;
@@ -145,6 +160,10 @@ impl Dispatcher {
         delivered.to = None;
         let not_counted = u32::from(*outcome == Outcome::Unseen);
         delivered.deliveries = delivered.deliveries.saturating_sub(not_counted);
+        delivered.pause = (!pause.is_zero()).then(|| Pause::new(pause, now));
+        if let Some(changes) = &mut self.changes {
+            changes.on_delivered(place, delivered.clone());
+        }
         // `GiveUp` is refused: the message is not read yet, so no dead letter can be made of it. The job is handed out
         // again, and the next worker will give up as well.
         !matches!(outcome, Outcome::Answered(Answer::GiveUp { .. }))
@@ -255,14 +274,19 @@ impl Dispatcher {
     /// Lets a job be handed out again after a pause.
     fn hand_out_again(&mut self, place: Place, after: Duration, now: Now) {
         let Some(job) = self.jobs.get_mut(&place) else { return };
+        (job.stage, job.pause) = (Stage::Ready, (!after.is_zero()).then(|| Pause::new(after, now)));
         if let Some(changes) = &mut self.changes {
-            changes.on_delivered(place, job.deliveries, None);
+            changes.on_delivered(place, job.delivered());
         }
-        if after.is_zero() {
-            job.stage = Stage::Ready;
-            self.ready.insert(place, ());
-            return;
+        match after.is_zero() {
+            true => drop(self.ready.insert(place, ())),
+            false => self.delay(place, after, now),
         }
+    }
+
+    /// Lets a job wait for its time. No list of what comes next may have the job.
+    pub(super) fn delay(&mut self, place: Place, after: Duration, now: Now) {
+        let Some(job) = self.jobs.get_mut(&place) else { return };
         let until = now.elapsed.saturating_add(after);
         job.stage = Stage::Delayed { until };
         // A delayed job may wait for days. Copy its message, so that it does not keep alive the buffer that it shares

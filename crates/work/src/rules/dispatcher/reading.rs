@@ -208,7 +208,9 @@ impl Dispatcher {
         let key = self.key_of(&envelope);
         let is_first = key.as_ref().is_none_or(|key| self.lines.add(key, place));
         let before = self.restored.remove(&place);
-        let deliveries = before.as_ref().map_or(0, |before| before.deliveries);
+        let (deliveries, pause) = before
+            .as_ref()
+            .map_or((0, None), |before| (before.deliveries, before.pause));
         self.bytes += envelope.cost();
         let own = envelope.source().clone();
         let job = Job {
@@ -220,19 +222,28 @@ impl Dispatcher {
             has_given_up: false,
             key,
             expires_at,
+            pause,
             stage: if is_first { Stage::Ready } else { Stage::Behind },
         };
+        let left = job.pause_left(now);
         self.jobs.insert(place, job);
         if !is_first {
             return;
         }
-        // A node that had the job when this node was restarted may still work on it.
-        match before.and_then(|before| before.to).filter(|to| to.node != own.node) {
+        // A node that had the job when this node was restarted may still work on it. The workers of this node do not, but
+        // their time for an answer goes on if it is a pause.
+        match before
+            .and_then(|before| before.to)
+            .filter(|to| to.node != own.node || left.is_some())
+        {
             Some(to) => self.set_handed_out(place, &to, now),
             None if self.is_last_delivery(deliveries) => {
                 self.set_dead(place, "the node was restarted after the last delivery".to_owned());
             }
-            None => drop(self.ready.insert(place, ())),
+            None => match left {
+                Some(left) => self.delay(place, left, now),
+                None => drop(self.ready.insert(place, ())),
+            },
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use bellwether_message::{Envelope, Epoch, Pattern, Place};
 
-use super::{Dispatcher, Stage};
+use super::Dispatcher;
 use crate::rules::progress::Progress;
 use crate::rules::record::{Changes, Record, Restored, records};
 
@@ -62,12 +62,8 @@ impl Dispatcher {
     pub fn all_records(&self, change: u64) -> Vec<Record> {
         let (begin, done, again) = self.progress.parts();
         let delivered = self.jobs.iter().filter(|(_, job)| job.deliveries > 0);
-        let jobs = delivered.map(|(place, job)| match &job.stage {
-            Stage::HandedOut { to, .. } => (place, job.deliveries, Some(&**to)),
-            _ => (place, job.deliveries, None),
-        });
-        let unread = self.restored.iter();
-        let unread = unread.map(|(place, known)| (*place, known.deliveries, known.to.as_deref()));
+        let jobs = delivered.map(|(place, job)| (place, job.delivered()));
+        let unread = self.restored.iter().map(|(place, known)| (*place, known.clone()));
         let mut all = vec![Record::Begin(change, begin)];
         all.extend(self.awaits_earlier.then_some(Record::AwaitsEarlier));
         if self.settings.stream.is_some() {

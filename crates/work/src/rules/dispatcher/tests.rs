@@ -1,3 +1,5 @@
+mod restarts;
+
 use bellwether_message::{Batch, Draft, GroupName, Instance, OrderKey, Pattern, Sealer, Topic};
 
 use super::reading::MAX_WAITING;
