@@ -280,6 +280,9 @@ impl Runner {
         }
         self.is_halted = false;
         self.keep_groups(state, is_check)?;
+        if used > 0 || is_check {
+            self.release_ends(state);
+        }
         self.report(state);
         requests.into_iter().for_each(|request| answer(&state.runs, request));
         self.trim(state).await;
@@ -291,7 +294,16 @@ impl Runner {
         self.node().groups.take_back(&group, job.number, keeps_doubtful)
     }
 
-    /// Takes the ends that work groups have reported. With `is_check`, also looks for jobs that have ended without that.
+    /// Lets the work groups forget the ends that the log has.
+    fn release_ends(&self, state: &State) {
+        for task in &state.tasks {
+            let is_closed = |job| job <= state.last && !state.runs.waits_for(job);
+            self.node().groups.forget_ends(&task.group(&self.name), is_closed);
+        }
+    }
+
+    /// Takes the ends that work groups have reported. With `is_check`, also looks for jobs that have ended without that:
+    /// before a restart, or at an earlier home.
     fn take_ends(&mut self, state: &mut State, is_check: bool) -> Result<(), Problem> {
         if self.ends.len() >= TAKEN_ENDS {
             return Ok(());
@@ -317,10 +329,14 @@ impl Runner {
                 ended.extend(self.node().groups.ended_among(&task.group(&self.name), numbers));
             }
         }
-        // First, so that only jobs without a report count as lost.
         let reported = self.inbox.take_ends().into_iter();
         self.ends.extend(reported.map(|(job, end)| (job, Some(end))));
-        self.ends.extend(ended.into_iter().map(|job| (job, None)));
+        if !ended.is_empty() {
+            // A second `done` for a job would count as a late answer, and could have its step undone twice.
+            let taken: BTreeSet<u64> = self.ends.iter().map(|(job, _)| *job).collect();
+            self.ends
+                .extend(ended.into_iter().filter(|(job, _)| !taken.contains(job)));
+        }
         Ok(())
     }
 

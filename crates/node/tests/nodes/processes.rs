@@ -9,10 +9,12 @@ use bellwether::processes::{
     Undo,
 };
 use bellwether::streams::{Append, Expect, StreamName, StreamSettings};
-use bellwether::work::{GroupBegin, GroupError, GroupName, Job};
+use bellwether::work::{Answer, GroupBegin, GroupError, GroupName, Job};
 use bellwether::{Draft, Instance};
 use bellwether_tests::deadline::{SOON, eventually, soon, until};
 use bellwether_tests::embedded::*;
+
+use crate::streams::elections::voter;
 
 fn name(text: &str) -> StreamName {
     StreamName::new(text).unwrap()
@@ -284,6 +286,83 @@ async fn runs_keep_their_definition_over_a_change_a_restart_and_a_move() {
     let last = place(&a, 9).await;
     take(&b, "courier").await.done();
     assert_eq!(settled(&a, last).await.state, RunState::Done);
+}
+
+#[tokio::test]
+async fn answers_that_the_log_has_not_got_count_after_a_restart() {
+    let lab = Lab::default();
+    let [a, b] = lab.two_embedded().await;
+    create_orders(&a).await;
+    let mut copied = settings([Step::new("ship")]);
+    copied.copies = 1;
+    a.processes().set(&checkout(), copied).await.unwrap();
+    let mut worker = a.work(&group("ship")).unwrap();
+    let mut jobs = Vec::new();
+    for order in 1..=3 {
+        place(&a, order).await;
+        jobs.push(soon("a job", worker.next()).await.unwrap().detach());
+    }
+    // Without the copy, the process waits for its next append, and takes no further ends.
+    b.shutdown().await;
+    let reason = "no address".to_owned();
+    for (job, answer) in jobs.iter().zip([Answer::Done, Answer::Done, Answer::GiveUp { reason }]) {
+        a.answer_job(&group("ship"), job, answer).await.unwrap();
+        // Lets the process begin to append the first end alone. If it is slower, the test only proves less.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    a.shutdown().await;
+
+    let a = lab.start("a", &[]).await;
+    let _b = lab.start("b", &[&a]).await;
+    for run in [1, 2] {
+        assert_eq!(story(&until_state(&a, run, RunState::Done).await), "done: ship done");
+    }
+    let failed = until_state(&a, 3, RunState::Undone).await;
+    assert_eq!(failed.reason.unwrap(), "`ship`: no address");
+}
+
+#[tokio::test]
+async fn steps_that_are_confirmed_during_a_move_stay_done() {
+    const RUNS: u64 = 100;
+    let lab = Lab::default();
+    let a = voter(&lab, "a", &[]).await;
+    let (b, c) = (voter(&lab, "b", &[&a]).await, voter(&lab, "c", &[&a]).await);
+    let [a, b, c] = linked([a, b, c]).await;
+    create_orders(&a).await;
+    let mut copied = settings([Step::new("ship")]);
+    copied.copies = 2;
+    a.processes().set(&checkout(), copied).await.unwrap();
+    let votes = || c.streams().get(&checkout()).is_some_and(|log| log.voters.len() == 3);
+    until("the log has failover", votes).await;
+    let ship = group("ship");
+    let mut worker = eventually("c knows the group", async || c.work(&ship).ok()).await;
+    let mut jobs = Vec::new();
+    for order in 1..=RUNS {
+        let run = place(&a, order).await;
+        jobs.push((run, soon("a job", worker.next()).await.unwrap().detach()));
+    }
+    drop(worker);
+    let answering = async {
+        let mut confirmed = Vec::new();
+        for (run, job) in &jobs {
+            match c.answer_job(&ship, job, Answer::Done).await {
+                Ok(()) => confirmed.push(*run),
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+        confirmed
+    };
+    let moving = async {
+        for to in [b.id(), a.id(), b.id()] {
+            let moved = async || c.streams().move_to(&checkout(), to).await.ok();
+            eventually("the log moves", moved).await;
+        }
+    };
+    let (confirmed, ()) = tokio::join!(answering, moving);
+    assert!(!confirmed.is_empty());
+    for run in confirmed {
+        assert_eq!(story(&until_state(&c, run, RunState::Done).await), "done: ship done");
+    }
 }
 
 #[tokio::test]

@@ -358,6 +358,11 @@ impl Runs {
         self.open.contains_key(&run)
     }
 
+    /// Whether a run waits for the job with this number.
+    pub(crate) fn waits_for(&self, job: u64) -> bool {
+        self.jobs.contains_key(&job)
+    }
+
     /// The open runs after a number.
     pub(crate) fn after(&self, run: u64) -> impl Iterator<Item = &Run> {
         let later = self.open.range(run.saturating_add(1)..);

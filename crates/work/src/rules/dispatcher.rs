@@ -84,6 +84,9 @@ pub struct Dispatcher {
     resolved: Vec<Place>,
     /// How jobs of a step have ended since the last call, by their numbers.
     ends: Vec<(u64, JobEnd)>,
+    /// The ends that the log of the process may lack. They are stored and copied with the progress, so a job that has ended
+    /// here has its end wherever the group goes on. There is at most one for each open run.
+    kept_ends: BTreeMap<u64, JobEnd>,
     /// Number of jobs that are handed out, and number of jobs that wait for their time.
     handed_out: usize,
     delayed: usize,
@@ -196,6 +199,7 @@ impl Dispatcher {
             keeps_dead: false,
             resolved: Vec::new(),
             ends: Vec::new(),
+            kept_ends: BTreeMap::new(),
             handed_out: 0,
             delayed: 0,
             dismissed: 0,

@@ -22,13 +22,14 @@ pub(crate) fn join(mut states: Vec<Vec<Record>>) -> Vec<Record> {
         }
     }
     for state in states.into_iter().rev() {
-        // Take over this state's dead letters along with its `Done` ranges, unless a more recent state has settled the
-        // message. Otherwise a dead letter would count as done, and a queue would remove its message.
+        // Take over this state's dead letters and ends of steps along with its `Done` ranges, unless a more recent state has
+        // settled the message. Otherwise a dead letter would count as done, so that a queue removes its message, and a step
+        // would be handed out again.
         let is_open = |number| done.get(&Place::FIRST.epoch).is_none_or(|done| !done.contains(number));
-        let dead = state
-            .iter()
-            .filter(|record| matches!(record, Record::Dead(number, true) if is_open(*number)));
-        joined.extend(dead.cloned());
+        let outcomes = state.iter().filter(
+            |record| matches!(record, Record::Dead(number, true) | Record::Ended(number, _) if is_open(*number)),
+        );
+        joined.extend(outcomes.cloned());
         for record in state {
             match record {
                 Record::Done(epoch, first, last) => done.entry(epoch).or_default().insert(first, last),
@@ -65,6 +66,7 @@ fn selection_of(state: &[Record]) -> Option<&Record> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rules::dispatcher::JobEnd;
 
     fn state(change: u64, selection: u64, rest: &[Record]) -> Vec<Record> {
         [
@@ -85,6 +87,19 @@ mod tests {
         let latest = state(1, 7, &[Record::FinishedLast(2), done(1, 2), again.clone()]);
         let joined = state(1, 7, &[Record::FinishedLast(5), dead(5), done(1, 5), again]);
         assert_eq!(join(vec![other, latest]), joined);
+    }
+
+    #[test]
+    fn the_end_of_a_step_that_only_one_voter_has_is_kept() {
+        let ended = |number| Record::Ended(number, JobEnd::Done);
+        let (other, latest) = (
+            state(1, 7, &[ended(5), done(1, 5)]),
+            state(1, 7, &[ended(2), done(1, 2)]),
+        );
+        assert_eq!(
+            join(vec![other, latest]),
+            state(1, 7, &[ended(2), ended(5), done(1, 5)])
+        );
     }
 
     #[test]

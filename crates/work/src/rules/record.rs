@@ -10,6 +10,7 @@ use bellwether_message::codec::{self, Decode, Encode};
 use bellwether_message::{Epoch, NodeId, Pattern, Place, Source};
 use bellwether_streams::Ranges;
 
+use crate::rules::dispatcher::JobEnd;
 use crate::rules::pause::Pause;
 use crate::rules::ring_map::RingMap;
 
@@ -42,6 +43,8 @@ pub enum Record {
     /// Messages that are not handed out again before a time: epoch, first and last seq, that time in milliseconds since 1970,
     /// and the length of the pause in milliseconds. It follows their `HandedOut`, and applies until their next one.
     Due(Epoch, u64, u64, i64, u32),
+    /// How the job of a step with this number has ended. The log of its process may not have that yet.
+    Ended(u64, JobEnd),
 }
 
 impl Record {
@@ -63,7 +66,7 @@ impl Record {
             | Self::Due(epoch, ..)
             | Self::EarlierPatterns(Place { epoch, .. }, _)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
-            Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) => {}
+            Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) | Self::Ended(..) => {}
         }
         self
     }
@@ -89,6 +92,7 @@ pub(crate) struct Changes {
     delivered: RingMap<Place, Delivered>,
     again: Vec<Place>,
     dead: BTreeMap<u64, bool>,
+    ends: Vec<(u64, JobEnd)>,
     finished_last: Option<u64>,
     /// Whether the whole state has to be written, because there were too many changes, or the group began again.
     needs_all: bool,
@@ -128,13 +132,19 @@ impl Changes {
         self.check_size();
     }
 
+    pub(crate) fn on_end(&mut self, number: u64, end: JobEnd) {
+        self.ends.push((number, end));
+        self.check_size();
+    }
+
     pub(crate) fn on_finished_last(&mut self, number: u64) {
         self.finished_last = Some(number);
     }
 
     /// Number of changes that are not in ranges.
     fn len(&self) -> usize {
-        self.delivered.len() + self.again.len() + self.dead.len() + usize::from(self.finished_last.is_some())
+        let listed = self.delivered.len() + self.again.len() + self.dead.len() + self.ends.len();
+        listed + usize::from(self.finished_last.is_some())
     }
 
     fn check_size(&mut self) {
@@ -148,13 +158,14 @@ impl Changes {
         let changes = std::mem::take(self);
         let delivered = changes.delivered.iter();
         let delivered = delivered.map(|(place, known)| (place, known.clone()));
-        // The `Dead` records come before the `Done` records: if a crash cuts the write short, a dead letter must not
-        // count as done.
+        // The `Dead` and `Ended` records come before the `Done` records: if a crash cuts the write short, a dead letter
+        // must not count as done, and a step must not lack its end.
         let dead = changes
             .dead
             .iter()
             .map(|(number, is_dead)| Record::Dead(*number, *is_dead));
-        let first = dead.chain(changes.finished_last.map(Record::FinishedLast));
+        let ends = changes.ends.into_iter().map(|(number, end)| Record::Ended(number, end));
+        let first = dead.chain(ends).chain(changes.finished_last.map(Record::FinishedLast));
         (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, changes.again)).collect())
     }
 }
@@ -196,6 +207,7 @@ pub struct Restored {
     pub(crate) again: Vec<Place>,
     pub(crate) awaits_earlier: bool,
     pub(crate) dead: BTreeSet<u64>,
+    pub(crate) ends: BTreeMap<u64, JobEnd>,
     pub(crate) selection: Option<u64>,
     pub(crate) finished_last: u64,
     /// Patterns from before changes, by the last message to which they apply.
@@ -251,6 +263,12 @@ impl Restored {
                 Record::AwaitsEarlier => this.awaits_earlier = true,
                 Record::Dead(number, true) => drop(this.dead.insert(number)),
                 Record::Dead(number, false) => drop(this.dead.remove(&number)),
+                Record::Ended(number, end) => {
+                    // Two homes may have seen different ends. What a worker has done stays done.
+                    if this.ends.get(&number) != Some(&JobEnd::Done) {
+                        this.ends.insert(number, end);
+                    }
+                }
                 Record::Selection(digest) => this.selection = Some(digest),
                 Record::FinishedLast(number) => this.finished_last = this.finished_last.max(number),
                 Record::EarlierPatterns(through, patterns) => {
@@ -273,7 +291,7 @@ mod tests {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 10] = [
+        let records: [(Record, &[u8]); 14] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
@@ -287,6 +305,10 @@ mod tests {
                 b"\x08\x01\x02\x01\x01t",
             ),
             (Record::Due(epoch, 2, 3, 4, 5), b"\x09\x01\x02\x03\x08\x05"),
+            (Record::Ended(2, JobEnd::Done), b"\x0a\x02\0"),
+            (Record::Ended(2, JobEnd::GivenUp("r".into())), b"\x0a\x02\x01\x01r"),
+            (Record::Ended(2, JobEnd::Failed("r".into())), b"\x0a\x02\x02\x01r"),
+            (Record::Ended(2, JobEnd::Unanswered("r".into())), b"\x0a\x02\x03\x01r"),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);

@@ -11,7 +11,7 @@ use super::LOG_TARGET;
 use super::group::{CONFIRM, Group};
 use super::groups::Groups;
 use crate::rules::definitions::Definition;
-use crate::rules::dispatcher::{MessageOutcome, Withdrawn};
+use crate::rules::dispatcher::{JobEnd, MessageOutcome, Withdrawn};
 use crate::rules::{GroupError, GroupFigures, GroupName, OutcomeError};
 
 /// Asks for the figures of a work group at the home. With the definition, the home also knows a group that is new.
@@ -107,13 +107,21 @@ impl Groups {
         taken.unwrap_or(Withdrawn::InDoubt)
     }
 
-    /// Returns the jobs among these that a group no longer has. If it has seen their ends, these are reported by now.
-    pub fn ended_among(&self, name: &GroupName, mut numbers: Vec<u64>) -> Vec<u64> {
-        match self.get(name) {
-            Ok(group) => group.change(|state, _| numbers.retain(|number| state.dispatcher.has_ended(*number))),
-            Err(_) => numbers.clear(),
+    /// Returns the jobs among these that a group no longer has, each with its end if the group knows it. The ends that it has
+    /// seen itself are reported by now; those from before a restart or from another home are not.
+    pub fn ended_among(&self, name: &GroupName, numbers: Vec<u64>) -> Vec<(u64, Option<JobEnd>)> {
+        let Ok(group) = self.get(name) else { return Vec::new() };
+        group.change(|state, _| {
+            let ended = numbers.into_iter().filter(|number| state.dispatcher.has_ended(*number));
+            ended.map(|number| (number, state.dispatcher.end_of(number))).collect()
+        })
+    }
+
+    /// Lets the group of a step forget the ends of the jobs that the log of its process has closed.
+    pub fn forget_ends(&self, name: &GroupName, is_closed: impl Fn(u64) -> bool) {
+        if let Ok(group) = self.get(name) {
+            group.lock().dispatcher.forget_ends(is_closed);
         }
-        numbers
     }
 
     /// The state of a group at the home of its stream. `None` if that does not answer.

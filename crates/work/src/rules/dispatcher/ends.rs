@@ -1,6 +1,7 @@
 //! How the messages of a stream have ended: for programs that wait for one, and for the process whose step a group is.
 
 use bellwether_message::Place;
+use bellwether_message::codec::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::{Dispatcher, Stage};
@@ -8,6 +9,8 @@ use crate::rules::dead_letter::{cut, original_id};
 
 /// Number of dead letters that a group of a stream remembers. Earlier ones count as done.
 pub const MAX_KNOWN_DEAD: usize = 10_000;
+/// Number of kept ends from which on further ones are kept without their reasons: each update to a copy has all of them.
+const MAX_KEPT_REASONS: usize = 1_000;
 
 /// What a group has done with messages of its stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +26,8 @@ pub enum MessageOutcome {
 }
 
 /// How the job of a step has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[bincode(crate = "bellwether_message::codec::bincode")]
 pub enum JobEnd {
     /// A worker is done. Also reported for a job that had ended before.
     Done,
@@ -76,6 +80,16 @@ impl Dispatcher {
         std::mem::take(&mut self.ends)
     }
 
+    /// How a job of a step has ended, unless that is forgotten. A job that was taken back has no end.
+    pub fn end_of(&self, number: u64) -> Option<JobEnd> {
+        self.kept_ends.get(&number).cloned()
+    }
+
+    /// Forgets the ends of the jobs that the log of their process has closed. That is written with the next whole state.
+    pub fn forget_ends(&mut self, is_closed: impl Fn(u64) -> bool) {
+        self.kept_ends.retain(|number, _| !is_closed(*number));
+    }
+
     /// Whether the job with this number is neither handed out again nor waited for.
     pub fn has_ended(&self, number: u64) -> bool {
         self.is_done(place(number)) && !self.jobs.contains_key(&place(number))
@@ -123,10 +137,32 @@ impl Dispatcher {
         self.settle(place);
     }
 
+    /// Keeps how the job of a step has ended, and reports it.
     pub(super) fn note_end(&mut self, place: Place, end: JobEnd) {
+        self.keep_end(place, &end);
+        self.report_end(place, end);
+    }
+
+    pub(super) fn report_end(&mut self, place: Place, end: JobEnd) {
         if self.settings.is_step {
             self.ends.push((place.seq, end));
         }
+    }
+
+    pub(super) fn keep_end(&mut self, place: Place, end: &JobEnd) {
+        if !self.settings.is_step {
+            return;
+        }
+        let mut end = end.clone();
+        if let JobEnd::GivenUp(reason) | JobEnd::Failed(reason) | JobEnd::Unanswered(reason) = &mut end
+            && self.kept_ends.len() >= MAX_KEPT_REASONS
+        {
+            *reason = "it has failed".to_owned();
+        }
+        if let Some(changes) = &mut self.changes {
+            changes.on_end(place.seq, end.clone());
+        }
+        self.kept_ends.insert(place.seq, end);
     }
 
     /// Records whether the message of a job is a dead letter. The job may be a dead letter that was sent again.

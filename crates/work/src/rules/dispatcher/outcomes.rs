@@ -177,7 +177,7 @@ impl Dispatcher {
             // The job has ended already. If it is a step, its process must still learn that a worker has done it: the
             // process may have undone the step meanwhile, and then has to undo it again.
             if self.is_done(place) {
-                self.note_end(place, JobEnd::Done);
+                self.report_end(place, JobEnd::Done);
             }
             return false;
         };
@@ -187,6 +187,7 @@ impl Dispatcher {
                 job.is_done = true;
                 // Another worker has the job by now. Record it as done without waiting for that worker, so that a
                 // restart of this node does not hand it out again.
+                self.keep_end(place, &JobEnd::Done);
                 self.settle_range(place.epoch, place.seq, place.seq);
                 return true;
             }

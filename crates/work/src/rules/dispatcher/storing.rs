@@ -23,6 +23,7 @@ impl Dispatcher {
         (self.since, self.is_beginning) = (None, false);
         self.awaits_earlier = restored.awaits_earlier;
         (self.progress, self.buried) = (Progress::new(begin), restored.dead);
+        self.kept_ends = restored.ends;
         self.finished_last = match restored.selection {
             Some(_) => restored.finished_last,
             // An earlier release has written this state. It does not tell finished messages from messages that were
@@ -75,6 +76,11 @@ impl Dispatcher {
             Record::EarlierPatterns(earlier.through, patterns.collect())
         }));
         all.extend(self.buried.iter().map(|number| Record::Dead(*number, true)));
+        all.extend(
+            self.kept_ends
+                .iter()
+                .map(|(number, end)| Record::Ended(*number, end.clone())),
+        );
         all.extend(records(jobs.chain(unread), done, again.iter().copied()));
         all
     }

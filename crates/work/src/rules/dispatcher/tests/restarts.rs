@@ -117,3 +117,33 @@ fn a_release_that_skips_the_pauses_still_has_the_deliveries() {
     after.on_read(&messages, NOW);
     assert_eq!(deliveries_after(&mut after, NOW, Duration::ZERO), [2]);
 }
+
+#[test]
+fn the_ends_of_steps_are_stored_with_the_progress_until_the_log_has_them() {
+    let (mut feed, mut before) = (Feed::new(), dispatcher(None));
+    before.settings.is_step = true;
+    before.record_changes();
+    before.take_changes();
+    let mut appended = before.all_records(1);
+    before.on_read(&[(); 3].map(|()| feed.message("jobs:1")), NOW);
+    let jobs = hand_out(&mut before, "b");
+    let reason = "declined".to_owned();
+    let given_up = JobEnd::GivenUp(reason.clone());
+    assert!(before.on_outcome(jobs[0], Outcome::Answered(Answer::Done), NOW));
+    assert!(before.on_outcome(jobs[1], Outcome::Answered(Answer::GiveUp { reason }), NOW));
+    // The third job is done late, while another worker has it.
+    assert!(before.on_outcome(jobs[2], Outcome::Dropped, NOW));
+    assert_eq!(hand_out(&mut before, "c").len(), 1);
+    assert!(before.on_outcome(jobs[2], Outcome::Answered(Answer::Done), NOW));
+    appended.extend(before.take_changes().unwrap());
+    let ends = |dispatcher: &Dispatcher| [1, 2, 3].map(|number| dispatcher.end_of(number));
+    for records in [appended, before.all_records(1)] {
+        let mut after = restored(&before, records);
+        assert_eq!(ends(&after), [JobEnd::Done, given_up.clone(), JobEnd::Done].map(Some));
+        after.forget_ends(|number| number < 3);
+        assert_eq!(
+            ends(&restored(&before, after.all_records(1))),
+            [None, None, Some(JobEnd::Done)]
+        );
+    }
+}
