@@ -45,7 +45,8 @@ const STATE: [&str; 8] = [
 ];
 
 const NAME: &str = " {process} text<32> (checkout) - letters, digits, `_` and `-`";
-const RUN: &str = " {run} text (4711) - the number of a run, or the topic of its event: then the newest run there";
+const RUN: &str =
+    " {run} text (4711) - the number of a run or of its event, or the topic of its event: then the newest run there";
 
 list_routes! {
     /// The processes of the mesh
@@ -93,16 +94,19 @@ list_routes! {
 
     /// One run of a process, also one that has ended
     /// ?wait text (5s) - how long to wait until it has ended or is stuck: seconds, or a duration, up to 30 s; default: 0
+    /// ?exact boolean - the number is that of a run, even if the stream has given it to another event since
     /// 200 Run - the run, with all that was begun
     GET "/v1/processes/{process}/runs/{run}" run = run, with NAME RUN,
-        errors BadField UnknownProcess UnknownRun UnknownStream HomeAway StreamLost TooFewCopies StorageFailed Stopping;
+        errors BadField UnknownProcess UnknownRun UnknownStream ProcessConflict HomeAway StreamLost TooFewCopies StorageFailed
+        Stopping;
 
     /// Continue a run that is stuck, or undo one that is running
     /// `retry` hands its job out again, `skip` counts the job as done, and `undo` undoes the steps that workers can undo.
+    /// ?exact boolean - the number is that of a run, even if the stream has given it to another event since
     /// body exactly {with: 'retry'|'skip'|'undo'}
     /// 200 Run - the run as it is now
     POST "/v1/processes/{process}/runs/{run}/continue" continue_run = continue_run, with NAME RUN,
-        errors BadQuery UnknownProcess UnknownRun UnknownStream ProcessConflict UnknownOutcome HomeAway StreamLost TooFewCopies
+        errors BadField UnknownProcess UnknownRun UnknownStream ProcessConflict UnknownOutcome HomeAway StreamLost TooFewCopies
         StorageFailed Stopping;
 }
 
@@ -283,11 +287,8 @@ async fn may_see_runs(client: &Client, node: &Node, name: &StreamName) -> Result
     }
 }
 
-/// Finds a run by its number, or by the topic of its event.
-async fn find_run(processes: &Processes, name: &StreamName, run: &str) -> Result<u64, Refusal> {
-    if let Ok(number) = run.parse() {
-        return Ok(number);
-    }
+/// Finds a run by the topic of its event.
+async fn run_on(processes: &Processes, name: &StreamName, run: &str) -> Result<u64, Refusal> {
     let topic = Topic::new(run).map_err(|err| bad_field(format!("a run is named by its number or a topic: {err}")))?;
     Ok(processes.run_on(name, &topic).await?)
 }
@@ -296,6 +297,13 @@ async fn find_run(processes: &Processes, name: &StreamName, run: &str) -> Result
 #[serde(deny_unknown_fields)]
 pub(crate) struct RunQuery {
     wait: Option<String>,
+    exact: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ContinueQuery {
+    exact: Option<String>,
 }
 
 pub(crate) async fn run(
@@ -306,12 +314,17 @@ pub(crate) async fn run(
     let (name, processes) = (parse_name(&name)?, api.node.processes());
     may_see_runs(&client, &api.node, &name).await?;
     let wait = query.wait.as_deref().map(parse_wait).transpose()?.unwrap_or_default();
-    let run = find_run(&processes, &name, &run).await?;
-    Ok(json(&processes.run(&name, run, wait).await?))
+    let is_exact = query_flag("exact", query.exact.as_deref())?;
+    let run = match run.parse() {
+        Ok(number) if is_exact => number,
+        Ok(number) => processes.run_for(&name, number).await?,
+        Err(_) => run_on(&processes, &name, &run).await?,
+    };
+    Ok(json(&processes.exact_run(&name, run, wait).await?))
 }
 
 pub(crate) async fn continue_run(
-    Call { api, client, .. }: Call,
+    Call { api, client, query }: Call<ContinueQuery>,
     path: InPath<(String, String)>,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -327,11 +340,16 @@ pub(crate) async fn continue_run(
     let Continue { with } = read_json(body, CONTINUATION_BYTES).await?;
     may_read(&client, &processes.find(&name).await?.log)?;
     may_receive_events_of(&api.node, client.caller(), &name)?;
-    let run = find_run(&processes, &name, &run).await?;
-    let before = json!({"state": processes.run(&name, run, Duration::ZERO).await?.state});
-    processes.continue_run(&name, run, with, client.name()).await?;
+    let is_exact = query_flag("exact", query.exact.as_deref())?;
+    let run = match run.parse() {
+        Ok(number) if is_exact => number,
+        Ok(number) => processes.run_to_continue(&name, number).await?,
+        Err(_) => run_on(&processes, &name, &run).await?,
+    };
+    let before = json!({"state": processes.exact_run(&name, run, Duration::ZERO).await?.state});
+    processes.continue_exact_run(&name, run, with, client.name()).await?;
     tracing::info!(process = %name, run, by = client.name(), ?with, "a client has continued a run");
-    let after = processes.run(&name, run, Duration::ZERO).await;
+    let after = processes.exact_run(&name, run, Duration::ZERO).await;
     let change = Change::new(
         "run",
         &format!("{name}/{run}"),

@@ -1,6 +1,7 @@
 //! The processes of the mesh, as programs find them and see their state.
 
 mod defining;
+mod numbers;
 mod runs;
 
 use std::sync::Arc;

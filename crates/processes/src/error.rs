@@ -51,6 +51,17 @@ pub enum ProcessError {
         /// The number.
         run: u64,
     },
+    /// The stream has given a number again: it is that of an earlier run, and of a new event with another run.
+    #[error(
+        "the stream has given the number {run} again: name the run of its new event by the topic or as {of_event}, \
+         or the earlier run {run} with `exact`"
+    )]
+    AmbiguousRun {
+        /// The number.
+        run: u64,
+        /// The run of the event that has this number now.
+        of_event: u64,
+    },
     /// A topic has no event that starts a run.
     #[error("there is no event `{start}` on `{topic}`: check the topic, or name the run by its number")]
     NoEvent {

@@ -54,11 +54,14 @@ enum Action {
     Show {
         /// Name of the process
         process: String,
-        /// Number of the run, or the topic of its event
+        /// Number of the run or of its event, or the topic of its event
         run: Option<String>,
         /// First wait for up to this long until the run has ended or is stuck
         #[arg(long, value_name = "DURATION", requires = "run", value_parser = duration::parse)]
         wait: Option<Duration>,
+        /// The number is that of a run, even if the stream has given it to another event since
+        #[arg(long, requires = "run")]
+        exact: bool,
     },
     /// List the runs that have not ended
     Runs {
@@ -83,6 +86,9 @@ enum Action {
         /// Continue all runs that are stuck
         #[arg(long)]
         stuck: bool,
+        /// The numbers are those of runs, even if the stream has given them to other events since
+        #[arg(long)]
+        exact: bool,
     },
     /// Delete a process with its runs and work groups
     Delete {
@@ -111,8 +117,13 @@ impl Processes {
             Some(Action::Set { process, definition }) => {
                 print_process(&self.ask(Method::Put, &path_of(process), definition.read_json()?)?)
             }
-            Some(Action::Show { process, run, wait }) => match run {
-                Some(run) => self.show(process, run, wait.unwrap_or_default()),
+            Some(Action::Show {
+                process,
+                run,
+                wait,
+                exact,
+            }) => match run {
+                Some(run) => self.show(process, run, wait.unwrap_or_default(), *exact),
                 None => print_process(&self.ask(Method::Get, &path_of(process), "")?),
             },
             Some(Action::Runs { process, stuck, max }) => {
@@ -126,8 +137,12 @@ impl Processes {
                 answer.print_list(RUNS)
             }
             Some(Action::Continue {
-                process, with, runs, ..
-            }) => block_on(self.continue_runs(process, *with, runs)),
+                process,
+                with,
+                runs,
+                exact,
+                ..
+            }) => block_on(self.continue_runs(process, *with, runs, *exact)),
             Some(Action::Delete { process, force }) => {
                 let mut query = path_of(process).query();
                 query.add_given("force", force.then_some("true"));
@@ -141,13 +156,14 @@ impl Processes {
         self.node.ask_with(method, path_and_query, body, failure)
     }
 
-    fn show(&self, process: &str, run: &str, wait: Duration) -> Result<(), Failure> {
+    fn show(&self, process: &str, run: &str, wait: Duration, is_exact: bool) -> Result<(), Failure> {
         block_on(async {
             let (client, until) = (self.node.connect().await?, Instant::now() + wait);
             loop {
                 let left = until.saturating_duration_since(Instant::now());
                 let mut query = path_of(process).segment("runs").segment(run).query();
                 query.add("wait", &format!("{}ms", left.min(MAX_WAIT).as_millis()));
+                query.add_given("exact", is_exact.then_some("true"));
                 let answer = match self.node.send(&client, Method::Get, &query, "").await {
                     Err(err) if err.reason() == Some("unknown_run") && left > MAX_WAIT => {
                         // A topic without the event is refused at once.
@@ -165,7 +181,7 @@ impl Processes {
     }
 
     /// Continues these runs; without any, all that are stuck.
-    async fn continue_runs(&self, process: &str, with: With, runs: &[String]) -> Result<(), Failure> {
+    async fn continue_runs(&self, process: &str, with: With, runs: &[String], is_exact: bool) -> Result<(), Failure> {
         let client = self.node.connect().await?;
         let runs = match runs {
             [] => stuck_runs(&client, process)
@@ -176,7 +192,12 @@ impl Processes {
         let with = with.to_possible_value().map(|with| with.get_name().to_owned());
         let (body, mut failed) = (json!({"with": with}).to_string(), 0);
         for run in &runs {
-            let path = path_of(process).segment("runs").segment(run).segment("continue");
+            let mut path = path_of(process)
+                .segment("runs")
+                .segment(run)
+                .segment("continue")
+                .query();
+            path.add_given("exact", is_exact.then_some("true"));
             match self.node.send(&client, Method::Post, &path, body.clone()).await {
                 Ok(answer) => answer.print(|| print(summary(process, &answer.parse()?, Timestamp::now())))?,
                 Err(err) if runs.len() > 1 && matches!(err.reason(), Some("process_conflict" | "unknown_run")) => {

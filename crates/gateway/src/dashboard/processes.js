@@ -126,7 +126,7 @@ export class Processes {
    * @param {string} how
    */
   async #continue(run, how) {
-    await postJson(`${runsOf(this.#listed.process)}/${run}/continue`, { with: how });
+    await postJson(`${runsOf(this.#listed.process)}/${run}/continue?exact`, { with: how });
     await this.#loadRuns();
     this.load();
   }

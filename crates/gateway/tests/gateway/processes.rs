@@ -97,6 +97,39 @@ async fn a_process_is_a_resource_whose_runs_can_be_shown_and_continued() {
 }
 
 #[tokio::test]
+async fn a_number_that_the_stream_has_given_again_names_a_run_only_with_exact() {
+    let [a, _b] = TestServer::pair().await;
+    let mut client = a.client().await;
+    let earlier = "GET /v1/processes/checkout/runs/1?exact";
+    for request in [ORDERS, CHECKOUT, PLACE] {
+        succeed(&mut client, request).await;
+    }
+    work(&mut client, "checkout-charge", "done").await;
+    for request in [
+        "DELETE /v1/streams/orders",
+        ORDERS,
+        &PLACE.replace("orders:7", "orders:8"),
+    ] {
+        succeed(&mut client, request).await;
+    }
+    client
+        .expect_errors(
+            r#"
+        GET /v1/processes/checkout/runs/1                           | 409 process_conflict | as 1000000001
+        POST /v1/processes/checkout/runs/1/continue {"with":"undo"} | 409 process_conflict | with `exact`
+    "#,
+        )
+        .await;
+    succeed(&mut client, earlier)
+        .await
+        .assert_has(json!({"topic": "orders:7"}));
+    let undo = r#"POST /v1/processes/checkout/runs/1/continue?exact {"with":"undo"}"#;
+    succeed(&mut client, undo)
+        .await
+        .assert_has(json!({"topic": "orders:7"}));
+}
+
+#[tokio::test]
 async fn mistakes_in_a_definition_are_named_with_their_step() {
     let (_server, mut client) = TestServer::with_client().await;
     succeed(&mut client, ORDERS).await;

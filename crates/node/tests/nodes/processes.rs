@@ -388,8 +388,56 @@ async fn events_wait_in_their_stream_while_enough_runs_are_open() {
     create_orders(&a).await;
     assert_eq!(place(&a, 4).await, 1);
     take(&a, "ship").await.done();
-    assert_eq!(settled(&a, 4).await.topic, topic("orders:4"));
-    assert_eq!(a.processes().run_on(&checkout(), &topic("orders:4")).await.unwrap(), 4);
+    assert_eq!(settled(&a, 1_000_000_001).await.topic, topic("orders:4"));
+    assert_eq!(
+        a.processes().run_on(&checkout(), &topic("orders:4")).await.unwrap(),
+        1_000_000_001
+    );
+}
+
+#[tokio::test]
+async fn the_number_of_an_append_never_finds_the_run_of_another_event() {
+    let lab = Lab::default();
+    let a = lab.start("a", &[]).await;
+    create(&a, [Step::new("ship"), Step::new("mail")]).await;
+    let (processes, checkout) = (a.processes(), checkout());
+    place(&a, 1).await;
+    take(&a, "ship").await.done();
+    take(&a, "mail").await.give_up("no address");
+    until_state(&a, 1, RunState::Stuck).await;
+    until_state(&a, place(&a, 2).await, RunState::Running).await;
+    a.streams().delete(&name("orders")).await.unwrap();
+    until_state(&a, 2, RunState::Running).await;
+    create_orders(&a).await;
+    until_state(&a, 2, RunState::Running).await;
+
+    for order in [11, 12] {
+        let number = place(&a, order).await;
+        let refused = processes.run(&checkout, number, Duration::ZERO).await;
+        let Err(ProcessError::AmbiguousRun { of_event, .. }) = refused else {
+            panic!("{refused:?}");
+        };
+        let new = until_state(&a, of_event, RunState::Running).await;
+        let earlier = processes.exact_run(&checkout, number, Duration::ZERO).await.unwrap();
+        let topics = [order, number].map(|order| topic(&format!("orders:{order}")));
+        assert_eq!([new.topic, earlier.topic], topics);
+    }
+    // No earlier run has this number.
+    let new = until_state(&a, place(&a, 13).await, RunState::Running).await;
+    assert_eq!(new.topic, topic("orders:13"));
+
+    let refused = processes.continue_run(&checkout, 2, Continuation::Undo, "ops").await;
+    assert!(matches!(refused, Err(ProcessError::AmbiguousRun { .. })), "{refused:?}");
+    processes
+        .continue_exact_run(&checkout, 2, Continuation::Undo, "ops")
+        .await
+        .unwrap();
+    processes
+        .continue_run(&checkout, 1, Continuation::Skip, "ops")
+        .await
+        .unwrap();
+    let skipped = processes.exact_run(&checkout, 1, Duration::ZERO).await.unwrap();
+    assert_eq!(skipped.state, RunState::Done);
 }
 
 #[tokio::test]

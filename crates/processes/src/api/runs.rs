@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use bellwether_message::Topic;
 use bellwether_streams::{ReadStream, StreamError, StreamName};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::Processes;
 use crate::error::ProcessError;
 use crate::inbox::{Reply, Request};
-use crate::questions::{AWAY_WITHIN, RETRY_AFTER};
-use crate::rules::log::{Logged, Position, position_topic, run_topic};
+use crate::rules::log::{Logged, run_topic};
 use crate::rules::run::{Continuation, Machine, Run, RunState};
 use crate::rules::runs::followed;
-use crate::rules::settings::ProcessSettings;
 
 /// Maximum number of runs in one list.
 pub const MAX_LISTED_RUNS: usize = 1_000;
@@ -40,11 +37,20 @@ impl Processes {
         }
     }
 
-    /// A run, also one that has ended. Waits for up to `wait` until it has ended or is stuck.
+    /// A run, also one that has ended. Waits for up to `wait` until it has ended or is stuck. `run` is its own number
+    /// or that of its event, see [`run_for`](Self::run_for).
     ///
     /// # Errors
     /// [`ProcessError`]
     pub async fn run(&self, name: &StreamName, run: u64, wait: Duration) -> Result<Run, ProcessError> {
+        self.exact_run(name, self.run_for(name, run).await?, wait).await
+    }
+
+    /// Like [`run`](Self::run), but `run` is never taken as the number of an event.
+    ///
+    /// # Errors
+    /// [`ProcessError`]
+    pub async fn exact_run(&self, name: &StreamName, run: u64, wait: Duration) -> Result<Run, ProcessError> {
         self.find(name).await?;
         let machine = self.read_run(name, run, Some(wait)).await?;
         machine
@@ -52,58 +58,27 @@ impl Processes {
             .ok_or(ProcessError::UnknownRun { run })
     }
 
-    /// The number of the run for the newest event on a topic that starts one.
-    ///
-    /// # Errors
-    /// [`ProcessError`]
-    pub async fn run_on(&self, name: &StreamName, topic: &Topic) -> Result<u64, ProcessError> {
-        let ProcessSettings { stream, start, .. } = self.find(name).await?.settings;
-        let position = self.position_in(name, &stream).await?;
-        let (mut read, mut newest) = (ReadStream::new([topic.clone().into()]), None);
-        loop {
-            let page = self.0.home.streams().read(&stream, &read).await?;
-            let found = page.messages.iter().rfind(|found| found.envelope.head().event == start);
-            (newest, read.after) = (found.map(|found| found.number).or(newest), page.through);
-            if page.is_end {
-                break;
-            }
-        }
-        let topic = topic.clone();
-        let number = newest.ok_or(ProcessError::NoEvent { topic, start })?;
-        Ok(position.map_or(number, |position| position.run_of(number)))
-    }
-
-    /// The last position in the log. If the stream has given its numbers again, waits until the process has noticed.
-    async fn position_in(&self, name: &StreamName, stream: &StreamName) -> Result<Option<Position>, ProcessError> {
-        let began = Instant::now();
-        loop {
-            let Some(position) = self.position(name).await? else {
-                return Ok(None);
-            };
-            // No topic of a stream with events: only the position is checked.
-            let mut read = ReadStream::new([position_topic(name).into()]).after(position.after);
-            read.lineage = position.lineage;
-            let is_right = match self.0.home.streams().read(stream, &read).await {
-                Err(StreamError::OtherLineage { .. }) => false,
-                page => page?.beyond_end().is_none(),
-            };
-            let source = self.0.home.directory().find_by_name(stream).map(|(id, _)| id);
-            if is_right && source == Some(position.source) {
-                return Ok(Some(position));
-            }
-            if began.elapsed() >= AWAY_WITHIN {
-                let problem = format!("it has not read `{stream}` since that was created again or set back");
-                return Err(ProcessError::Halted { problem });
-            }
-            sleep(RETRY_AFTER).await;
-        }
-    }
-
-    /// Continues a run that is stuck, or undoes one that is running. `by` names the person, for its history.
+    /// Continues a run that is stuck, or undoes one that is running. `by` names the person, for its history. `run` is its own
+    /// number or that of its event, see [`run_to_continue`](Self::run_to_continue).
     ///
     /// # Errors
     /// [`ProcessError`]; nothing has changed, except with [`ProcessError::UnknownOutcome`].
     pub async fn continue_run(
+        &self,
+        name: &StreamName,
+        run: u64,
+        with: Continuation,
+        by: &str,
+    ) -> Result<(), ProcessError> {
+        let run = self.run_to_continue(name, run).await?;
+        self.continue_exact_run(name, run, with, by).await
+    }
+
+    /// Like [`continue_run`](Self::continue_run), but `run` is never taken as the number of an event.
+    ///
+    /// # Errors
+    /// [`ProcessError`]; nothing has changed, except with [`ProcessError::UnknownOutcome`].
+    pub async fn continue_exact_run(
         &self,
         name: &StreamName,
         run: u64,
@@ -161,17 +136,5 @@ impl Processes {
                 return Ok(machine);
             }
         }
-    }
-
-    /// The last position in the log.
-    pub(crate) async fn position(&self, name: &StreamName) -> Result<Option<Position>, StreamError> {
-        let read = ReadStream::new([position_topic(name).into()]).last_per_topic();
-        let page = self.0.home.streams().read(name, &read).await?;
-        Ok(
-            match page.messages.last().and_then(|last| Logged::read(&last.envelope)) {
-                Some(Logged::Position(position)) => Some(position),
-                _ => None,
-            },
-        )
     }
 }

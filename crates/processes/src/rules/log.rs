@@ -41,6 +41,9 @@ const BATCH_MESSAGES: usize = 980;
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Restores of a stream that a position remembers. Events from before the oldest find their runs only by their numbers.
 const MAX_EARLIER_BASES: usize = 16;
+/// When a stream gives numbers again, the base of the runs rises to the next multiple of this. With a smaller step, the
+/// number of each new event would also be that of the run of another new event.
+const BASE_STEP: u64 = 1_000_000_000;
 
 /// Something that has happened to a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +133,14 @@ impl Position {
         earlier.map_or(self.base, |(_, base)| *base) + event
     }
 
+    /// The run for the event with this number, if that run has another number, and `number` is not that of a run since the
+    /// stream has last given numbers again.
+    pub(crate) fn other_run_of(&self, number: u64) -> Option<u64> {
+        (number <= self.base)
+            .then(|| self.run_of(number))
+            .filter(|run| *run != number)
+    }
+
     /// Goes back to the number `agreed` of a stream: later ones are of other events now, and get other runs.
     pub(crate) fn go_back(&mut self, source: StreamId, agreed: u64) {
         self.earlier_bases.push((self.after, self.base));
@@ -141,7 +152,9 @@ impl Position {
         if self.earlier_bases.len() > MAX_EARLIER_BASES {
             self.earlier_bases.remove(0);
         }
-        self.base += self.after.saturating_sub(agreed);
+        if self.after > agreed {
+            self.base = (self.base + self.after).next_multiple_of(BASE_STEP);
+        }
         (self.source, self.after) = (source, agreed);
     }
 }

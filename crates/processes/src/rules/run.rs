@@ -18,7 +18,7 @@ const MAX_HISTORY: usize = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Run {
-    /// Number of the run. It is that of its event, unless the stream of events was deleted and created again.
+    /// Number of the run. It is that of its event, unless the stream of events was created again or set back.
     pub run: u64,
     /// Topic of the event that has started it.
     pub topic: Topic,

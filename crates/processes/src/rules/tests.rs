@@ -404,17 +404,20 @@ fn events_whose_numbers_are_given_again_get_runs_of_their_own() {
     let mut batch = Batch::new(&name("p"), 0, Timestamp::from_millis(0));
     let mut runs = Replay::default().finish(&definition(1, &[Undo::ByWorker]), &mut batch);
     let runs_of = |runs: &Runs, events: [u64; 4]| events.map(|event| runs.position.run_of(event));
+    let [first, second, third, fourth] = [1, 2, 3, 4].map(|nth| nth * 1_000_000_000);
     runs.pass(8);
     assert!(!runs.on_page(SOURCE, 8, None));
     assert!(runs.on_page(SOURCE, 5, None));
-    assert_eq!(runs_of(&runs, [1, 5, 6, 7]), [1, 5, 9, 10]);
+    assert_eq!(runs_of(&runs, [1, 5, 6, 7]), [1, 5, first + 6, first + 7]);
+    let others = [5, 6, first + 6].map(|number| runs.position.other_run_of(number));
+    assert_eq!(others, [None, Some(first + 6), None]);
     runs.pass(9);
     assert!(runs.on_page(SOURCE, 7, None));
-    assert_eq!(runs_of(&runs, [5, 6, 7, 8]), [5, 9, 10, 13]);
+    assert_eq!(runs_of(&runs, [5, 6, 7, 8]), [5, first + 6, first + 7, second + 8]);
     runs.pass(8);
     assert!(runs.on_page(SOURCE, 3, None));
-    assert_eq!(runs_of(&runs, [1, 3, 4, 6]), [1, 3, 14, 16]);
+    assert_eq!(runs_of(&runs, [1, 3, 4, 6]), [1, 3, third + 4, third + 6]);
     let again = StreamId(SOURCE.0 + 1);
     assert!(runs.on_page(again, 0, None));
-    assert_eq!(runs_of(&runs, [1, 2, 3, 4]), [14, 15, 16, 17]);
+    assert_eq!(runs_of(&runs, [1, 2, 3, 4]), [1, 2, 3, 4].map(|event| fourth + event));
 }

@@ -154,10 +154,16 @@ async fn a_process_runs_the_new_events_of_a_stream_that_was_set_back() {
     until_runs("1 orders:1, 2 orders:2, 3 orders:3").await;
     let a = restore(&lab, a, &b).await;
     fill(&a, &[7, 8, 9]).await;
-    until_runs("1 orders:1, 2 orders:2, 3 orders:3, 4 orders:7, 5 orders:8, 6 orders:9").await;
-    for (order, run) in [("orders:1", 1), ("orders:8", 5)] {
+    until_runs("1 orders:1, 2 orders:2, 3 orders:3, 1000000002 orders:7, 1000000003 orders:8, 1000000004 orders:9")
+        .await;
+    for (order, run) in [("orders:1", 1), ("orders:8", 1_000_000_003)] {
         assert_eq!(processes.run_on(&checkout, &topic(order)).await.unwrap(), run);
     }
     let figures = processes.figures(&checkout).await.unwrap();
-    assert_eq!((figures.run_offset, figures.missed), (2, 0));
+    assert_eq!((figures.run_offset, figures.missed), (1_000_000_000, 0));
+    let found = async |number| processes.run_for(&checkout, number).await.ok();
+    assert_eq!(
+        [found(1).await, found(2).await, found(4).await],
+        [Some(1), None, Some(1_000_000_004)]
+    );
 }
