@@ -13,9 +13,15 @@ use bellwether_streams::Ranges;
 use crate::rules::dispatcher::JobEnd;
 use crate::rules::pause::Pause;
 use crate::rules::ring_map::RingMap;
+use crate::rules::settings::MAX_UNACKNOWLEDGED;
 
 /// Maximum number of changes that are collected. If the disk is slower, the whole state is written instead.
 const MAX_CHANGES: usize = 16_384;
+/// Maximum number of messages in a `HandedOut` record that is written. Earlier releases do not read much more of one.
+const MAX_WRITTEN_RANGE: u64 = 16_384;
+/// Maximum number of messages that are read of a `HandedOut` record, so that it cannot take unbounded memory. Earlier
+/// releases write one record for all jobs in memory: those that workers have, and fewer that wait.
+const MAX_READ_RANGE: u64 = 2 * MAX_UNACKNOWLEDGED as u64;
 
 /// One record. Later versions can add kinds and fields; a node skips unknown ones.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -179,7 +185,11 @@ pub(crate) fn records<'a>(
     let mut ranges: Vec<(Place, u64, Delivered)> = Vec::new();
     for (place, delivered) in delivered {
         match ranges.last_mut() {
-            Some((first, last, shared)) if place == Place::after(first.epoch, *last) && *shared == delivered => {
+            Some((first, last, shared))
+                if place == Place::after(first.epoch, *last)
+                    && place.seq - first.seq < MAX_WRITTEN_RANGE
+                    && *shared == delivered =>
+            {
                 *last = place.seq;
             }
             _ => ranges.push((place, place.seq, delivered)),
@@ -242,9 +252,7 @@ impl Restored {
                 Record::HandedOut(epoch, first, last, deliveries, node, its_epoch) => {
                     let source = |node| Source { node, epoch: its_epoch };
                     let to = NodeId::new(&node).ok().map(source).map(Arc::new);
-                    // Limit the range, so that one record cannot take unbounded memory. A record covers only jobs that
-                    // were in memory together, which rarely exceed this limit.
-                    let last = last.min(first.saturating_add(MAX_CHANGES as u64));
+                    let last = last.min(first.saturating_add(MAX_READ_RANGE));
                     let delivered = Delivered {
                         deliveries,
                         to,
@@ -284,6 +292,24 @@ impl Restored {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_jobs_that_workers_can_have_keep_their_deliveries_also_in_earlier_releases() {
+        let (epoch, most) = (Epoch(1), u64::from(MAX_UNACKNOWLEDGED));
+        let read = |records: Vec<Record>| {
+            let all = [Record::Begin(1, Place::FIRST)].into_iter().chain(records);
+            Restored::read(all, 1).unwrap().delivered
+        };
+        let range = |last| vec![Record::HandedOut(epoch, 1, last, 2, "b".to_owned(), epoch)];
+        let delivered = read(range(most));
+        assert_eq!(delivered.len() as u64, most);
+        let written = records(delivered.clone(), [], []);
+        let is_short =
+            |record: &Record| matches!(record, Record::HandedOut(_, first, last, ..) if last - first <= 16_384);
+        assert!(written.iter().all(is_short), "{written:?}");
+        assert!(read(written) == delivered);
+        assert!(read(range(u64::MAX)).len() as u64 <= 3 * most);
+    }
 
     /// Later versions must read them.
     #[test]
