@@ -45,8 +45,10 @@ pub(super) async fn run(group: Arc<Group>, broker: Broker, supervisor: Superviso
                 source.skip_to(next);
                 let unread = group.lock().dispatcher.unread_dead_letters();
                 for place in unread {
-                    // This fails if the dead letter has been deleted since, and then there is nothing to hand out.
-                    let _ = group.send_dead_letter_again(place).await;
+                    // This fails if the dead letter has been deleted since. A lost letter may still come back from a copy.
+                    if group.send_dead_letter_again(place).await.is_err() && !may_get_more {
+                        group.change(|state, _| state.dispatcher.forget_dead_letter(place));
+                    }
                 }
                 continue;
             }

@@ -2,13 +2,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bellwether::config::Storage;
 use bellwether::work::{GroupBegin, GroupSettings};
 use bellwether::{Confirm, Instance, Node, Timestamp};
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, OsDisk};
 use bellwether_tests::deadline::{SOON, until};
 use bellwether_tests::embedded::*;
+use bellwether_work::rules::record::Record;
 
+use super::streams::{all, append, create_stream};
 use super::{create, expect, next, settings, text};
 
 const AUDIT: Instance = Instance::Audit;
@@ -221,4 +226,35 @@ async fn messages_that_came_back_just_before_a_stop_are_worked_on() {
     a.publish(AUDIT, &draft("t:x", "newest")).unwrap();
     expect(&mut worker, "newest").await;
     a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_was_sent_again_is_forgotten_once_it_is_deleted() {
+    let lab = Lab::default();
+    let folder = lab.folder().join("a/groups/a");
+    let is_sent_again = || {
+        let (disk, states) = (Arc::new(OsDisk), StateFolder::progress(&folder));
+        let (_, records) = Journal::open(disk, states, "billing", Record::decode).unwrap();
+        records.iter().any(|record| matches!(record, Record::Again(_)))
+    };
+    let a = lab.start("a", &[]).await;
+    create_stream(&a).await;
+    let group = create(&[&a], "billing", all()).await;
+    append(&a, "orders:1", "hopeless").await;
+    next(&mut a.work(&group).unwrap()).await.give_up("no");
+    until("there is a dead letter", || a.group_figures()[&group].dead == 1).await;
+    let (letters, _) = a.kept_dead_letters(&group, 1).await;
+    a.send_dead_letter_again(&group, &letters[0].id()).await.unwrap();
+    a.shutdown().await;
+    assert!(is_sent_again());
+
+    fs::remove_dir_all(StateFolder::waiting(&folder).path).unwrap();
+    // The first start notices the loss, and the second one rewrites the journal.
+    for _ in 0..2 {
+        let a = lab.start("a", &[]).await;
+        append(&a, "orders:1", "new").await;
+        expect(&mut a.work(&group).unwrap(), "new").await;
+        a.shutdown().await;
+    }
+    assert!(!is_sent_again());
 }

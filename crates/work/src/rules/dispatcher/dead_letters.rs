@@ -67,6 +67,13 @@ impl Dispatcher {
         std::mem::take(&mut self.resolved)
     }
 
+    /// Forgets that a dead letter was sent again, because it no longer exists. Its message stays dead.
+    pub fn forget_dead_letter(&mut self, place: Place) {
+        if self.progress.is_again(place) && !self.jobs.contains_key(&place) {
+            self.settle_range(place.epoch, place.seq, place.seq);
+        }
+    }
+
     pub(super) fn set_dead(&mut self, place: Place, reason: String) {
         if is_planted(Planted::DeadLetterSkipped) {
             return self.settle(place);
