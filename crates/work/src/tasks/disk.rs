@@ -7,9 +7,10 @@
 
 mod stopping;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{io, mem};
@@ -25,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::LOG_TARGET;
 use super::group::Group;
-use super::groups::Groups;
+use super::groups::{Groups, Inner};
 use super::kept::Kept;
 use super::letters::StoredLetters;
 use super::tally::{Counts, Noted, Tally};
@@ -67,6 +68,8 @@ pub(super) struct Disk {
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Wakes the task that writes in place of the thread.
     wake: Notify,
+    /// Has the definitions. Known from the first change on.
+    groups: OnceLock<Weak<Inner>>,
 }
 
 #[derive(Debug)]
@@ -74,12 +77,32 @@ struct Journals {
     /// `None` as long as they cannot be read: also if a later version has written them, whose files must not be
     /// touched.
     definitions: Option<Journal>,
+    /// The groups that a restart would find, each with the number of the change by which it has begun.
+    defined: BTreeMap<GroupName, u64>,
     states: BTreeMap<GroupName, Journal>,
     tally: Tally,
     tallied_at: Instant,
     has_failed: bool,
     /// Whether something was written since the last sync.
     needs_sync: bool,
+}
+
+impl Journals {
+    /// Records that these definitions are on disk, the latest last.
+    fn on_defined(&mut self, definitions: &[Definition]) {
+        for Definition {
+            name,
+            settings,
+            started,
+            ..
+        } in definitions
+        {
+            match settings {
+                Some(_) => self.defined.insert(name.clone(), started.change),
+                None => self.defined.remove(name),
+            };
+        }
+    }
 }
 
 impl Disk {
@@ -111,6 +134,7 @@ impl Disk {
             folder,
             journals: Mutex::new(Journals {
                 definitions: journal,
+                defined: BTreeMap::new(),
                 states: BTreeMap::new(),
                 tally,
                 tallied_at: Instant::now(),
@@ -123,7 +147,9 @@ impl Disk {
             stops: AtomicBool::new(false),
             thread: Mutex::default(),
             wake: Notify::new(),
+            groups: OnceLock::new(),
         };
+        this.journals.lock().on_defined(&definitions);
         (this, definitions)
     }
 
@@ -148,6 +174,7 @@ impl Disk {
 
     /// Makes the thread write the definitions, and the changes of all groups.
     pub(super) fn raise(&self, groups: &Groups) {
+        self.groups.get_or_init(|| Arc::downgrade(&groups.0));
         self.checks_all.store(true, Ordering::Release);
         self.has_changes.store(true, Ordering::Release);
         self.needs_tally.store(true, Ordering::Release);
@@ -338,6 +365,8 @@ impl Disk {
     /// Writes everything but the tally, whose result is `tallied`.
     fn write(&self, journals: &mut Journals, groups: &Groups, tallied: io::Result<()>) {
         journals.needs_sync = true;
+        // Before the definitions are written: a group that is deleted after that needs another check.
+        let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
         let mut written = tallied.and(self.write_definitions(journals, groups));
         written = written.and(self.write_letters(groups));
         // Delete the kept messages that no group needs any more, unless the node stops and is about to replace them.
@@ -352,7 +381,7 @@ impl Disk {
             }
         }
         let changed = mem::take(&mut *self.changed.lock());
-        let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
+        let checks_all = checks_all || self.checks_all.load(Ordering::Acquire);
         let listed = match checks_all {
             true => groups.all(),
             false => changed.iter().filter_map(|name| groups.get(name).ok()).collect(),
@@ -363,7 +392,10 @@ impl Disk {
                 let on_disk = listed.iter().filter(|group| group.lock().is_on_disk);
                 on_disk.map(|group| &group.name).collect()
             };
-            for (_, journal) in journals.states.extract_if(.., |name, _| !names.contains(name)) {
+            // A deleted group keeps its progress until the deletion is stored, or a restart would repeat all its jobs.
+            let awaits_deletion = |name: &GroupName| journals.defined.contains_key(name) && groups.get(name).is_err();
+            let is_unused = |name: &GroupName, _: &mut Journal| !names.contains(name) && !awaits_deletion(name);
+            for (_, journal) in journals.states.extract_if(.., is_unused) {
                 written = written.and(journal.delete());
             }
         }
@@ -395,13 +427,16 @@ impl Disk {
             }
         };
         let encode = |definition: &Definition| serde_json::to_vec(definition).ok();
-        match journal.wants_rewrite() {
-            true => journal.rewrite(groups.definitions().all().filter_map(encode)),
-            false if changed.is_empty() => Ok(()),
-            // `store` syncs, so that a definition is on disk before the progress of its group. After a rewind, the new
-            // progress would be discarded if a restart found only the old definition.
-            false => journal.store(changed.iter().filter_map(encode)),
+        if journal.wants_rewrite() {
+            let all: Vec<Definition> = groups.definitions().all().cloned().collect();
+            journal.rewrite(all.iter().filter_map(encode))?;
+            journals.defined.clear();
+            journals.on_defined(&all);
+        } else if !changed.is_empty() {
+            journal.store(changed.iter().filter_map(encode))?;
+            journals.on_defined(&changed);
         }
+        Ok(())
     }
 
     fn write_state(&self, journals: &mut Journals, group: &Group) -> io::Result<()> {
@@ -411,19 +446,37 @@ impl Disk {
             return Ok(());
         }
         drop(state);
-        let journal = match journals.states.entry(group.name.clone()) {
-            std::collections::btree_map::Entry::Occupied(known) => known.into_mut(),
-            std::collections::btree_map::Entry::Vacant(new) => new.insert(self.open_state(&group.name)?.0),
-        };
+        let journal = self.journal_of(journals, &group.name)?;
         let changes = group.lock().dispatcher.take_changes();
-        match changes {
-            Some(changes) if !journal.wants_rewrite() => journal.append(changes.iter().map(|record| record.encode())),
-            _ => {
-                // One damaged record could otherwise have all finished messages worked on again, so all are there twice.
-                let all = group.all_records();
-                journal.rewrite(all.iter().chain(&all).map(Record::encode))
-            }
+        if let Some(changes) = changes.filter(|_| !journal.wants_rewrite()) {
+            return journal.append(changes.iter().map(Record::encode));
         }
+        // The changes are taken, so nothing may be appended until the whole state is written.
+        journal.want_rewrite();
+        let all = group.all_records();
+        if let Some(Record::Begin(change, _)) = all.first() {
+            self.store_beginning(journals, &group.name, *change)?;
+        }
+        // One damaged record could otherwise have all finished messages worked on again, so all are there twice.
+        let twice = all.iter().chain(&all).map(Record::encode);
+        self.journal_of(journals, &group.name)?.rewrite(twice)
+    }
+
+    /// Stores the definitions, if the disk has a group only as it was before it began again by this change. A restart with
+    /// that definition would discard the new progress, and repeat all jobs.
+    fn store_beginning(&self, journals: &mut Journals, name: &GroupName, change: u64) -> io::Result<()> {
+        let is_outdated = journals.defined.get(name).is_some_and(|stored| *stored != change);
+        match self.groups.get().filter(|_| is_outdated).and_then(Weak::upgrade) {
+            Some(groups) => self.write_definitions(journals, &Groups(groups)),
+            None => Ok(()),
+        }
+    }
+
+    fn journal_of<'a>(&self, journals: &'a mut Journals, name: &GroupName) -> io::Result<&'a mut Journal> {
+        Ok(match journals.states.entry(name.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(self.open_state(name)?.0),
+        })
     }
 
     fn open_state(&self, name: &GroupName) -> io::Result<(Journal, Vec<Record>)> {

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bellwether::config::Storage;
-use bellwether::work::{GroupBegin, GroupSettings};
+use bellwether::work::{GroupBegin, GroupName, GroupSettings};
 use bellwether::{Confirm, Instance, Node, Timestamp};
+use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, OsDisk};
 use bellwether_tests::deadline::{SOON, until};
@@ -257,4 +258,48 @@ async fn a_dead_letter_that_was_sent_again_is_forgotten_once_it_is_deleted() {
         a.shutdown().await;
     }
     assert!(!is_sent_again());
+}
+
+/// Changes a group while the disk has space for its progress, but not for its definition. A restart then finds the earlier
+/// definition, and must find the progress that belongs to it.
+async fn progress_outlasts_unstored(change: impl AsyncFnOnce(&Node, &GroupName)) {
+    let (lab, disk) = (Lab::default(), RecordedDisk::default());
+    let start = async || lab.on_disk("a").disk(Arc::new(disk.clone())).start().await.unwrap();
+    let a = start().await;
+    let mut large = audit_settings();
+    large
+        .patterns
+        .extend((0..250).map(|nth| pattern(&format!("unused:{nth:0>100}"))));
+    create(&[&a], "large", large).await;
+    let group = create(&[&a], "books", audit_settings()).await;
+    for text in ["done", "waits"] {
+        a.publish(AUDIT, &draft("t:x", text)).unwrap();
+    }
+    a.all_stored(AUDIT).await.unwrap();
+    expect(&mut a.work(&group).unwrap(), "done").await;
+    a.shutdown().await;
+
+    disk.set_capacity(Some(disk.used() + 16_000));
+    let a = start().await;
+    change(&a, &group).await;
+    a.shutdown().await;
+
+    disk.set_capacity(None);
+    let a = start().await;
+    expect(&mut a.work(&group).unwrap(), "waits").await;
+    a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_rewind_that_cannot_be_stored_leaves_the_progress_on_disk() {
+    progress_outlasts_unstored(async |node, group| {
+        node.rewind_group(group, GroupBegin::Earliest).unwrap();
+        assert_eq!(text(&next(&mut node.work(group).unwrap()).await), "done");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deletion_that_cannot_be_stored_leaves_the_progress_on_disk() {
+    progress_outlasts_unstored(async |node, group| assert!(node.delete_group(group))).await;
 }
