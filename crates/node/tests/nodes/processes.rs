@@ -9,10 +9,12 @@ use bellwether::processes::{
     Undo,
 };
 use bellwether::streams::{Append, Expect, StreamName, StreamSettings};
-use bellwether::work::{GroupBegin, GroupError, GroupName, Job};
+use bellwether::work::{Answer, GroupBegin, GroupError, GroupName, Job};
 use bellwether::{Draft, Instance};
 use bellwether_tests::deadline::{SOON, eventually, soon, until};
 use bellwether_tests::embedded::*;
+
+use crate::streams::elections::voter;
 
 fn name(text: &str) -> StreamName {
     StreamName::new(text).unwrap()
@@ -287,6 +289,83 @@ async fn runs_keep_their_definition_over_a_change_a_restart_and_a_move() {
 }
 
 #[tokio::test]
+async fn answers_that_the_log_has_not_got_count_after_a_restart() {
+    let lab = Lab::default();
+    let [a, b] = lab.two_embedded().await;
+    create_orders(&a).await;
+    let mut copied = settings([Step::new("ship")]);
+    copied.copies = 1;
+    a.processes().set(&checkout(), copied).await.unwrap();
+    let mut worker = a.work(&group("ship")).unwrap();
+    let mut jobs = Vec::new();
+    for order in 1..=3 {
+        place(&a, order).await;
+        jobs.push(soon("a job", worker.next()).await.unwrap().detach());
+    }
+    // Without the copy, the process waits for its next append, and takes no further ends.
+    b.shutdown().await;
+    let reason = "no address".to_owned();
+    for (job, answer) in jobs.iter().zip([Answer::Done, Answer::Done, Answer::GiveUp { reason }]) {
+        a.answer_job(&group("ship"), job, answer).await.unwrap();
+        // Lets the process begin to append the first end alone. If it is slower, the test only proves less.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    a.shutdown().await;
+
+    let a = lab.start("a", &[]).await;
+    let _b = lab.start("b", &[&a]).await;
+    for run in [1, 2] {
+        assert_eq!(story(&until_state(&a, run, RunState::Done).await), "done: ship done");
+    }
+    let failed = until_state(&a, 3, RunState::Undone).await;
+    assert_eq!(failed.reason.unwrap(), "`ship`: no address");
+}
+
+#[tokio::test]
+async fn steps_that_are_confirmed_during_a_move_stay_done() {
+    const RUNS: u64 = 100;
+    let lab = Lab::default();
+    let a = voter(&lab, "a", &[]).await;
+    let (b, c) = (voter(&lab, "b", &[&a]).await, voter(&lab, "c", &[&a]).await);
+    let [a, b, c] = linked([a, b, c]).await;
+    create_orders(&a).await;
+    let mut copied = settings([Step::new("ship")]);
+    copied.copies = 2;
+    a.processes().set(&checkout(), copied).await.unwrap();
+    let votes = || c.streams().get(&checkout()).is_some_and(|log| log.voters.len() == 3);
+    until("the log has failover", votes).await;
+    let ship = group("ship");
+    let mut worker = eventually("c knows the group", async || c.work(&ship).ok()).await;
+    let mut jobs = Vec::new();
+    for order in 1..=RUNS {
+        let run = place(&a, order).await;
+        jobs.push((run, soon("a job", worker.next()).await.unwrap().detach()));
+    }
+    drop(worker);
+    let answering = async {
+        let mut confirmed = Vec::new();
+        for (run, job) in &jobs {
+            match c.answer_job(&ship, job, Answer::Done).await {
+                Ok(()) => confirmed.push(*run),
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+        confirmed
+    };
+    let moving = async {
+        for to in [b.id(), a.id(), b.id()] {
+            let moved = async || c.streams().move_to(&checkout(), to).await.ok();
+            eventually("the log moves", moved).await;
+        }
+    };
+    let (confirmed, ()) = tokio::join!(answering, moving);
+    assert!(!confirmed.is_empty());
+    for run in confirmed {
+        assert_eq!(story(&until_state(&c, run, RunState::Done).await), "done: ship done");
+    }
+}
+
+#[tokio::test]
 async fn events_wait_in_their_stream_while_enough_runs_are_open() {
     let lab = Lab::default();
     let a = lab.start("a", &[]).await;
@@ -309,8 +388,56 @@ async fn events_wait_in_their_stream_while_enough_runs_are_open() {
     create_orders(&a).await;
     assert_eq!(place(&a, 4).await, 1);
     take(&a, "ship").await.done();
-    assert_eq!(settled(&a, 4).await.topic, topic("orders:4"));
-    assert_eq!(a.processes().run_on(&checkout(), &topic("orders:4")).await.unwrap(), 4);
+    assert_eq!(settled(&a, 1_000_000_001).await.topic, topic("orders:4"));
+    assert_eq!(
+        a.processes().run_on(&checkout(), &topic("orders:4")).await.unwrap(),
+        1_000_000_001
+    );
+}
+
+#[tokio::test]
+async fn the_number_of_an_append_never_finds_the_run_of_another_event() {
+    let lab = Lab::default();
+    let a = lab.start("a", &[]).await;
+    create(&a, [Step::new("ship"), Step::new("mail")]).await;
+    let (processes, checkout) = (a.processes(), checkout());
+    place(&a, 1).await;
+    take(&a, "ship").await.done();
+    take(&a, "mail").await.give_up("no address");
+    until_state(&a, 1, RunState::Stuck).await;
+    until_state(&a, place(&a, 2).await, RunState::Running).await;
+    a.streams().delete(&name("orders")).await.unwrap();
+    until_state(&a, 2, RunState::Running).await;
+    create_orders(&a).await;
+    until_state(&a, 2, RunState::Running).await;
+
+    for order in [11, 12] {
+        let number = place(&a, order).await;
+        let refused = processes.run(&checkout, number, Duration::ZERO).await;
+        let Err(ProcessError::AmbiguousRun { of_event, .. }) = refused else {
+            panic!("{refused:?}");
+        };
+        let new = until_state(&a, of_event, RunState::Running).await;
+        let earlier = processes.exact_run(&checkout, number, Duration::ZERO).await.unwrap();
+        let topics = [order, number].map(|order| topic(&format!("orders:{order}")));
+        assert_eq!([new.topic, earlier.topic], topics);
+    }
+    // No earlier run has this number.
+    let new = until_state(&a, place(&a, 13).await, RunState::Running).await;
+    assert_eq!(new.topic, topic("orders:13"));
+
+    let refused = processes.continue_run(&checkout, 2, Continuation::Undo, "ops").await;
+    assert!(matches!(refused, Err(ProcessError::AmbiguousRun { .. })), "{refused:?}");
+    processes
+        .continue_exact_run(&checkout, 2, Continuation::Undo, "ops")
+        .await
+        .unwrap();
+    processes
+        .continue_run(&checkout, 1, Continuation::Skip, "ops")
+        .await
+        .unwrap();
+    let skipped = processes.exact_run(&checkout, 1, Duration::ZERO).await.unwrap();
+    assert_eq!(skipped.state, RunState::Done);
 }
 
 #[tokio::test]

@@ -32,6 +32,8 @@ pub use self::removing::{Removal, Removals};
 use crate::rules::ahead::Ahead;
 use crate::rules::done_before::DoneBefore;
 use crate::rules::job_times::JobTimes;
+use crate::rules::now::Now;
+use crate::rules::pause::Pause;
 use crate::rules::progress::Progress;
 use crate::rules::record::{Changes, Delivered};
 use crate::rules::ring_map::RingMap;
@@ -82,6 +84,9 @@ pub struct Dispatcher {
     resolved: Vec<Place>,
     /// How jobs of a step have ended since the last call, by their numbers.
     ends: Vec<(u64, JobEnd)>,
+    /// The ends that the log of the process may lack. They are stored and copied with the progress, so a job that has ended
+    /// here has its end wherever the group goes on. There is at most one for each open run.
+    kept_ends: BTreeMap<u64, JobEnd>,
     /// Number of jobs that are handed out, and number of jobs that wait for their time.
     handed_out: usize,
     delayed: usize,
@@ -128,7 +133,27 @@ struct Job {
     has_given_up: bool,
     key: Option<Arc<str>>,
     expires_at: Option<Timestamp>,
+    /// The pause until its next delivery, as it is stored. A job that is neither delayed nor handed out has one only if it
+    /// was restored with it, and is delayed when its turn comes.
+    pause: Option<Pause>,
     stage: Stage,
+}
+
+impl Job {
+    /// What is stored of the job.
+    fn delivered(&self) -> Delivered {
+        let to = match &self.stage {
+            Stage::HandedOut { to, .. } => Some(to.clone()),
+            _ => None,
+        };
+        let (deliveries, pause) = (self.deliveries, self.pause);
+        Delivered { deliveries, to, pause }
+    }
+
+    /// The rest of its pause; `None` if it has none, or that is over.
+    fn pause_left(&self, now: Now) -> Option<Duration> {
+        Some(self.pause?.left(now)).filter(|left| !left.is_zero())
+    }
 }
 
 #[derive(Debug)]
@@ -174,6 +199,7 @@ impl Dispatcher {
             keeps_dead: false,
             resolved: Vec::new(),
             ends: Vec::new(),
+            kept_ends: BTreeMap::new(),
             handed_out: 0,
             delayed: 0,
             dismissed: 0,

@@ -10,10 +10,18 @@ use bellwether_message::codec::{self, Decode, Encode};
 use bellwether_message::{Epoch, NodeId, Pattern, Place, Source};
 use bellwether_streams::Ranges;
 
+use crate::rules::dispatcher::JobEnd;
+use crate::rules::pause::Pause;
 use crate::rules::ring_map::RingMap;
+use crate::rules::settings::MAX_UNACKNOWLEDGED;
 
 /// Maximum number of changes that are collected. If the disk is slower, the whole state is written instead.
 const MAX_CHANGES: usize = 16_384;
+/// Maximum number of messages in a `HandedOut` record that is written. Earlier releases do not read much more of one.
+const MAX_WRITTEN_RANGE: u64 = 16_384;
+/// Maximum number of messages that are read of a `HandedOut` record, so that it cannot take unbounded memory. Earlier
+/// releases write one record for all jobs in memory: those that workers have, and fewer that wait.
+const MAX_READ_RANGE: u64 = 2 * MAX_UNACKNOWLEDGED as u64;
 
 /// One record. Later versions can add kinds and fields; a node skips unknown ones.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -38,6 +46,11 @@ pub enum Record {
     FinishedLast(u64),
     /// The messages up to this place are selected by these patterns, which the group had before a change.
     EarlierPatterns(Place, Vec<String>),
+    /// Messages that are not handed out again before a time: epoch, first and last seq, that time in milliseconds since 1970,
+    /// and the length of the pause in milliseconds. It follows their `HandedOut`, and applies until their next one.
+    Due(Epoch, u64, u64, i64, u32),
+    /// How the job of a step with this number has ended. The log of its process may not have that yet.
+    Ended(u64, JobEnd),
 }
 
 impl Record {
@@ -56,9 +69,10 @@ impl Record {
             Self::Begin(_, Place { epoch, .. })
             | Self::Done(epoch, ..)
             | Self::HandedOut(epoch, ..)
+            | Self::Due(epoch, ..)
             | Self::EarlierPatterns(Place { epoch, .. }, _)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
-            Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) => {}
+            Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) | Self::Ended(..) => {}
         }
         self
     }
@@ -69,11 +83,12 @@ impl Record {
     }
 }
 
-/// The number of deliveries of a message, and the node that has it.
+/// The number of deliveries of a message, the node that has it, and the pause until its next delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Delivered {
     pub(crate) deliveries: u32,
     pub(crate) to: Option<Arc<Source>>,
+    pub(crate) pause: Option<Pause>,
 }
 
 /// Changes that are not on disk yet.
@@ -83,6 +98,7 @@ pub(crate) struct Changes {
     delivered: RingMap<Place, Delivered>,
     again: Vec<Place>,
     dead: BTreeMap<u64, bool>,
+    ends: Vec<(u64, JobEnd)>,
     finished_last: Option<u64>,
     /// Whether the whole state has to be written, because there were too many changes, or the group began again.
     needs_all: bool,
@@ -107,9 +123,8 @@ impl Changes {
         }
     }
 
-    pub(crate) fn on_delivered(&mut self, place: Place, deliveries: u32, to: Option<&Arc<Source>>) {
-        let to = to.cloned();
-        self.delivered.insert(place, Delivered { deliveries, to });
+    pub(crate) fn on_delivered(&mut self, place: Place, delivered: Delivered) {
+        self.delivered.insert(place, delivered);
         self.check_size();
     }
 
@@ -123,13 +138,19 @@ impl Changes {
         self.check_size();
     }
 
+    pub(crate) fn on_end(&mut self, number: u64, end: JobEnd) {
+        self.ends.push((number, end));
+        self.check_size();
+    }
+
     pub(crate) fn on_finished_last(&mut self, number: u64) {
         self.finished_last = Some(number);
     }
 
     /// Number of changes that are not in ranges.
     fn len(&self) -> usize {
-        self.delivered.len() + self.again.len() + self.dead.len() + usize::from(self.finished_last.is_some())
+        let listed = self.delivered.len() + self.again.len() + self.dead.len() + self.ends.len();
+        listed + usize::from(self.finished_last.is_some())
     }
 
     fn check_size(&mut self) {
@@ -142,37 +163,43 @@ impl Changes {
     pub(crate) fn take(&mut self) -> Option<Vec<Record>> {
         let changes = std::mem::take(self);
         let delivered = changes.delivered.iter();
-        let delivered = delivered.map(|(place, known)| (place, known.deliveries, known.to.as_deref()));
-        // The `Dead` records come before the `Done` records: if a crash cuts the write short, a dead letter must not
-        // count as done.
+        let delivered = delivered.map(|(place, known)| (place, known.clone()));
+        // The `Dead` and `Ended` records come before the `Done` records: if a crash cuts the write short, a dead letter
+        // must not count as done, and a step must not lack its end.
         let dead = changes
             .dead
             .iter()
             .map(|(number, is_dead)| Record::Dead(*number, *is_dead));
-        let first = dead.chain(changes.finished_last.map(Record::FinishedLast));
+        let ends = changes.ends.into_iter().map(|(number, end)| Record::Ended(number, end));
+        let first = dead.chain(ends).chain(changes.finished_last.map(Record::FinishedLast));
         (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, changes.again)).collect())
     }
 }
 
-/// The records of a state. Of messages that follow each other and share the rest, there is one. `delivered` has the
-/// number of deliveries of each message, and the node that has it.
+/// The records of a state. Of messages that follow each other and share the rest, there is one.
 pub(crate) fn records<'a>(
-    delivered: impl IntoIterator<Item = (Place, u32, Option<&'a Source>)>,
+    delivered: impl IntoIterator<Item = (Place, Delivered)>,
     done: impl IntoIterator<Item = (&'a Epoch, &'a Ranges)>,
     again: impl IntoIterator<Item = Place>,
 ) -> Vec<Record> {
-    let mut records = Vec::new();
-    let mut before = None;
-    for (Place { epoch, seq }, deliveries, to) in delivered {
-        let shared = Some((epoch, deliveries, to));
-        match records.last_mut() {
-            Some(Record::HandedOut(_, _, last, ..)) if before == shared && *last + 1 == seq => *last = seq,
-            _ => {
-                let (node, its_epoch) = to.map_or((String::new(), Epoch(0)), |to| (to.node.to_string(), to.epoch));
-                records.push(Record::HandedOut(epoch, seq, seq, deliveries, node, its_epoch));
+    let mut ranges: Vec<(Place, u64, Delivered)> = Vec::new();
+    for (place, delivered) in delivered {
+        match ranges.last_mut() {
+            Some((first, last, shared))
+                if place == Place::after(first.epoch, *last)
+                    && place.seq - first.seq < MAX_WRITTEN_RANGE
+                    && *shared == delivered =>
+            {
+                *last = place.seq;
             }
+            _ => ranges.push((place, place.seq, delivered)),
         }
-        before = shared;
+    }
+    let mut records = Vec::new();
+    for (Place { epoch, seq }, last, Delivered { deliveries, to, pause }) in ranges {
+        let (node, its_epoch) = to.map_or((String::new(), Epoch(0)), |to| (to.node.to_string(), to.epoch));
+        records.push(Record::HandedOut(epoch, seq, last, deliveries, node, its_epoch));
+        records.extend(pause.map(|pause| Record::Due(epoch, seq, last, pause.due_ms, pause.length_ms)));
     }
     for (epoch, ranges) in done {
         records.extend(ranges.iter().map(|(first, last)| Record::Done(*epoch, first, last)));
@@ -190,6 +217,7 @@ pub struct Restored {
     pub(crate) again: Vec<Place>,
     pub(crate) awaits_earlier: bool,
     pub(crate) dead: BTreeSet<u64>,
+    pub(crate) ends: BTreeMap<u64, JobEnd>,
     pub(crate) selection: Option<u64>,
     pub(crate) finished_last: u64,
     /// Patterns from before changes, by the last message to which they apply.
@@ -224,17 +252,31 @@ impl Restored {
                 Record::HandedOut(epoch, first, last, deliveries, node, its_epoch) => {
                     let source = |node| Source { node, epoch: its_epoch };
                     let to = NodeId::new(&node).ok().map(source).map(Arc::new);
-                    // Limit the range, so that one record cannot take unbounded memory. A record covers only jobs that
-                    // were in memory together, which rarely exceed this limit.
-                    let last = last.min(first.saturating_add(MAX_CHANGES as u64));
-                    let delivered = Delivered { deliveries, to };
+                    let last = last.min(first.saturating_add(MAX_READ_RANGE));
+                    let delivered = Delivered {
+                        deliveries,
+                        to,
+                        pause: None,
+                    };
                     let places = (first..=last).map(|seq| (Place { epoch, seq }, delivered.clone()));
                     this.delivered.extend(places);
+                }
+                Record::Due(epoch, first, last, due_ms, length_ms) => {
+                    let from_first = this.delivered.range_mut(Place { epoch, seq: first }..);
+                    for (_, delivered) in from_first.take_while(|(place, _)| **place <= Place { epoch, seq: last }) {
+                        delivered.pause = Some(Pause { due_ms, length_ms });
+                    }
                 }
                 Record::Again(place) => this.again.push(place),
                 Record::AwaitsEarlier => this.awaits_earlier = true,
                 Record::Dead(number, true) => drop(this.dead.insert(number)),
                 Record::Dead(number, false) => drop(this.dead.remove(&number)),
+                Record::Ended(number, end) => {
+                    // Two homes may have seen different ends. What a worker has done stays done.
+                    if this.ends.get(&number) != Some(&JobEnd::Done) {
+                        this.ends.insert(number, end);
+                    }
+                }
                 Record::Selection(digest) => this.selection = Some(digest),
                 Record::FinishedLast(number) => this.finished_last = this.finished_last.max(number),
                 Record::EarlierPatterns(through, patterns) => {
@@ -251,13 +293,31 @@ impl Restored {
 mod tests {
     use super::*;
 
+    #[test]
+    fn all_jobs_that_workers_can_have_keep_their_deliveries_also_in_earlier_releases() {
+        let (epoch, most) = (Epoch(1), u64::from(MAX_UNACKNOWLEDGED));
+        let read = |records: Vec<Record>| {
+            let all = [Record::Begin(1, Place::FIRST)].into_iter().chain(records);
+            Restored::read(all, 1).unwrap().delivered
+        };
+        let range = |last| vec![Record::HandedOut(epoch, 1, last, 2, "b".to_owned(), epoch)];
+        let delivered = read(range(most));
+        assert_eq!(delivered.len() as u64, most);
+        let written = records(delivered.clone(), [], []);
+        let is_short =
+            |record: &Record| matches!(record, Record::HandedOut(_, first, last, ..) if last - first <= 16_384);
+        assert!(written.iter().all(is_short), "{written:?}");
+        assert!(read(written) == delivered);
+        assert!(read(range(u64::MAX)).len() as u64 <= 3 * most);
+    }
+
     /// Later versions must read them.
     #[test]
     fn the_encodings_are_fixed() {
         let (epoch, seq) = (Epoch(1), 2);
         let place = Place { epoch, seq };
         let handed_out = Record::HandedOut(epoch, 2, 3, 4, "b".to_owned(), Epoch(5));
-        let records: [(Record, &[u8]); 9] = [
+        let records: [(Record, &[u8]); 14] = [
             (Record::Begin(3, place), b"\0\x03\x01\x02"),
             (Record::Done(epoch, 2, 3), b"\x01\x01\x02\x03"),
             (handed_out, b"\x02\x01\x02\x03\x04\x01b\x05"),
@@ -270,12 +330,17 @@ mod tests {
                 Record::EarlierPatterns(place, vec!["t".to_owned()]),
                 b"\x08\x01\x02\x01\x01t",
             ),
+            (Record::Due(epoch, 2, 3, 4, 5), b"\x09\x01\x02\x03\x08\x05"),
+            (Record::Ended(2, JobEnd::Done), b"\x0a\x02\0"),
+            (Record::Ended(2, JobEnd::GivenUp("r".into())), b"\x0a\x02\x01\x01r"),
+            (Record::Ended(2, JobEnd::Failed("r".into())), b"\x0a\x02\x02\x01r"),
+            (Record::Ended(2, JobEnd::Unanswered("r".into())), b"\x0a\x02\x03\x01r"),
         ];
         for (record, bytes) in records {
             assert_eq!(record.encode(), bytes);
             assert_eq!(Record::decode(bytes), Some(record));
         }
-        assert_eq!(Record::decode(b"\x09\x01"), None, "of a later version");
+        assert_eq!(Record::decode(b"\x7f\x01"), None, "of a later version");
         assert_eq!(Record::decode(b"\x03"), None, "damaged");
     }
 }

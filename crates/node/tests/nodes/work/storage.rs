@@ -2,13 +2,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bellwether::config::Storage;
-use bellwether::work::{GroupBegin, GroupSettings};
+use bellwether::work::{GroupBegin, GroupName, GroupSettings};
 use bellwether::{Confirm, Instance, Node, Timestamp};
+use bellwether_store::recorded_disk::RecordedDisk;
+use bellwether_store::states::StateFolder;
+use bellwether_store::{Journal, OsDisk};
 use bellwether_tests::deadline::{SOON, until};
 use bellwether_tests::embedded::*;
+use bellwether_work::rules::record::Record;
 
+use super::streams::{all, append, create_stream};
 use super::{create, expect, next, settings, text};
 
 const AUDIT: Instance = Instance::Audit;
@@ -221,4 +227,79 @@ async fn messages_that_came_back_just_before_a_stop_are_worked_on() {
     a.publish(AUDIT, &draft("t:x", "newest")).unwrap();
     expect(&mut worker, "newest").await;
     a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_was_sent_again_is_forgotten_once_it_is_deleted() {
+    let lab = Lab::default();
+    let folder = lab.folder().join("a/groups/a");
+    let is_sent_again = || {
+        let (disk, states) = (Arc::new(OsDisk), StateFolder::progress(&folder));
+        let (_, records) = Journal::open(disk, states, "billing", Record::decode).unwrap();
+        records.iter().any(|record| matches!(record, Record::Again(_)))
+    };
+    let a = lab.start("a", &[]).await;
+    create_stream(&a).await;
+    let group = create(&[&a], "billing", all()).await;
+    append(&a, "orders:1", "hopeless").await;
+    next(&mut a.work(&group).unwrap()).await.give_up("no");
+    until("there is a dead letter", || a.group_figures()[&group].dead == 1).await;
+    let (letters, _) = a.kept_dead_letters(&group, 1).await;
+    a.send_dead_letter_again(&group, &letters[0].id()).await.unwrap();
+    a.shutdown().await;
+    assert!(is_sent_again());
+
+    fs::remove_dir_all(StateFolder::waiting(&folder).path).unwrap();
+    // The first start notices the loss, and the second one rewrites the journal.
+    for _ in 0..2 {
+        let a = lab.start("a", &[]).await;
+        append(&a, "orders:1", "new").await;
+        expect(&mut a.work(&group).unwrap(), "new").await;
+        a.shutdown().await;
+    }
+    assert!(!is_sent_again());
+}
+
+/// Changes a group while the disk has space for its progress, but not for its definition. A restart then finds the earlier
+/// definition, and must find the progress that belongs to it.
+async fn progress_outlasts_unstored(change: impl AsyncFnOnce(&Node, &GroupName)) {
+    let (lab, disk) = (Lab::default(), RecordedDisk::default());
+    let start = async || lab.on_disk("a").disk(Arc::new(disk.clone())).start().await.unwrap();
+    let a = start().await;
+    let mut large = audit_settings();
+    large
+        .patterns
+        .extend((0..250).map(|nth| pattern(&format!("unused:{nth:0>100}"))));
+    create(&[&a], "large", large).await;
+    let group = create(&[&a], "books", audit_settings()).await;
+    for text in ["done", "waits"] {
+        a.publish(AUDIT, &draft("t:x", text)).unwrap();
+    }
+    a.all_stored(AUDIT).await.unwrap();
+    expect(&mut a.work(&group).unwrap(), "done").await;
+    a.shutdown().await;
+
+    disk.set_capacity(Some(disk.used() + 16_000));
+    let a = start().await;
+    change(&a, &group).await;
+    a.shutdown().await;
+
+    disk.set_capacity(None);
+    let a = start().await;
+    expect(&mut a.work(&group).unwrap(), "waits").await;
+    a.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_rewind_that_cannot_be_stored_leaves_the_progress_on_disk() {
+    progress_outlasts_unstored(async |node, group| {
+        node.rewind_group(group, GroupBegin::Earliest).unwrap();
+        assert_eq!(text(&next(&mut node.work(group).unwrap()).await), "done");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deletion_that_cannot_be_stored_leaves_the_progress_on_disk() {
+    progress_outlasts_unstored(async |node, group| assert!(node.delete_group(group))).await;
 }
