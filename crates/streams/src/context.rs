@@ -17,7 +17,7 @@ use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
 use bellwether_store::{Disk, DiskHealth, ListedDisk, ReceiptFile};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout};
 
 use self::space::Space;
@@ -230,6 +230,15 @@ impl NodeContext {
 
     pub(crate) fn max_payload_bytes(&self, instance: Instance) -> usize {
         self.broker.max_payload_bytes(instance)
+    }
+
+    /// Begins `work` that may wait for the disk, and does not wait for it. With a disk that never blocks, it is done at once.
+    pub(crate) fn in_background(&self, work: impl FnOnce() + Send + 'static) {
+        if self.disk.may_block() {
+            drop(spawn_blocking(work));
+        } else {
+            work();
+        }
     }
 
     /// Completes `work` even if the caller goes away.

@@ -247,8 +247,7 @@ impl Serving {
                 .definitions
                 .by_id(stream.id)
                 .filter(|known| known.settings.is_some());
-            let open = stream.copying.definition.borrow();
-            known.is_some_and(|known| !known.has_term_of(&open) || known.change != open.change)
+            known.is_some_and(|known| differs_from_open(known, stream))
         })
     }
 
@@ -365,4 +364,10 @@ impl Serving {
         let is_needed = stream.copying.with_rule(|rule, _| rule.needs_copy_of(node));
         Ok((stream.outline().agreed_with(log), is_needed))
     }
+}
+
+/// Whether the `known` definition of a stream is another one than that by which it is served.
+fn differs_from_open(known: &Definition, stream: &Stream) -> bool {
+    let open = stream.copying.definition.borrow();
+    !known.has_term_of(&open) || known.change != open.change
 }

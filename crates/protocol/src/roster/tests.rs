@@ -359,7 +359,7 @@ fn a_member_that_gossips_and_pings_but_does_not_answer_is_down_until_it_does() {
     let (mut roster, b) = (linked_with_b(Direction::Out), source("b", 1));
     roster.on_gossip(vec![gossiped("b", 1, 2)], ms(0));
     roster.on_pinged(&b, ms(100));
-    assert_eq!(roster.take_pings(), [b.node.clone()]);
+    assert_eq!(roster.take_pings(), std::slice::from_ref(&b.node));
     run_ticks(&mut roster, 200, 1_000);
     assert_eq!(state(&roster, "b"), Some(MemberState::Alive));
     run_ticks(&mut roster, 1_100, 2_100);

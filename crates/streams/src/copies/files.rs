@@ -438,6 +438,7 @@ impl CopyFiles {
         }
         let (bytes, purges) = (batches.len() as u64, self.counted.purges);
         self.log.append(batches, max_bytes)?;
+        // The index gets the snapshot with this node's own number of purges, also if it has come without any.
         let snapshot = update.snapshot.map(|snapshot| Snapshot { purges, ..snapshot });
         // A copy without an index does not begin one during a pass. That pass would not compact the new index, which
         // could then keep the rows of messages that the pass removes.

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bellwether_lock::Mutex;
 use bellwether_store::{StreamLog, StreamScan, StreamTopics};
-use tokio::task::spawn_blocking;
 
 use crate::context::NodeContext;
 use crate::log::{MAX_UNWRITTEN, Snapshot, TOPICS, WRITTEN_ROWS, compact_rows, has_row};
@@ -117,10 +116,7 @@ impl CopyIndex {
             rows.add(&log, &removed, next).unwrap_or_else(|err| log_failure(&err));
             rows.is_adding.store(false, Ordering::Release);
         };
-        match self.node.disk.may_block() {
-            true => drop(spawn_blocking(add)),
-            false => add(),
-        }
+        self.node.in_background(add);
     }
 
     /// Closes the files that are not in use. Returns whether any are still open.

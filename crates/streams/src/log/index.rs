@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use bellwether_store::Row;
-use tokio::task::spawn_blocking;
 
 use super::stream::Stream;
 
@@ -54,10 +53,7 @@ pub(super) fn write_rows(stream: &Arc<Stream>) -> io::Result<()> {
             tracing::warn!(stream = %this.name(), %err, "the index of a stream cannot be written, and stays in memory");
         }
     };
-    match stream.node.disk.may_block() {
-        true => drop(spawn_blocking(write)),
-        false => write(),
-    }
+    stream.node.in_background(write);
     Ok(())
 }
 

@@ -13,7 +13,6 @@ use std::sync::atomic::AtomicBool;
 use bellwether_broker::StorageProblem;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
-use tokio::task::spawn_blocking;
 
 use super::rewriting::Sealed;
 use super::stream::Stream;
@@ -248,10 +247,7 @@ impl Stream {
         };
         if needs_thread {
             let this = self.clone();
-            match self.node.disk.may_block() {
-                true => drop(spawn_blocking(move || serve(&this))),
-                false => serve(&this),
-            }
+            self.node.in_background(move || serve(&this));
         }
         changed
     }

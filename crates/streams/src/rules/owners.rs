@@ -7,7 +7,7 @@ use bellwether_broker::matcher::Matcher;
 use bellwether_message::{Instance, Topic};
 
 use crate::rules::name::StreamName;
-use crate::rules::settings::{StreamSettings, needs_naming};
+use crate::rules::settings::{StreamSettings, leaves_out};
 
 /// A stream, and whether its pattern is [narrow](StreamSettings::is_narrow).
 type Owner = (StreamName, bool);
@@ -40,7 +40,7 @@ impl Owners {
         index
             .get(&instance)?
             .for_each_match(topic.as_str(), |(name, is_narrow)| {
-                if !(*is_narrow && needs_naming(topic.as_str())) {
+                if !leaves_out(*is_narrow, topic.as_str()) {
                     first = Some(first.map_or(name, |first| first.min(name)));
                 }
             });

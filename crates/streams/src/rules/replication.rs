@@ -312,7 +312,6 @@ impl Replication {
             return;
         }
         if is_list_right && self.may_commit() {
-            assert!(self.written.covers(self.committed), "a commit goes back");
             (self.wait, self.committed) = (Wait::None, self.written);
             steps.push(Step::Commit(self.written));
         } else if self.overdue_at().is_some_and(|time| time <= now) {

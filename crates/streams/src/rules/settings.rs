@@ -134,6 +134,11 @@ pub(crate) fn needs_naming(topic: &str) -> bool {
     matches!(topic.split(':').next(), Some(Topic::NATS | DEAD_LETTERS | PROCESSES))
 }
 
+/// Whether a pattern leaves out a topic that it matches, because it [`is_narrow`](StreamSettings::is_narrow).
+pub(super) fn leaves_out(is_narrow: bool, topic: &str) -> bool {
+    is_narrow && needs_naming(topic)
+}
+
 impl StreamSettings {
     /// Creates settings without limits.
     pub fn new(instance: Instance, patterns: impl IntoIterator<Item = Pattern>) -> Self {
@@ -159,7 +164,7 @@ impl StreamSettings {
     }
 
     pub(crate) fn has_topic(&self, topic: &str) -> bool {
-        let has = |pattern: &Pattern| pattern.receives(topic) && !(self.is_narrow(pattern) && needs_naming(topic));
+        let has = |pattern: &Pattern| pattern.receives(topic) && !leaves_out(self.is_narrow(pattern), topic);
         self.patterns.iter().any(has)
     }
 

@@ -2,25 +2,23 @@
 
 use std::sync::Arc;
 
-use super::Serving;
+use super::{Serving, differs_from_open};
 use crate::log::Stream;
 use crate::requests::StreamError;
+use crate::rules::Definition;
 
 impl Serving {
     /// Waits until a majority has the log with which this node has won: until then, its end may still be dropped. If that
     /// fails, the stream has ended.
     pub(super) async fn establish(self: &Arc<Self>, stream: &Arc<Stream>) -> Result<(), StreamError> {
-        let (mut changes, mut stored) = (self.directory.changes(), stream.stored.subscribe());
-        let is_outdated = || {
-            let is_gone = self.directory.is_stopping() || self.directory.home_of(stream.id).is_none();
-            is_gone || self.is_outdated_here(stream)
-        };
+        let mut stored = stream.stored.subscribe();
+        let is_outdated = |known: &Definition| known.settings.is_none() || differs_from_open(known, stream);
         tokio::select! {
             () = stream.copying.wait_until(|rule, now| {
                 rule.has_committed() || rule.missing_voters(now).is_some() || stream.is_ending()
             }) => {}
             _ = stored.wait_for(|stored| stored.has_ended) => {}
-            () = async { while !is_outdated() && changes.changed().await.is_ok() {} } => {}
+            () = self.directory.until_definition(stream.id, is_outdated) => {}
         }
         if stream.copying.with_rule(|rule, _| rule.has_committed()) && !stream.is_ending() {
             return Ok(());

@@ -159,3 +159,24 @@ fn functions_of_streams_and_nats_are_short() {
     }
     assert!(long.is_empty(), "more than {MAX_FUNCTION_LINES} lines: {long:#?}");
 }
+
+#[test]
+fn the_log_of_a_stream_asks_only_its_quorum_what_kind_of_stream_it_is() {
+    let mut wrong = Vec::new();
+    for source in sources("streams").iter().filter(|source| source.folder() == "log") {
+        let asks = |line: &String| {
+            [
+                "has_elections(",
+                ".voters",
+                "Quorum::Home",
+                "Quorum::Holders",
+                "Quorum::Voters",
+            ]
+            .iter()
+            .any(|word| line.contains(word))
+        };
+        let asking = source.lines.iter().enumerate().filter(|(_, line)| asks(line));
+        wrong.extend(asking.map(|(index, _)| source.place(index)));
+    }
+    assert!(wrong.is_empty(), "add a question to `Quorum` instead: {wrong:#?}");
+}
