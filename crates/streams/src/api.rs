@@ -114,7 +114,7 @@ impl Streams {
     }
 
     /// Makes another node the home of a stream, with its messages, numbers and work groups. The stream is served while it is
-    /// copied there; then requests wait until the new home has read it once. Returns when that is done.
+    /// copied there; then requests wait until the new home has opened it. Returns when that is done.
     ///
     /// If the future is dropped, the stream may still move.
     ///
