@@ -61,7 +61,8 @@ list_routes! {
 async fn contents(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_administer()?;
     client.may_look()?;
-    api.node.streams().check_list().await?;
+    let known = api.node.await_backup_contents().await;
+    known.map_err(|err| Refusal::new(Reason::NotJoined, err.to_string()))?;
     let mut streams = api.node.streams().list();
     // A process must not be ahead of the stream with its events, which is older.
     let age_of_log = |stream: &StreamInfo| stream.settings.process.as_ref().map(|_| stream.created_at);

@@ -2,6 +2,8 @@
 //!
 //! `bellwether backup` and `bellwether restore` use this through the gateway, which checks the rights.
 
+mod contents;
+
 use std::collections::BTreeMap;
 
 use bellwether_config::endpoint::endpoint_of;
@@ -13,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
+pub use self::contents::ContentsUnknown;
 use crate::event_types::{EventType, INSTANCE, TypeError};
 use crate::node::Node;
 use crate::streams::{StreamError, StreamName, StreamSettings, overlap};

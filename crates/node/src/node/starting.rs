@@ -211,6 +211,7 @@ impl Node {
             let reporting = crate::streams::report_problems(node.clone());
             node.supervisor().spawn_forever("report problems of streams", reporting);
             storage::delete_when_captured(&node);
+            node.answer_backup_contents();
             let publishing = snapshot::publish_on_request(node.clone());
             node.supervisor().spawn_forever("publish snapshots", publishing);
             let witnessing = witness::run(node.clone(), requests);
