@@ -44,8 +44,8 @@ list_routes! {
     /// For `bellwether restore`. Nothing is changed if the mesh has one of the `streams`, or a definition in another form,
     /// unless `skip_existing` is set.
     /// body {streams?: text[], definitions?: object, skip_existing?: boolean}
-    /// 200 {streams skipped: text[], event_types groups: count} - the streams that are still to be restored, what the mesh
-    ///   keeps as it is, and how many definitions were added
+    /// 200 {streams skipped left_out: text[], event_types groups: count} - the streams that are still to be restored,
+    ///   what the mesh keeps as it is, the NATS consumers that are not restored, and how many definitions were added
     POST "/v1/restore" restore = begin,
         errors BadQuery NotJoined StreamConflict BadSchema TooManyTypes TypeConflict TooManyGroups NotStored Stopping;
 
@@ -53,7 +53,8 @@ list_routes! {
     /// For `bellwether restore`. All parts go to one node. With the last part, that is the home of the stream.
     /// ?copies 0..4 - in place of the number in the backup
     /// body application/octet-stream binary
-    /// 200 {stream: text, restored: boolean} - whether it was the last part
+    /// 200 {stream: text, restored: boolean, left_out: text[]} - whether it was the last part, and the NATS consumers
+    ///   that are not restored
     POST "/v1/restore/{stream}" restore_part = restore, with STREAM_NAME,
         errors BadField UnknownStream NotJoined StreamConflict StreamFull TooManyStreams TooManyGroups StorageFailed Stopping;
 }
@@ -150,12 +151,16 @@ async fn begin(Call { api, client, .. }: Call, body: Body) -> Result<Response, R
         }
         restored.map_err(|err| refusal(err).map_words(of_type))?;
     }
+    let mut left_out = Vec::new();
     for (name, settings) in definitions.groups {
         let change = Change::new(GROUP, name.as_str(), "restore").values(&Value::Null, &json!(settings));
-        api.node.restore_group(&name, settings).map_err(refusal)?;
+        let consumer = definitions.consumers.remove(&name);
+        left_out.extend(api.node.restore_group(&name, settings, consumer).map_err(refusal)?);
         client.audit(change);
     }
-    let answer = json!({"streams": streams, "skipped": existing, "event_types": event_types, "groups": groups});
+    let answer = json!({
+        "streams": streams, "skipped": existing, "left_out": left_out, "event_types": event_types, "groups": groups,
+    });
     Ok(json(&answer))
 }
 
@@ -197,8 +202,8 @@ async fn restore(
         tracing::info!(%stream, by = client.name(), "a client has restored a stream from a backup");
         client.audit(change.details(details));
     };
-    api.node.restore_part(part, on_restored).await.map_err(refusal)?;
-    Ok(json(&json!({"stream": name, "restored": is_last})))
+    let left_out = api.node.restore_part(part, on_restored).await.map_err(refusal)?;
+    Ok(json(&json!({"stream": name, "restored": is_last, "left_out": left_out})))
 }
 
 /// A restore appends messages. If it brings a process, that needs the same rights as its definition.

@@ -7,7 +7,7 @@ mod contents;
 use std::collections::BTreeMap;
 
 use bellwether_config::endpoint::endpoint_of;
-use bellwether_message::Pattern;
+use bellwether_message::{Instance, Pattern};
 #[doc(inline)]
 pub use bellwether_streams::{BackupCursor, BackupPart, RestoreError, StoredFindings, StoredStream};
 use bellwether_work::rules::definitions::Definition as GroupDefinition;
@@ -29,6 +29,9 @@ pub struct Definitions {
     pub groups: BTreeMap<GroupName, GroupSettings>,
     /// The event types.
     pub event_types: Vec<SavedType>,
+    /// The configurations of the `groups` that NATS clients have created as consumers of an instance, such as `EVENTS`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub consumers: BTreeMap<GroupName, Value>,
 }
 
 /// An event type with all its versions.
@@ -91,6 +94,7 @@ impl Definitions {
         let applies = |topics: &Pattern| patterns.iter().any(|pattern| overlap(pattern, topics));
         self.event_types.retain(|saved| saved.topics.iter().any(applies));
         self.groups.clear();
+        self.consumers.clear();
     }
 }
 
@@ -127,7 +131,40 @@ impl Node {
         groups.retain(|name, settings| is_saved_alone(name, settings));
         let types = self.event_types().list();
         let event_types = types.iter().map(|known| SavedType::of(known)).collect();
-        Definitions { groups, event_types }
+        let mut consumers = BTreeMap::new();
+        for instance in Instance::ALL {
+            let of_instance = nats_name(instance).map(|stream| self.consumers_of(&stream));
+            for consumer in of_instance.unwrap_or_default() {
+                // The group of such a consumer has the consumer's name.
+                let group = GroupName::new(name_of(&consumer)).ok();
+                let group = group.filter(|group| groups.get(group).is_some_and(|known| known.instance == instance));
+                consumers.extend(group.map(|group| (group, consumer)));
+            }
+        }
+        Definitions { groups, event_types, consumers }
+    }
+
+    /// The configurations of the NATS consumers of a stream. Empty if this node serves no NATS clients.
+    fn consumers_of(&self, stream: &StreamName) -> Vec<Value> {
+        let views = self.streams().views();
+        views.map(|views| views.consumers_of(stream)).unwrap_or_default()
+    }
+
+    /// Restores NATS consumers whose work groups are there. Returns, for people, the consumers that are left out.
+    fn restore_consumers(&self, stream: &StreamName, saved: &[Value]) -> Vec<String> {
+        let why = match self.streams().views() {
+            Some(views) => {
+                views.restore_consumers(stream, saved.to_vec());
+                "see the log of the node"
+            }
+            None => "the node serves no NATS clients",
+        };
+        let known = self.consumers_of(stream);
+        let names = saved.iter().map(name_of);
+        let missing = names.filter(|name| known.iter().all(|known| name_of(known) != *name));
+        missing
+            .map(|name| format!("the NATS consumer `{name}` of `{stream}`, except its work group: {why}"))
+            .collect()
     }
 
     /// Reads the first part of the backup of a stream, or the one `after` a cursor.
@@ -137,8 +174,7 @@ impl Node {
         if part.is_first() || part.is_last() {
             let mut groups = self.groups_state().definitions_on(part.definition().id);
             groups.retain(|group| endpoint_of(group.name.as_str()).is_none());
-            let consumers = self.streams().views().map(|views| views.consumers_of(name));
-            let consumers = consumers.unwrap_or_default();
+            let consumers = self.consumers_of(name);
             part.attach(json!(Attached { groups, consumers }));
         }
         Ok(part)
@@ -179,23 +215,26 @@ impl Node {
         Ok(())
     }
 
-    /// Creates a work group without a stream.
+    /// Creates a work group without a stream, and the NATS `consumer` that it was. Returns, for people, what is left out.
     #[doc(hidden)]
-    pub fn restore_group(&self, name: &GroupName, settings: GroupSettings) -> Result<(), NotRestored> {
+    pub fn restore_group(&self, name: &GroupName, settings: GroupSettings, consumer: Option<Value>) -> Result<Vec<String>, NotRestored> {
         if !is_saved_alone(name, &settings) {
             return Err(RestoreError::Malformed.into());
         }
-        Ok(self.set_group(name, settings).map(drop)?)
+        let stream = nats_name(settings.instance).filter(|_| consumer.is_some());
+        self.set_group(name, settings)?;
+        let left_out = stream.map(|stream| self.restore_consumers(&stream, consumer.as_slice()));
+        Ok(left_out.unwrap_or_default())
     }
 
     /// Takes the next part of the backup of a stream. With the last part, this node is the home of the stream, and it has its
-    /// work groups. Calls `on_restored` then, also if the future is dropped.
+    /// work groups. Calls `on_restored` then, also if the future is dropped. Returns, for people, what is left out.
     #[doc(hidden)]
     pub async fn restore_part(
         &self,
         part: BackupPart,
         on_restored: impl FnOnce() + Send + 'static,
-    ) -> Result<(), NotRestored> {
+    ) -> Result<Vec<String>, NotRestored> {
         let (this, (answer, answered)) = (self.clone(), oneshot::channel());
         self.supervisor().spawn("restore of a stream", async move {
             drop(answer.send(this.restore_to_end(&part, on_restored).await));
@@ -204,7 +243,7 @@ impl Node {
         answered.await.unwrap_or_else(|_| stopping())
     }
 
-    async fn restore_to_end(&self, part: &BackupPart, on_restored: impl FnOnce()) -> Result<(), NotRestored> {
+    async fn restore_to_end(&self, part: &BackupPart, on_restored: impl FnOnce()) -> Result<Vec<String>, NotRestored> {
         let attached = Option::<Attached>::deserialize(part.attached()).map_err(|_| RestoreError::Malformed)?;
         let Attached { groups, consumers } = attached.unwrap_or_default();
         for group in &groups {
@@ -213,15 +252,14 @@ impl Node {
         let streams = self.streams();
         streams.restore_part(part).await?;
         let Some(states) = part.group_states() else {
-            return Ok(());
+            return Ok(Vec::new());
         };
         on_restored();
         let restore = |group| self.groups_state().restore(group, states);
         groups.into_iter().try_for_each(restore)?;
-        if let Some(views) = streams.views() {
-            views.restore_consumers(part.name(), consumers);
-        }
-        Ok(streams.open_restored(part.name()).await.map_err(RestoreError::from)?)
+        let left_out = self.restore_consumers(part.name(), &consumers);
+        streams.open_restored(part.name()).await.map_err(RestoreError::from)?;
+        Ok(left_out)
     }
 
     /// Fails unless a group can be restored with the stream of a part.
@@ -250,6 +288,15 @@ impl Node {
             false => Ok(()),
         }
     }
+}
+
+/// The name under which NATS clients see an instance as a stream.
+fn nats_name(instance: Instance) -> Option<StreamName> {
+    StreamName::new(&instance.name().to_uppercase()).ok()
+}
+
+fn name_of(consumer: &Value) -> &str {
+    consumer.get("name").and_then(Value::as_str).unwrap_or_default()
 }
 
 /// A webhook makes its own groups, and those of a stream are saved with it.

@@ -9,7 +9,6 @@ use bellwether::streams::{MAX_COPIES, StreamName};
 use bellwether_client::Client;
 use clap::Args;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::archive::{Archive, Whole};
@@ -51,6 +50,17 @@ struct Begun {
     skipped: Vec<String>,
     event_types: usize,
     groups: usize,
+    /// Earlier releases do not send it.
+    #[serde(default)]
+    left_out: Vec<String>,
+}
+
+/// The answer to a part.
+#[derive(Deserialize)]
+struct Taken {
+    /// Earlier releases do not send it.
+    #[serde(default)]
+    left_out: Vec<String>,
 }
 
 impl Restore {
@@ -79,7 +89,7 @@ impl Restore {
         let problem = archive.problem().map(|problem| format!("{shown} {problem}"));
         if self.check {
             if let Some(contents) = &archive.contents {
-                let Definitions { groups, event_types } = &contents.definitions;
+                let Definitions { groups, event_types, .. } = &contents.definitions;
                 let (types, groups, time) = (event_types.len(), groups.len(), contents.begun_at);
                 print_stderr(format_args!(
                     "begun at {time}; event types: {types}; groups without a stream: {groups}"
@@ -130,6 +140,7 @@ impl Restore {
         for skipped in &begun.skipped {
             print_stderr(format_args!("{} exists, and stays as it is", printable(skipped)));
         }
+        print_left_out(&begun.left_out);
         let (types, groups) = (begun.event_types, begun.groups);
         print_stderr(format_args!(
             "restored event types: {types}; groups without a stream: {groups}"
@@ -145,36 +156,44 @@ impl Restore {
             }
             let progress = Progress::begin(format!("restoring {name} ({nth} of {count})"));
             let restored = self.send(&client, archive, &whole, progress).await;
-            if let Err(why) = &restored {
-                print_stderr(format_args!("{name} is not restored: {}", printable(why)));
+            match &restored {
+                Ok(left_out) => print_left_out(left_out),
+                Err(why) => print_stderr(format_args!("{name} is not restored: {}", printable(why))),
             }
-            outcomes.push(Outcome::new(name, "restored", restored.map(|()| whole.size)));
+            outcomes.push(Outcome::new(name, "restored", restored.map(|_| whole.size)));
         }
         Ok(outcomes)
     }
 
-    /// Sends the parts of a stream.
+    /// Sends the parts of a stream. Returns what the node has left out.
     async fn send(
         &self,
         client: &Client,
         archive: &mut Archive,
         whole: &Whole,
         mut progress: Progress,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<String>, String> {
         let query = self
             .copies
             .map(|copies| format!("?copies={copies}"))
             .unwrap_or_default();
         let (path, mut position) = (format!("/v1/restore/{}{query}", whole.name), whole.begin);
+        let mut left_out = Vec::new();
         while position < whole.begin + whole.size.bytes {
             let (part, next) = archive
                 .part_from(position)
                 .map_err(|err| format!("cannot read {}: {err}", self.file.display()))?;
-            let sent = client.post_bytes::<IgnoredAny>(&path, part).await;
-            sent.map_err(|err| err.to_string())?;
+            let sent = client.post_bytes::<Taken>(&path, part).await;
+            left_out.extend(sent.map_err(|err| err.to_string())?.left_out);
             position = next;
             progress.show((position - whole.begin, whole.size.bytes), position - whole.begin);
         }
-        Ok(())
+        Ok(left_out)
+    }
+}
+
+fn print_left_out(left_out: &[String]) {
+    for what in left_out {
+        print_stderr(format_args!("left out: {}", printable(what)));
     }
 }
