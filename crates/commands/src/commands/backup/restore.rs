@@ -1,5 +1,6 @@
 //! `bellwether restore`
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ pub(crate) struct Restore {
     #[arg(value_name = "STREAM")]
     streams: Vec<StreamName>,
     /// Only check the file, and list its streams. Needs no node
-    #[arg(long, conflicts_with_all = ["copies", "skip_existing"])]
+    #[arg(long, conflicts_with_all = ["copies", "skip_existing", "skip_damaged"])]
     check: bool,
     /// Number of copies of each stream [default: as it had]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=MAX_COPIES as i64))]
@@ -39,6 +40,9 @@ pub(crate) struct Restore {
     /// Leave out what the mesh has already, in place of refusing
     #[arg(long)]
     skip_existing: bool,
+    /// Restore all that is whole in a damaged file, in place of refusing
+    #[arg(long)]
+    skip_damaged: bool,
     #[command(flatten)]
     options: NodeOptions,
 }
@@ -66,7 +70,7 @@ struct Taken {
 impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (shown, format) = (self.file.display(), self.options.format());
-        let mut archive = Archive::read(&self.file).with_context(|| format!("cannot read {shown}"))?;
+        let mut archive = Archive::read(&self.file, self.skip_damaged).with_context(|| format!("cannot read {shown}"))?;
         let is_wanted = |name: &StreamName| self.streams.is_empty() || self.streams.contains(name);
         let (mut whole, mut missing) = (archive.whole.clone(), archive.missing());
         whole.retain(|whole| is_wanted(&whole.name));
@@ -103,31 +107,42 @@ impl Restore {
             let reported = report(outcomes, format, "the file lacks these streams");
             return problem.map_or(reported, |problem| Err(Failure::new(problem)));
         }
+        let (wants_all, has_contents) = (self.streams.is_empty(), archive.contents.is_some());
         match problem {
-            Some(problem) if self.streams.is_empty() => {
-                let hint =
-                    "Nothing was restored. `--check` lists the streams that are whole: name these to restore them.";
+            Some(problem) if wants_all && !self.skip_damaged => {
+                let hint = "Nothing was restored. `--check` lists the streams that are whole, and --skip-damaged restores \
+                            all that is whole.";
                 return Err(Failure::new(problem).hint(hint));
             }
-            Some(problem) if archive.contents.is_none() => {
-                print_stderr(format_args!("warning: {problem}; its event types cannot be restored"));
-            }
+            Some(problem) if !has_contents => print_stderr(format_args!(
+                "warning: {problem}; its event types, and its work groups without a stream, cannot be restored"
+            )),
+            Some(problem) if wants_all => print_stderr(format_args!("warning: {problem}")),
             Some(problem) => print_stderr(format_args!("warning: {problem}, but not in these streams")),
             None => {}
         }
         outcomes.extend(block_on(self.restore(&mut archive, whole))?);
-        report(outcomes, format, "these streams are not restored")
+        let reported = report(outcomes, format, "these streams are not restored");
+        if wants_all && !has_contents && !matches!(reported, Err(Failure::Failed { .. })) {
+            let words = format!("{shown} has lost its list of contents, so more may be missing than is named here");
+            return Err(Failure::new(words));
+        }
+        reported
     }
 
     async fn restore(&self, archive: &mut Archive, streams: Vec<Whole>) -> Result<Vec<Outcome>, Failure> {
         let client = self.options.connect_with_timeout(ANSWER_WITHIN).await?;
-        let mut definitions = archive
-            .contents
-            .take()
-            .map(|contents| contents.definitions)
-            .unwrap_or_default();
+        let definitions = archive.contents.as_ref().map(|contents| contents.definitions.clone());
+        let mut definitions = definitions.unwrap_or_default();
+        let mut unwanted = Vec::new();
         if !self.streams.is_empty() {
+            let others = archive.whole.iter().map(|whole| whole.name.clone());
+            let others = others.chain(archive.missing().into_keys());
+            let others = others.filter(|name| !self.streams.contains(name));
+            unwanted.extend(others.map(|name| format!("the stream `{name}`")));
+            let all = names_in(&definitions);
             definitions.narrow_to(&streams.iter().map(|whole| &whole.settings).collect::<Vec<_>>());
+            unwanted.extend(all.difference(&names_in(&definitions)).cloned());
         }
         let names: Vec<&StreamName> = streams.iter().map(|whole| &whole.name).collect();
         let body = json!({"streams": names, "definitions": definitions, "skip_existing": self.skip_existing});
@@ -140,6 +155,7 @@ impl Restore {
         for skipped in &begun.skipped {
             print_stderr(format_args!("{} exists, and stays as it is", printable(skipped)));
         }
+        print_left_out(&unwanted);
         print_left_out(&begun.left_out);
         let (types, groups) = (begun.event_types, begun.groups);
         print_stderr(format_args!(
@@ -190,6 +206,14 @@ impl Restore {
         }
         Ok(left_out)
     }
+}
+
+/// The event types and the work groups, for people.
+fn names_in(definitions: &Definitions) -> BTreeSet<String> {
+    let types = definitions.event_types.iter();
+    let types = types.map(|saved| format!("the event type `{}`", saved.name()));
+    let groups = definitions.groups.keys().map(|name| format!("the work group `{name}`"));
+    types.chain(groups).collect()
 }
 
 fn print_left_out(left_out: &[String]) {
