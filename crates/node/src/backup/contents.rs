@@ -9,10 +9,13 @@ use std::time::Duration;
 use bellwether_config::endpoint::endpoint_of;
 use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer, Subject};
 use bellwether_message::NodeId;
+use bellwether_work::Groups;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use crate::event_types::EventTypes;
 use crate::node::Node;
+use crate::streams::Streams;
 
 /// Asks a node for the names of everything that it would save.
 const CONTENTS: Subject<(), BTreeSet<Name>> =
@@ -63,7 +66,7 @@ impl Node {
                 Cause::NotJoined
             } else if let Some(mut names) = names_at_others(mesh).await {
                 // Only names from the first answers count: in a busy mesh, some definition is always on its way.
-                let own = self.names();
+                let own = names_in(&self.streams(), self.groups_state(), self.event_types());
                 names.retain(|name| !own.contains(name) && lacking.as_ref().is_none_or(|before| before.contains(name)));
                 match lacking.insert(names).first() {
                     Some(name) => Cause::Behind(name.clone()),
@@ -83,22 +86,25 @@ impl Node {
     /// Answers the members at which a backup begins.
     pub(crate) fn answer_backup_contents(&self) {
         let Some(mesh) = self.mesh() else { return };
-        let this = self.clone();
-        mesh.answer(&CONTENTS, move |()| std::future::ready(Some(this.names())));
+        // The mesh must not keep the whole node alive, which has the lock of the data directory.
+        let (streams, groups, types) = (self.streams(), self.groups_state().clone(), self.event_types().clone());
+        mesh.answer(&CONTENTS, move |()| {
+            std::future::ready(Some(names_in(&streams, &groups, &types)))
+        });
     }
+}
 
-    fn names(&self) -> BTreeSet<Name> {
-        let name = |kind: &str, name: &str| Name {
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-        };
-        let (streams, groups, types) = (self.streams().list(), self.groups(), self.event_types().list());
-        let streams = streams.iter().map(|stream| name("stream", stream.name.as_str()));
-        let groups = groups.keys().filter(|group| endpoint_of(group.as_str()).is_none());
-        let groups = groups.map(|group| name("work group", group.as_str()));
-        let types = types.iter().map(|known| name("event type", known.name()));
-        streams.chain(groups).chain(types).collect()
-    }
+fn names_in(streams: &Streams, groups: &Groups, types: &EventTypes) -> BTreeSet<Name> {
+    let name = |kind: &str, name: &str| Name {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+    };
+    let (streams, groups, types) = (streams.list(), groups.settings(), types.list());
+    let streams = streams.iter().map(|stream| name("stream", stream.name.as_str()));
+    let groups = groups.keys().filter(|group| endpoint_of(group.as_str()).is_none());
+    let groups = groups.map(|group| name("work group", group.as_str()));
+    let types = types.iter().map(|known| name("event type", known.name()));
+    streams.chain(groups).chain(types).collect()
 }
 
 /// The names that the other members know. `None` if there are other members, and none of them answers.
