@@ -203,7 +203,9 @@ async fn restore(
         client.audit(change.details(details));
     };
     let left_out = api.node.restore_part(part, on_restored).await.map_err(refusal)?;
-    Ok(json(&json!({"stream": name, "restored": is_last, "left_out": left_out})))
+    Ok(json(
+        &json!({"stream": name, "restored": is_last, "left_out": left_out}),
+    ))
 }
 
 /// A restore appends messages. If it brings a process, that needs the same rights as its definition.

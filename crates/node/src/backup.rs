@@ -141,7 +141,11 @@ impl Node {
                 consumers.extend(group.map(|group| (group, consumer)));
             }
         }
-        Definitions { groups, event_types, consumers }
+        Definitions {
+            groups,
+            event_types,
+            consumers,
+        }
     }
 
     /// The configurations of the NATS consumers of a stream. Empty if this node serves no NATS clients.
@@ -217,7 +221,12 @@ impl Node {
 
     /// Creates a work group without a stream, and the NATS `consumer` that it was. Returns, for people, what is left out.
     #[doc(hidden)]
-    pub fn restore_group(&self, name: &GroupName, settings: GroupSettings, consumer: Option<Value>) -> Result<Vec<String>, NotRestored> {
+    pub fn restore_group(
+        &self,
+        name: &GroupName,
+        settings: GroupSettings,
+        consumer: Option<Value>,
+    ) -> Result<Vec<String>, NotRestored> {
         if !is_saved_alone(name, &settings) {
             return Err(RestoreError::Malformed.into());
         }

@@ -20,7 +20,17 @@ use super::pages::root;
 use super::web_socket::WebSocket;
 
 /// The programs that examples may run here. Others need root, another host, Docker or Kubernetes.
-const PROGRAMS: [&str; 9] = ["bellwether", "cat", "curl", "cut", "export", "mv", "printf", "rm", "umask"];
+const PROGRAMS: [&str; 9] = [
+    "bellwether",
+    "cat",
+    "curl",
+    "cut",
+    "export",
+    "mv",
+    "printf",
+    "rm",
+    "umask",
+];
 /// Arguments of commands that run until they are ended.
 const ENDLESS: [&str; 5] = ["sub", "tail", "reply", "--follow", "-N"];
 /// The output of these commands once they run.

@@ -150,7 +150,9 @@ impl Archive {
     pub(super) fn missing(&self) -> BTreeMap<StreamName, String> {
         let listed = self.contents.iter().flat_map(|contents| &contents.streams);
         // If the contents are damaged, these are the only names.
-        let listed = listed.chain(&self.seen).chain(self.end.iter().flat_map(|end| end.failed.keys()));
+        let listed = listed
+            .chain(&self.seen)
+            .chain(self.end.iter().flat_map(|end| end.failed.keys()));
         let missing = listed.filter(|name| self.whole.iter().all(|whole| whole.name != **name));
         let why = |name: &StreamName| match self.end.as_ref().and_then(|end| end.failed.get(name)) {
             Some(why) => format!("it was not saved: {why}"),

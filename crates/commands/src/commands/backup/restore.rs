@@ -70,7 +70,8 @@ struct Taken {
 impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (shown, format) = (self.file.display(), self.options.format());
-        let mut archive = Archive::read(&self.file, self.skip_damaged).with_context(|| format!("cannot read {shown}"))?;
+        let mut archive =
+            Archive::read(&self.file, self.skip_damaged).with_context(|| format!("cannot read {shown}"))?;
         let is_wanted = |name: &StreamName| self.streams.is_empty() || self.streams.contains(name);
         let (mut whole, mut missing) = (archive.whole.clone(), archive.missing());
         whole.retain(|whole| is_wanted(&whole.name));
@@ -93,7 +94,9 @@ impl Restore {
         let problem = archive.problem().map(|problem| format!("{shown} {problem}"));
         if self.check {
             if let Some(contents) = &archive.contents {
-                let Definitions { groups, event_types, .. } = &contents.definitions;
+                let Definitions {
+                    groups, event_types, ..
+                } = &contents.definitions;
                 let (types, groups, time) = (event_types.len(), groups.len(), contents.begun_at);
                 print_stderr(format_args!(
                     "begun at {time}; event types: {types}; groups without a stream: {groups}"
