@@ -1,10 +1,17 @@
 //! `bellwether backup` and `restore`, and `store` on the files of streams.
 
+mod comparison;
+mod mesh;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use bellwether_tests::Lab;
+use bellwether_tests::deadline::SOON;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -13,6 +20,20 @@ use crate::program::run::{Run, run, words};
 
 fn on(node: &RunningNode, line: &str) -> Run {
     node.run(&words(line))
+}
+
+/// Repeats `attempt` until it succeeds. Panics with its last error if that takes far too long.
+#[track_caller]
+#[expect(clippy::disallowed_methods, reason = "these tests have no runtime")]
+fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + 3 * SOON;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(Instant::now() < deadline, "{why}"),
+        }
+        sleep(Duration::from_millis(50));
+    }
 }
 
 /// A node with two streams, a bucket, work groups and event types.
@@ -159,6 +180,111 @@ fn a_damaged_or_cut_archive_is_refused_and_gives_its_whole_streams_by_name() {
     assert_eq!(on(&other, "streams --format json").json(), json!([]));
     on(&other, &format!("restore {file} orders")).expect(0, &["but not in these streams"]);
     assert!(on(&other, "streams read orders").output().contains("order-three"));
+}
+
+#[test]
+fn all_that_is_whole_in_a_damaged_archive_is_restored_and_the_rest_is_named() {
+    let (node, folder) = (filled(), TempDir::new().unwrap());
+    let path = folder.path().join("all");
+    on(&node, &format!("backup {}", path.display())).output();
+    let whole = fs::read(&path).unwrap();
+    let flipped = |text: &str| {
+        let mut bytes = whole.clone();
+        bytes[position_of(text, &whole).unwrap()] ^= 1;
+        bytes
+    };
+    let cut_at = |text: &str| whole[..position_of(text, &whole).unwrap()].to_vec();
+    let all = "KV_settings restored, bills restored, orders restored";
+    // The file, the exit code, the streams, and whether the event types and the group without a stream come back.
+    for (bytes, code, streams, has_definitions) in [
+        (
+            flipped("bill-two"),
+            1,
+            "KV_settings restored, bills failed, orders restored",
+            true,
+        ),
+        (
+            cut_at("dark"),
+            1,
+            "KV_settings failed, bills failed, orders failed",
+            true,
+        ),
+        (whole[..whole.len() - 1].to_vec(), 0, all, true),
+        (flipped("BWBACKUP"), 0, all, true),
+        (flipped("begun_at"), 1, all, false),
+    ] {
+        fs::write(&path, bytes).unwrap();
+        let other = RunningNode::start();
+        let restored = on(
+            &other,
+            &format!("restore {} --skip-damaged --format json", path.display()),
+        );
+        restored.expect(code, &["warning: "]);
+        assert_eq!(states(&restored), streams);
+        let has_type = on(&other, "catalogue sent").code == Some(0);
+        let has_group = on(&other, "groups --format json").output().contains(r#""mail""#);
+        let is_warned = restored
+            .stderr
+            .contains("work groups without a stream, cannot be restored");
+        assert_eq!([has_type, has_group, !is_warned], [has_definitions; 3], "{restored:?}");
+    }
+}
+
+#[test]
+fn a_restore_of_named_streams_names_what_it_leaves_out() {
+    let (node, folder) = (filled(), TempDir::new().unwrap());
+    let file = folder.path().join("all");
+    on(&node, &format!("backup {}", file.display())).output();
+    let restored = on(&RunningNode::start(), &format!("restore {} orders", file.display()));
+    restored.expect(0, &[]);
+    let left_out = restored
+        .stderr
+        .lines()
+        .filter_map(|line| line.strip_prefix("left out: the "));
+    let expected = [
+        "stream `KV_settings`",
+        "stream `bills`",
+        "event type `sent`",
+        "work group `mail`",
+    ];
+    assert_eq!(left_out.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn the_nightly_recipe_works_each_night_and_a_failure_keeps_the_previous_file() {
+    let page = include_str!("../../../manual/recipes.md");
+    let (_, section) = page.split_once("\n## A backup\n").unwrap();
+    let recipe = section.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
+    let folder = TempDir::new().unwrap();
+    let programs = Path::new(env!("CARGO_BIN_EXE_bellwether")).parent().unwrap();
+    let search_path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
+    let night = |node: &RunningNode| {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", recipe]).current_dir(folder.path()).env_clear();
+        Run::of(shell.env("PATH", &search_path).env("BELLWETHER_NODE", &node.url))
+    };
+    let saved = || fs::read(folder.path().join("nightly.backup")).unwrap();
+
+    let node = RunningNode::start();
+    on(&node, "streams create accounts events accounts:*").output();
+    on(&node, "kv create preferences").output();
+    for value in ["first-night", "second-night"] {
+        on(&node, &format!("kv set preferences theme {value}")).output();
+        night(&node).output();
+        assert!(position_of(value, &saved()).is_some());
+    }
+
+    let (good, lab) = (saved(), stopped(node));
+    fs::remove_dir_all(file_with(lab.folder(), "second-night").parent().unwrap()).unwrap();
+    let (node, _) = RunningNode::in_lab(lab, &["--name", "a"], &[]);
+    night(&node).expect(1, &["lacks these streams: KV_preferences"]);
+    assert_eq!(saved(), good);
+
+    on(&node, "kv delete preferences").output();
+    on(&node, "kv create preferences").output();
+    on(&node, "kv set preferences theme fourth-night").output();
+    night(&node).output();
+    assert!(position_of("fourth-night", &saved()).is_some());
 }
 
 #[test]
