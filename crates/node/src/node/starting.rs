@@ -228,6 +228,7 @@ impl Node {
             let reporting = crate::disk_alerts::report(node.clone());
             node.supervisor().spawn_forever("report the disk", reporting);
             storage::delete_when_captured(&node);
+            node.answer_backup_contents();
             let publishing = snapshot::publish_on_request(node.clone());
             node.supervisor().spawn_forever("publish snapshots", publishing);
             let witnessing = witness::run(node.clone(), requests);
