@@ -17,7 +17,7 @@ use crate::body::{read_json, read_within};
 use crate::client::Client;
 use crate::event_types::EVENT_TYPE;
 use crate::groups::GROUP;
-use crate::request::{Call, InPath, path_parameters};
+use crate::request::{Call, InPath, path_parameters, query_flag};
 use crate::response::{json, large_json};
 use crate::routes::list_routes;
 use crate::streams::{STREAM, STREAM_NAME, parse_name, written};
@@ -28,6 +28,7 @@ const BODY_BYTES: usize = 128 * 1024 * 1024;
 list_routes! {
     /// What a backup of the mesh has
     /// For `bellwether backup`. The work groups of a stream are in its parts.
+    /// ?partial boolean - answers with what this node knows, also if it is cut off from its mesh
     /// 200 {streams: {stream: text, settings: object}[], definitions: object} - the streams in the order in which they are
     ///   to be saved, the event types, and the work groups that have no stream
     GET "/v1/backup" backup = contents, errors BadQuery NotJoined;
@@ -59,11 +60,21 @@ list_routes! {
         errors BadField UnknownStream NotJoined StreamConflict StreamFull TooManyStreams TooManyGroups StorageFailed Stopping;
 }
 
-async fn contents(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ContentsQuery {
+    partial: Option<String>,
+}
+
+async fn contents(Call { api, client, query }: Call<ContentsQuery>) -> Result<Response, Refusal> {
     client.may_administer()?;
     client.may_look()?;
-    let known = api.node.await_backup_contents().await;
-    known.map_err(|err| Refusal::new(Reason::NotJoined, err.to_string()))?;
+    if query_flag("partial", query.partial.as_deref())? {
+        api.node.streams().check_list().await?;
+    } else {
+        let known = api.node.await_backup_contents().await;
+        known.map_err(|err| Refusal::new(Reason::NotJoined, err.to_string()))?;
+    }
     let mut streams = api.node.streams().list();
     // A process must not be ahead of the stream with its events, which is older.
     let age_of_log = |stream: &StreamInfo| stream.settings.process.as_ref().map(|_| stream.created_at);

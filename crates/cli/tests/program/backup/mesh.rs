@@ -56,6 +56,9 @@ fn a_backup_has_all_of_the_mesh_or_no_file_is_written() {
     saves_all(&a);
     drop(c);
     refuses(&a, "`a` is cut off from its mesh");
+    let named = on(&a, &format!("{backup} orders"));
+    assert_eq!((named.code, states(&named).as_str()), (Some(0), "orders saved"));
+    fs::remove_file(&path).unwrap();
 
     // It has its streams on disk, and remembers the members that have crashed.
     let lab = a.lab.clone();

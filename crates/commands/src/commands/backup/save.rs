@@ -98,7 +98,13 @@ impl Backup {
 
     async fn save(&self, archive: &mut ArchiveWriter) -> Result<Vec<Outcome>, Failure> {
         let client = self.options.connect_with_timeout(PART_WITHIN).await?;
-        let offered = client.get("/v1/backup").await.map_err(|err| failure(err, &client))?;
+        let offered = match client.get("/v1/backup").await {
+            // Named streams need no list of the whole mesh: the last node that runs can still save those that it has alone.
+            // Nodes of earlier releases refuse the parameter, so it is not sent at first.
+            Err(err) if !self.streams.is_empty() => client.get("/v1/backup?partial").await.or(Err(err)),
+            offered => offered,
+        };
+        let offered = offered.map_err(|err| failure(err, &client))?;
         let contents = self.select(offered)?;
         let cannot_write = || format!("cannot write {}", self.file.display());
         let add = |archive: &mut ArchiveWriter, kind, json: serde_json::Result<Vec<u8>>| archive.add(kind, &json?);
