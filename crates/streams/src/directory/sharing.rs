@@ -79,7 +79,11 @@ impl Directory {
         let (learned, renamed) = self.with_table(|table| {
             let learned = table.learn(definitions);
             let created = &table.definitions;
-            table.reserved.retain(|name, _| created.get(name).is_none());
+            // A stream may be deleted before this node has learned of its creation. That also ends its reservation.
+            let is_learned = |id: StreamId| learned.iter().any(|known| known.id == id);
+            table
+                .reserved
+                .retain(|name, (id, ..)| created.get(name).is_none() && !is_learned(*id));
             (learned, table.definitions.renamed(own))
         });
         if learned.is_empty() && renamed.is_empty() {
