@@ -52,6 +52,7 @@ async fn metrics_are_well_formed_and_correct() {
         bellwether_subscriptions_disconnected_total{instance="alerts"}                | 0.0
         bellwether_alerts{state="open",severity="critical"}                           | 0.0
         bellwether_gauges_refused_total                                               | 0.0
+        bellwether_disk_problem{problem="fails"}                                      | 0.0
     "#;
     expect_samples(&samples, expected);
     assert!(samples["bellwether_backlog_bytes{instance=\"alerts\"}"] > 3.0);
@@ -63,7 +64,7 @@ async fn metrics_are_well_formed_and_correct() {
     assert!(samples["process_resident_memory_bytes"] > 1e6 && samples["process_start_time_seconds"] > 1.7e9);
     let (totals, dropped, sizes, histograms) = (5 * 10, 10 * 5, 8 * 10, 10 * 17);
     let (members, gossip, refused, integration, alerts, gauges) = (2 + 4 + 2, 3, 2, 3, 3 * 4, 1);
-    let (process, elections) = (6, 1);
+    let (process, elections, disk) = (6, 1, 4);
     // Only builds with the feature `otel` of `bellwether` create spans.
     let spans = if server.node.span_counts().is_some() { 3 } else { 0 };
     assert_eq!(
@@ -80,6 +81,7 @@ async fn metrics_are_well_formed_and_correct() {
             + gauges
             + process
             + elections
+            + disk
     );
     let accept = [("accept", "application/openmetrics-text; version=1.0.0")];
     let open = client.send("GET", "/metrics", &accept, "").await;

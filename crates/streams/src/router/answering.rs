@@ -20,7 +20,7 @@ use crate::questions::{
     HandOver, KeptBy, Known, News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Refused,
     Reserve, STREAM, Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head, unframe,
 };
-use crate::requests::{self, SetOutcome, StreamError};
+use crate::requests::{self, ReadStream, SetOutcome, StreamError};
 use crate::rules::{Definition, Keeps, StreamId, StreamName};
 
 impl Router {
@@ -87,24 +87,7 @@ impl Router {
                 &[],
             ),
             Question::Append(Append(id, appends)) => reply::<Append>(self.append_for_node(id, appends, messages).await),
-            Question::Read(Read(id, read)) => {
-                let (page, mut messages) = (
-                    async { self.serving.open_own(id).await?.page(&read).await }.await,
-                    Vec::new(),
-                );
-                let head = page.map(|page| {
-                    messages.extend(page.messages.into_iter().map(|message| message.envelope));
-                    PageHead {
-                        through: page.through,
-                        is_end: page.is_end,
-                        pending: page.pending,
-                        last: page.last,
-                        lineage: page.lineage,
-                        removed: page.removed,
-                    }
-                });
-                outcome::<Read, _>(head, &messages)
-            }
+            Question::Read(Read(id, read)) => self.read_for_node(id, &read).await,
             Question::Topics(Topics(id, pattern)) => outcome::<Topics, _>(
                 async { self.serving.open_own(id).await?.topics_of(pattern).await }.await,
                 &[],
@@ -134,6 +117,24 @@ impl Router {
                 outcome::<FiguresOf, _>(figures.await, &[])
             }
         }
+    }
+
+    /// The answer with a page: its head, and then its messages.
+    async fn read_for_node(&self, id: StreamId, read: &ReadStream) -> Option<Raw> {
+        let page = async { self.serving.open_own(id).await?.page(read).await }.await;
+        let mut messages = Vec::new();
+        let head = page.map(|page| {
+            messages.extend(page.messages.into_iter().map(|message| message.envelope));
+            PageHead {
+                through: page.through,
+                is_end: page.is_end,
+                pending: page.pending,
+                last: page.last,
+                lineage: page.lineage,
+                removed: page.removed,
+            }
+        });
+        outcome::<Read, _>(head, &messages)
     }
 
     /// Answers the questions of other nodes about copies.
