@@ -156,7 +156,7 @@ async fn find(api: &Api, name: &str) -> Result<Found, Refusal> {
 
 fn view(streams: &Streams, bucket: &Bucket, info: &StreamInfo, figures: Result<StreamFigures, StreamError>) -> Value {
     let (settings, problem) = (&info.settings, figures.as_ref().err().map(with_causes));
-    let problems = info.problems(figures.as_ref());
+    let problems = streams.problems(info, figures.as_ref());
     let figures = figures.ok();
     let fields = [
         ("bucket", Some(bucket.name().into())),

@@ -193,7 +193,8 @@ impl StreamView {
     fn new(streams: &Streams, mut info: StreamInfo, figures: Result<StreamFigures, StreamError>) -> Self {
         let failover = json!(streams.failover(&info, figures.as_ref().ok()));
         let rules = Protections::of(&info.settings).names();
-        let (bucket, problems) = (Bucket::of(&info.name, &info.settings), info.problems(figures.as_ref()));
+        let bucket = Bucket::of(&info.name, &info.settings);
+        let problems = streams.problems(&info, figures.as_ref());
         let limit_used = figures.as_ref().ok().and_then(|figures| info.limit_used(figures));
         // Only clients of the other protocol understand it. Without it, a change keeps it.
         (info.settings.extra, info.settings.additions) = (None, Additions::default());

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::streams::{StreamName, StreamSettings};
 use bellwether::{Delivery, Draft, Host, Instance, MemberState, Node, NodeId, Pattern, Subscription, Topic};
 use bellwether_full_stack::clock;
 use bellwether_full_stack::net::{self, Condition, HostSockets, Hosts, Impairment, SimNet, address_of};
@@ -619,4 +620,31 @@ async fn two_members_without_a_link_have_one_alert_that_names_them() {
     sleep(Duration::from_secs(15)).await;
     fleet.is_one_mesh_after("the firewall was opened").await;
     assert_eq!(next_text(&mut subscription, fleet.node(2)).await, "behind the firewall");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_tells_a_home_without_a_link_from_one_that_is_away() {
+    let mut fleet = Fleet::of(&[""; 4]).await;
+    let orders = StreamName::new("orders").unwrap();
+    let settings = StreamSettings::new(Instance::Events, [Pattern::new("orders:*").unwrap()]);
+    fleet.node(3).streams().set(&orders, settings).await.unwrap();
+    let streams = fleet.node(2).streams();
+    let info = streams.find(&orders).await.unwrap();
+    let expect = async |words: &str, remedy: &str| {
+        let listed = streams.problems(&info, streams.figures(&orders).await.as_ref());
+        let alerted = streams.examine().remove(0).problems.unwrap();
+        for problem in [&listed[0], &alerted[0]] {
+            assert!(problem.words.ends_with(words), "{problem:?}");
+            assert!(problem.remedy.starts_with(remedy), "{problem:?}");
+        }
+    };
+
+    fleet.cut(&[2], &[3]);
+    sleep(Duration::from_secs(30)).await;
+    expect("n3 runs, but the two have no link", "allow UDP between n2 and n3").await;
+    fleet.node(1).streams().figures(&orders).await.unwrap();
+
+    fleet.lose_power(&[3]).await;
+    sleep(Duration::from_secs(10)).await;
+    expect("its home n3 is away", "start n3").await;
 }

@@ -1,13 +1,13 @@
 //! Applies the [rule of problems](crate::rules::StreamProblem) to what a node knows of its streams.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bellwether_mesh::{Feature, living};
+use bellwether_mesh::{Feature, Mesh, living};
 use bellwether_message::NodeId;
 
 use super::Streams;
 use crate::directory::info;
-use crate::requests::{StreamFigures, StreamInfo, outage_of};
+use crate::requests::{StreamError, StreamFigures, StreamInfo, outage_of};
 use crate::rules::{Failover, Outage, StreamId, StreamName, StreamProblem, VoterInfo, VoterState, majority};
 
 /// What a node knows about a stream without asking another node.
@@ -46,6 +46,23 @@ impl Streams {
         info.examined().failover(info.term, voters.collect(), &without_votes)
     }
 
+    /// Like [`StreamInfo::problems`], but tells a home that is away from one that has no link with this node.
+    #[doc(hidden)]
+    pub fn problems(&self, info: &StreamInfo, figures: Result<&StreamFigures, &StreamError>) -> Vec<StreamProblem> {
+        match figures {
+            Err(StreamError::HomeAway { .. }) if self.running_without_link().contains(&info.home) => {
+                info.examined().problems(Err(Outage::NoLink(self.0.node.own().clone())))
+            }
+            figures => info.problems(figures),
+        }
+    }
+
+    /// The nodes whose gossip arrives by way of others, while a link with them is missing.
+    fn running_without_link(&self) -> BTreeSet<NodeId> {
+        let unlinked = self.0.node.mesh.iter().flat_map(Mesh::unlinked);
+        unlinked.map(|other| other.node).collect()
+    }
+
     /// Whether a stream has voters, and this node reaches no majority of them. Another home may have later messages then.
     #[doc(hidden)]
     pub fn is_cut_off_from_voters(&self, name: &StreamName) -> bool {
@@ -72,6 +89,7 @@ impl Streams {
         // Sites behind NAT never reach each other. Nodes that reach all zones tell when a home there is away.
         let zones = node.mesh.iter().flat_map(|mesh| mesh.other_zones());
         let may_be_out_of_sight = zones.into_iter().any(|zone| zone.never_reached);
+        let without_link = self.running_without_link();
         let examine = |(id, info): (StreamId, StreamInfo)| {
             let (figures, outage) = match info.home == *node.own() {
                 true => match serving
@@ -86,6 +104,7 @@ impl Streams {
                     let (left, missing): (Vec<NodeId>, _) = info.voters.iter().cloned().partition(runs);
                     let outage = match !missing.is_empty() && left.len() < majority(info.voters.len()) {
                         true => Outage::NoMajority(missing, left.into_iter().next()),
+                        false if without_link.contains(&info.home) => Outage::NoLink(node.own().clone()),
                         false => Outage::Away,
                     };
                     (None, (!runs(&info.home)).then_some(outage))

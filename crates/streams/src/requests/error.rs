@@ -43,7 +43,8 @@ pub enum StreamError {
     },
     /// The node that keeps the stream does not answer. Nothing was changed.
     #[error(
-        "the node `{home}`, which keeps the stream, is away: try again once it is back, or see `bellwether doctor`"
+        "the node `{home}`, which keeps the stream, is away, or has no link with this node: try again, or ask another node; \
+         `bellwether doctor` says what is wrong"
     )]
     HomeAway {
         /// The node.
@@ -184,7 +185,7 @@ impl From<TooFewCopies> for StreamError {
 #[non_exhaustive]
 pub enum MoveError {
     /// The new home is not a running member of the mesh, or runs an earlier release.
-    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, and that it runs this release")]
+    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, that it is up, and its release")]
     NoSuchNode {
         /// The node.
         node: NodeId,
@@ -240,7 +241,7 @@ pub enum SetStreamError {
         limit: u64,
     },
     /// The node that is to be the home is not a running member of the mesh, or runs an earlier release.
-    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, and that it runs this release")]
+    #[error("`{node}` is no node of the mesh that can keep a stream: check its name, that it is up, and its release")]
     NoSuchNode {
         /// The node.
         node: NodeId,

@@ -71,6 +71,8 @@ pub(crate) struct Examined<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outage {
     Away,
+    /// Its home runs, but has no link with this other node.
+    NoLink(NodeId),
     /// With the number of holders that answer and have their copy.
     Lost(usize),
     /// With the voters that are missing, and one that is left.
@@ -103,6 +105,7 @@ impl Examined<'_> {
         let measured = match state {
             Ok(measured) => measured,
             Err(Outage::Away) => return vec![self.away()],
+            Err(Outage::NoLink(node)) => return vec![self.no_link(&node)],
             Err(Outage::Lost(present)) => return vec![self.lost(present)],
             Err(Outage::NoMajority(missing, left)) => return vec![self.no_majority(&missing, left.as_ref())],
             Err(Outage::Failed(why)) => return vec![self.failed(&why)],
@@ -166,7 +169,7 @@ impl Examined<'_> {
             level: ProblemLevel::Warning,
             words: format!("{noun} on {home} is short of copies: {missing} {copies} missing or behind"),
             remedy: format!(
-                "unless they are still being filled, start the nodes that keep them, add a node, or ask for fewer: {fewer}"
+                "unless they are still being filled, start the nodes that keep them, check their disks, add a node, or ask for fewer: {fewer}"
             ),
         }
     }
@@ -195,6 +198,15 @@ impl Examined<'_> {
             ProblemKind::Away,
             words,
             format!("start {home}. If it is gone for good, {otherwise}"),
+        )
+    }
+
+    fn no_link(&self, node: &NodeId) -> StreamProblem {
+        let (noun, home) = (self.noun(), self.home);
+        critical(
+            ProblemKind::Away,
+            format!("{noun} cannot be used at {node}: its home {home} runs, but the two have no link"),
+            format!("allow UDP between {node} and {home}. Until then, let the clients of {node} use another node"),
         )
     }
 

@@ -83,7 +83,7 @@ pub enum OutcomeError {
         name: GroupName,
     },
     /// The home of the stream does not answer.
-    #[error("the node `{home}`, which keeps the stream, is away: try again once it is back")]
+    #[error("the node `{home}`, which keeps the stream, is away, or has no link with this node: try again")]
     HomeAway {
         /// The node.
         home: NodeId,
