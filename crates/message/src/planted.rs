@@ -174,6 +174,12 @@ planted! {
     DeadRelayKeepsTurns,
     /// A voter that has lost the end of its log counts as if it had never had it.
     LostTailCounts,
+    /// A home whose disk refuses writes keeps its streams.
+    FailedDiskKeepsStreams,
+    /// A home whose disk is full keeps its streams.
+    FullDiskKeepsStreams,
+    /// A home whose disk hangs keeps its streams.
+    HangingDiskKeepsStreams,
 }
 
 impl Planted {
@@ -261,6 +267,13 @@ impl Planted {
 
     /// The bugs of elections with damaged logs, which only the model of elections must find.
     pub const DAMAGED_VOTERS: [Self; 1] = [Self::LostTailCounts];
+
+    /// The bugs of homes with a broken disk, which the simulation of whole nodes must find.
+    pub const BROKEN_DISKS: [Self; 3] = [
+        Self::FailedDiskKeepsStreams,
+        Self::FullDiskKeepsStreams,
+        Self::HangingDiskKeepsStreams,
+    ];
 
     /// The bugs that give a wrong answer or lose work in silence, which the simulation of whole nodes must find.
     pub const SILENT: [Self; 5] = [

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
+use bellwether_message::planted::{Planted, is_planted};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use self::vitals::Vitals;
+use self::vitals::{SLOW_AFTER, Vitals};
 use crate::disk::Disk;
 use crate::segment_reader::is_out_of_descriptors;
 
@@ -48,7 +49,12 @@ impl DiskTrouble {
 
     /// Whether nothing can be written. A slow disk still works.
     pub fn stops_writes(&self) -> bool {
-        !matches!(self, Self::Slow(_))
+        match self {
+            Self::Slow(_) => false,
+            Self::Full => !is_planted(Planted::FullDiskKeepsStreams),
+            Self::Fails(_) => !is_planted(Planted::FailedDiskKeepsStreams),
+            Self::Hangs => !is_planted(Planted::HangingDiskKeepsStreams),
+        }
     }
 }
 
@@ -110,6 +116,18 @@ impl DiskHealth {
         let trouble = written.as_ref().err().and_then(|err| trouble_of(path, err));
         self.change(|vitals, now| vitals.on_end(ticket, trouble, now));
         written
+    }
+
+    /// Counts the [delay](Disk::next_delay) of a simulated disk as a write that takes so long.
+    pub(crate) fn watch_delay(&self, delay: Duration) {
+        if delay < SLOW_AFTER {
+            return;
+        }
+        let (this, ticket) = (self.clone(), self.change(Vitals::on_begin));
+        tokio::spawn(async move {
+            sleep(delay).await;
+            this.change(|vitals, now| vitals.on_end(ticket, None, now));
+        });
     }
 
     /// Notices writes that hang, and tries in `folder` whether a disk that has failed works again. Never returns. It has no

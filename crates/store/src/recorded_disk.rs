@@ -43,6 +43,21 @@ struct State {
     reads_by_path: BTreeMap<String, usize>,
     /// The delays of work on the disk, the next one first.
     delays: VecDeque<Duration>,
+    /// A lasting fault, and how many operations succeed before it.
+    fault: Option<(DiskFault, usize)>,
+    /// Whether an operation has met that fault.
+    is_broken: bool,
+}
+
+/// How a disk is broken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskFault {
+    /// Every change and every sync fails.
+    ReadOnly,
+    /// Nothing can be created or written. Syncs, deletions and renames succeed.
+    Full,
+    /// Each piece of work on the disk has this [delay](Disk::next_delay).
+    Hangs(Duration),
 }
 
 /// An operation on a disk. Failed operations are left out, unless they have changed it.
@@ -138,6 +153,22 @@ impl RecordedDisk {
         self.0.lock().syncs_left = Some(syncs);
     }
 
+    /// Breaks the disk after this many operations of those that the fault concerns, until it is [mended](Self::mend).
+    pub fn break_after(&self, operations: usize, fault: DiskFault) {
+        self.0.lock().fault = Some((fault, operations));
+    }
+
+    /// Whether an operation has met the fault.
+    pub fn is_broken(&self) -> bool {
+        self.0.lock().is_broken
+    }
+
+    /// Ends the fault. Work that hangs keeps its delay.
+    pub fn mend(&self) {
+        let mut state = self.0.lock();
+        (state.fault, state.is_broken) = (None, false);
+    }
+
     /// Sets whether there is no free file descriptor, so that no file can be opened for reading and no folder for its
     /// sync.
     pub fn set_exhausted(&self, is_exhausted: bool) {
@@ -216,7 +247,32 @@ impl State {
         }
     }
 
+    /// Counts an operation if the fault `concerns` it. Returns the fault if it has begun.
+    fn meet_fault(&mut self, concerns: impl FnOnce(DiskFault) -> bool) -> Option<DiskFault> {
+        let (fault, left) = self.fault.as_mut().filter(|(fault, _)| concerns(*fault))?;
+        self.is_broken = *left == 0;
+        *left = left.saturating_sub(1);
+        self.is_broken.then_some(*fault)
+    }
+
+    /// Before an operation that needs no space.
+    fn change(&mut self) -> io::Result<()> {
+        match self.meet_fault(|fault| fault == DiskFault::ReadOnly) {
+            Some(_) => Err(ErrorKind::ReadOnlyFilesystem.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Before an operation that needs space.
+    fn grow(&mut self) -> io::Result<()> {
+        match self.meet_fault(|fault| fault == DiskFault::Full) {
+            Some(_) => Err(ErrorKind::StorageFull.into()),
+            None => self.change(),
+        }
+    }
+
     fn sync(&mut self) -> io::Result<()> {
+        self.change()?;
         match &mut self.syncs_left {
             Some(0) => {
                 self.syncs_left = None;
@@ -247,7 +303,11 @@ impl Disk for RecordedDisk {
     }
 
     fn next_delay(&self) -> Option<Duration> {
-        let delays = &mut self.0.lock().delays;
+        let mut state = self.0.lock();
+        if let Some(DiskFault::Hangs(delay)) = state.meet_fault(|fault| matches!(fault, DiskFault::Hangs(_))) {
+            return Some(delay);
+        }
+        let delays = &mut state.delays;
         let next = delays.pop_front()?;
         delays.push_back(next);
         Some(next)
@@ -263,7 +323,11 @@ impl Disk for RecordedDisk {
     }
 
     fn create_folder(&self, folder: &Path) -> io::Result<()> {
-        self.0.lock().folders.insert(folder.to_owned());
+        let mut state = self.0.lock();
+        if !state.folders.contains(folder) {
+            state.grow()?;
+            state.folders.insert(folder.to_owned());
+        }
         Ok(())
     }
 
@@ -282,7 +346,9 @@ impl Disk for RecordedDisk {
 
     fn remove_folder(&self, folder: &Path) -> io::Result<()> {
         if self.list(folder).is_ok_and(|files| files.is_empty()) {
-            self.0.lock().folders.remove(folder);
+            let mut state = self.0.lock();
+            state.change()?;
+            state.folders.remove(folder);
         }
         Ok(())
     }
@@ -291,6 +357,7 @@ impl Disk for RecordedDisk {
         let name = text(file);
         let mut state = self.0.lock();
         state.find_folder(file.parent().unwrap_or(file))?;
+        state.grow()?;
         state.files.insert(name.clone(), Vec::new());
         state.operations.push(Operation::Create(name.clone()));
         Ok(Box::new(RecordedFile {
@@ -323,6 +390,7 @@ impl Disk for RecordedDisk {
     fn remove(&self, file: &Path) -> io::Result<()> {
         let name = text(file);
         let mut state = self.0.lock();
+        state.change()?;
         state.files.remove(&name).ok_or(ErrorKind::NotFound)?;
         state.operations.push(Operation::Remove(name));
         Ok(())
@@ -331,6 +399,7 @@ impl Disk for RecordedDisk {
     fn rename(&self, file: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.0.lock();
         state.find_folder(to.parent().unwrap_or(to))?;
+        state.change()?;
         let bytes = state.files.remove(&text(file)).ok_or(ErrorKind::NotFound)?;
         state.files.insert(text(to), bytes);
         state.operations.push(Operation::Rename(text(file), text(to)));
@@ -367,6 +436,7 @@ impl DiskFile for RecordedFile {
     /// Writes the part that fits, like a real disk that gets full.
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
         let mut state = self.disk.0.lock();
+        state.grow()?;
         let used = state.used();
         let free = state
             .capacity

@@ -41,7 +41,7 @@ impl Disk for WatchedDisk {
     }
 
     fn next_delay(&self) -> Option<Duration> {
-        self.disk.next_delay()
+        self.disk.next_delay().inspect(|delay| self.health.watch_delay(*delay))
     }
 
     fn space(&self, folder: &Path) -> Option<DiskSpace> {

@@ -46,6 +46,8 @@ const TASKS_PER_ZONE: u64 = 48;
 const TASKS_END_WITHIN: Duration = Duration::from_secs(60);
 /// Time after which any fault counts as stuck.
 const STUCK: Duration = Duration::from_secs(600);
+/// The same for a scene. One with a broken disk has dozens of faults, one after the other.
+const SCENE_STUCK: Duration = Duration::from_secs(1_800);
 /// Shortest and longest time, in milliseconds, for which a node runs between two kills of a crash loop.
 const LOOP_UPTIME: (u64, u64) = (50, 1500);
 /// Time within which a second node with the same id must be refused.
@@ -107,7 +109,8 @@ pub async fn run(world: &Arc<World>) -> Duration {
             run_fault(world, fault).await;
         }
     };
-    if tokio::time::timeout(STUCK, all).await.is_err() {
+    let stuck = world.plan.scene.map_or(STUCK, |_| SCENE_STUCK);
+    if tokio::time::timeout(stuck, all).await.is_err() {
         world
             .record
             .violation("a fault has not ended: a start, kill or stop is stuck");

@@ -162,6 +162,9 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
         Planted::VotersChangedAlone => plan.scene == Some(Scene::HomeAmongSpares),
         Planted::TwoVotersAtOnce => plan.scene == Some(Scene::CutDuringChange),
         Planted::EmptiedCopyKeepsId => plan.scene == Some(Scene::EmptiedVoter),
+        Planted::FailedDiskKeepsStreams => plan.scene == Some(Scene::DiskFails),
+        Planted::FullDiskKeepsStreams => plan.scene == Some(Scene::DiskFills),
+        Planted::HangingDiskKeepsStreams => plan.scene == Some(Scene::DiskHangs),
         Planted::ReadAcrossWrite => has_workload(WorkloadKind::Registers),
         Planted::WaitingWorkDropped => has_workload(WorkloadKind::JobsInMemory),
         Planted::RewindRepeated => has_workload(WorkloadKind::JobsOfStream),
@@ -217,6 +220,7 @@ fn find_planted(from: u64) -> Result<ExitCode> {
         (&Planted::ZONES, from.max(FIRST_WITH_ZONES)..FIRST_WITH_WORKLOADS),
         (&Planted::SILENT, from.max(FIRST_WITH_WORKLOADS)..FIRST_WITH_ELECTIONS),
         (&Planted::ELECTIONS, from.max(FIRST_WITH_SCENES)..u64::MAX),
+        (&Planted::BROKEN_DISKS, from.max(FIRST_WITH_SCENES)..u64::MAX),
     ];
     let ranges = ranges.iter().filter(|(_, seeds)| !seeds.is_empty());
     for (bug, seeds) in ranges.flat_map(|(bugs, seeds)| bugs.iter().map(|bug| (*bug, seeds.clone()))) {

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_history::Kind;
-use tokio::time::sleep;
+use bellwether_store::recorded_disk::DiskFault;
+use tokio::time::{sleep, timeout};
 
 use self::stage::Stage;
 use crate::plan::name;
@@ -22,6 +23,8 @@ const HOME: usize = 1;
 const ELECTED_WITHIN: Duration = Duration::from_secs(15);
 /// Time in which a home replaces two voters that are away, if it may.
 const REPLACED_WITHIN: Duration = Duration::from_secs(100);
+/// Time for which work hangs on a disk. Another home must not have to wait for its end.
+const HANGS_FOR: Duration = Duration::from_secs(30);
 
 /// An order of faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,11 +45,17 @@ pub enum Scene {
     CutDuringChange,
     /// A voter that has lost its files meets one that is behind.
     EmptiedVoter,
+    /// The disk of the home turns read-only, at one operation after the other.
+    DiskFails,
+    /// The disk of the home fills up, at one write after the other.
+    DiskFills,
+    /// The disk of the home hangs, at one piece of work after the other.
+    DiskHangs,
 }
 
 impl Scene {
     /// All scenes. Seeds take them in turn.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 11] = [
         Self::LongerOldLog,
         Self::ReadAtOldHome,
         Self::HalfFilledHolder,
@@ -55,6 +64,9 @@ impl Scene {
         Self::HomeAmongSpares,
         Self::CutDuringChange,
         Self::EmptiedVoter,
+        Self::DiskFails,
+        Self::DiskFills,
+        Self::DiskHangs,
     ];
 
     /// Number of its nodes.
@@ -78,6 +90,9 @@ impl Scene {
             Self::HomeAmongSpares => home_among_spares(stage, voters).await,
             Self::CutDuringChange => cut_during_change(stage, voters).await,
             Self::EmptiedVoter => emptied_voter(stage, voters).await,
+            Self::DiskFails => disk_breaks(stage, DiskFault::ReadOnly).await,
+            Self::DiskFills => disk_breaks(stage, DiskFault::Full).await,
+            Self::DiskHangs => disk_breaks(stage, DiskFault::Hangs(HANGS_FOR)).await,
         }
     }
 }
@@ -191,5 +206,36 @@ async fn emptied_voter(stage: &mut Stage, [emptied, behind]: [usize; 2]) -> Resu
     stage.start(&[emptied, behind]).await;
     sleep(ELECTED_WITHIN).await;
     stage.try_append(behind, (1, 1)).await;
+    Ok(())
+}
+
+/// Breaks the disk of the present home at the first operation of some requests, then that of the next home at the second,
+/// and so on, until the requests end before the fault.
+async fn disk_breaks(stage: &mut Stage, fault: DiskFault) -> Result<(), String> {
+    let mut home = HOME;
+    for operations in 0.. {
+        let (disk, client) = (stage.disk(home).await, home % 3 + 1);
+        disk.break_after(operations, fault);
+        if !stage.write_until_broken(client, &disk).await {
+            disk.mend();
+            break;
+        }
+        let appended = timeout(ELECTED_WITHIN, stage.append(client)).await;
+        let broken = std::mem::replace(&mut home, stage.home_at(client).await?);
+        if !matches!(appended, Ok(Ok(()))) || home == broken {
+            return Err(format!("no other home takes a message after {operations} operations"));
+        }
+        // What has failed to sync is only lost if the power fails, too.
+        if operations % 2 == 0 {
+            disk.mend();
+        } else {
+            stage.kill(&[broken]).await;
+            stage.start(&[broken]).await;
+        }
+        stage.until_disk_works(broken).await?;
+        stage.append(broken).await?;
+        home = stage.home_at(broken).await?;
+        stage.settled(home).await?;
+    }
     Ok(())
 }

@@ -9,7 +9,7 @@ const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// A write that is overdue gets this much more time. The whole process may have been suspended, and has just woken up.
 const SECOND_LOOK_AFTER: Duration = Duration::from_millis(100);
 /// A write that takes this long is slow. The disk is slow if a second one follows within [`SLOW_FOR`].
-const SLOW_AFTER: Duration = Duration::from_secs(2);
+pub(super) const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// A disk counts as slow for this long after its last slow write.
 const SLOW_FOR: Duration = Duration::from_secs(60);
 /// A disk that has failed is probed when no write has failed for this long.

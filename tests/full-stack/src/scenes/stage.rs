@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bellwether::streams::{Append, Expect, ReadStream, StreamInfo, StreamName, StreamSettings, Streams};
 use bellwether::{Draft, Instance, Pattern, Topic};
+use bellwether_store::recorded_disk::RecordedDisk;
 use tokio::time::{sleep, timeout};
 
 use crate::net::{Condition, Hosts, Impairment};
@@ -46,6 +47,12 @@ async fn until<T>(what: &str, pause: Duration, mut look: impl AsyncFnMut() -> Op
     found.map_err(|_| format!("not within {HAPPENS_WITHIN:?}: {what}"))
 }
 
+fn settings() -> StreamSettings {
+    let mut settings = StreamSettings::new(Instance::Metrics, Pattern::new("scene:*"));
+    settings.copies = 2;
+    settings
+}
+
 impl Stage {
     pub(super) fn new(world: Arc<World>) -> Self {
         Self {
@@ -71,9 +78,7 @@ impl Stage {
 
     /// Creates the stream with a first message, and returns the voters beside its home.
     pub(super) async fn create(&mut self, home: usize) -> Result<[usize; 2], String> {
-        let mut settings = StreamSettings::new(Instance::Metrics, Pattern::new("scene:*"));
-        settings.copies = 2;
-        let create = async || self.streams(home).await?.set(&self.stream, settings.clone()).await.ok();
+        let create = async || self.streams(home).await?.set(&self.stream, settings()).await.ok();
         until("the stream is created", PAUSE, create).await?;
         self.settled(home).await?;
         self.append(home).await?;
@@ -131,12 +136,43 @@ impl Stage {
     }
 
     pub(super) async fn until_disk_grows(&self, node: usize, bytes: usize) -> Result<(), String> {
-        let disk = self.world.slot(node).await.disk().clone();
+        let disk = self.disk(node).await;
         let wanted = disk.used() + bytes;
         until("a holder gets messages", INSTANT, async || {
             (disk.used() >= wanted).then_some(())
         })
         .await
+    }
+
+    pub(super) async fn disk(&self, node: usize) -> RecordedDisk {
+        self.world.slot(node).await.disk().clone()
+    }
+
+    pub(super) async fn until_disk_works(&self, node: usize) -> Result<(), String> {
+        let works = async || {
+            let trouble = self.world.node(node).await?.0.disk_trouble();
+            trouble.is_none_or(|trouble| !trouble.stops_writes()).then_some(())
+        };
+        until("the node finds that its disk works again", PAUSE, works).await
+    }
+
+    /// Sends one request of each kind that writes, until a disk is broken. Returns whether it is. The requests may fail.
+    pub(super) async fn write_until_broken(&mut self, node: usize, disk: &RecordedDisk) -> bool {
+        let Some(streams) = self.streams(node).await else {
+            return false;
+        };
+        self.try_append(node, (1, 1)).await;
+        if !disk.is_broken()
+            && let Some((number, _)) = self.answered.pop_first()
+        {
+            drop(timeout(ANSWERED_WITHIN, streams.remove_message(&self.stream, number)).await);
+        }
+        if !disk.is_broken() {
+            let mut changed = settings();
+            changed.max_messages = Some(1_000_000 + self.sent);
+            drop(timeout(ANSWERED_WITHIN, streams.set(&self.stream, changed)).await);
+        }
+        disk.is_broken()
     }
 
     /// Ends the condition of the network.
@@ -174,6 +210,9 @@ impl Stage {
 
     pub(super) async fn end_faults(&mut self) {
         self.join();
+        for node in self.world.numbers() {
+            self.disk(node).await.mend();
+        }
         self.start(&self.world.numbers()).await;
     }
 

@@ -30,6 +30,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             &Planted::SILENT,
             &Planted::ELECTIONS,
             &Planted::DAMAGED_VOTERS,
+            &Planted::BROKEN_DISKS,
         ];
         others.contains(bug) || of_whole_nodes.concat().contains(bug)
     };
