@@ -102,6 +102,8 @@ impl From<PublishError> for Failure {
     fn from(err: PublishError) -> Self {
         match err {
             PublishError::NotPublished { source } => source.into(),
+            PublishError::Ambiguous { source } if source.reason() == Some("not_stored") => Self::new(source.to_string())
+                .hint("The message may be kept or lost. `bellwether doctor` names the disk. Send it again only with an idempotency key."),
             PublishError::Ambiguous { source } => Self::new(source.to_string())
                 .hint("It is unknown whether the message is published. Check before you send it again, unless it has an idempotency key."),
             err => anyhow::Error::new(err).into(),

@@ -89,7 +89,15 @@ impl Serving {
         }
         // Waits for the bridge's subscription, so that the stream captures all that is published after this call
         // returns.
-        let stream = self.open(&new).await?;
+        let stream = match self.open(&new).await {
+            Err(err @ StreamError::Storage { .. }) => {
+                // Otherwise a stream that nobody can use would stay, and keep its name and topics from other nodes. If
+                // this fails too, an alert names the stream.
+                let _ = self.delete_here(id, false).await;
+                return Err(err.into());
+            }
+            opened => opened?,
+        };
         stream.bridge.live().await;
         if has_voters {
             // Waits for the voters, so that the stream survives the loss of its home once this call returns. If a node

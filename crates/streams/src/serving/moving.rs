@@ -29,25 +29,30 @@ const WRITE_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl Serving {
     /// Hands a stream of this node over to another one. If the disk here fails or hangs, a voter is
-    /// [asked to take the stream](super::giving_way), and the caller has to ask that new home.
+    /// [asked to take the stream](super::giving_way), and the caller has to ask that new home. A stream without voters is
+    /// not touched then, so that it can still be read.
     pub(crate) async fn hand_over(self: &Arc<Self>, id: StreamId, to: NodeId) -> Result<Definition, MoveError> {
         let (known, mut health) = (self.directory.own_definition(id)?, self.node.health.changes());
-        let is_broken = |trouble: &Option<DiskTrouble>| match trouble {
-            Some(DiskTrouble::Hangs) => true,
-            Some(DiskTrouble::Fails(_)) => known.has_elections(),
-            _ => false,
-        };
+        let is_broken =
+            |trouble: &Option<DiskTrouble>| matches!(trouble, Some(DiskTrouble::Hangs | DiskTrouble::Fails(_)));
         let trouble = tokio::select! {
             biased;
             Some(trouble) = async { health.wait_for(is_broken).await.ok()?.clone() } => trouble,
             moved = self.hand_over_in_order(id, to) => return moved,
         };
-        let is_replaced = timeout(ELECTED_WITHIN, self.directory.elected_instead(id, &known.home));
-        if known.has_elections() && is_replaced.await.is_ok() {
-            return Err(self.directory.gone(id, &known.name).into());
+        let home = &known.home;
+        if !known.has_elections() {
+            return Err(MoveError::Failed(format!(
+                "without failover, a move has to write at `{home}`, whose disk {trouble}. Repair that disk, or save the stream \
+                 with `bellwether backup`"
+            )));
         }
-        let why = format!("no other voter takes it, and the disk of `{}` {trouble}", known.home);
-        Err(MoveError::Failed(why))
+        match timeout(ELECTED_WITHIN, self.directory.elected_instead(id, home)).await {
+            Ok(()) => Err(self.directory.gone(id, &known.name).into()),
+            Err(_) => Err(MoveError::Failed(format!(
+                "no other voter takes it, and the disk of `{home}` {trouble}"
+            ))),
+        }
     }
 
     /// The stream is served until the successor has nearly everything.

@@ -219,7 +219,24 @@ fn names<'a>(instances: impl Iterator<Item = &'a InstanceInfo>) -> String {
 mod tests {
     use serde_json::{Value, json};
 
+    use super::super::tests::snapshots;
     use super::*;
+
+    #[test]
+    fn a_disk_that_takes_no_writes_is_critical_and_a_slow_one_a_warning() {
+        let checked = |of_a: &[&str], of_b: &[&str]| {
+            let nodes = [("a", json!({"problems": of_a})), ("b", json!({"problems": of_b}))];
+            check_disks(&snapshots(&nodes)).map(|finding| (finding.verdict, finding.found))
+        };
+        assert_eq!(checked(&["another problem"], &[]), None);
+        let slow = (Verdict::Warning, "the disk of b is slow".to_owned());
+        assert_eq!(checked(&[], &["its disk is slow"]), Some(slow));
+        let both = (
+            Verdict::Critical,
+            "the disk of a hangs; the disk of b is slow".to_owned(),
+        );
+        assert_eq!(checked(&["its disk hangs"], &["its disk is slow"]), Some(both));
+    }
 
     #[test]
     fn problems_are_named_with_their_instances() {

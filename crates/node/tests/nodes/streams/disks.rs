@@ -11,7 +11,7 @@ use bellwether::streams::{Append, AppendError, Expect, StreamError};
 use bellwether::{Instance, Node, NodeId};
 use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_store::{Disk, DiskFile, DiskSpace, OsDisk};
-use bellwether_tests::deadline::{eventually, patiently, until};
+use bellwether_tests::deadline::{eventually, patiently, soon, until};
 use bellwether_tests::embedded::*;
 use tokio::sync::watch;
 
@@ -25,6 +25,8 @@ enum Fault {
     None,
     /// No sync of a file ends.
     Hangs,
+    /// Each sync of a file takes long enough for a warning, and not for a move.
+    Slow,
     /// No write to a file succeeds.
     ReadOnly,
     /// It shows too little space for a home, and enough for a copy.
@@ -110,6 +112,9 @@ impl DiskFile for Faulty<Box<dyn DiskFile>> {
 
     #[expect(clippy::disallowed_methods, reason = "a disk that hangs blocks its thread")]
     fn sync(&self) -> io::Result<()> {
+        if *self.1.borrow() == Fault::Slow {
+            std::thread::sleep(Duration::from_millis(2_100));
+        }
         // Not for ever: a test that fails has to end.
         for _ in (0..6_000).take_while(|_| *self.1.borrow() == Fault::Hangs) {
             std::thread::sleep(Duration::from_millis(10));
@@ -295,11 +300,71 @@ async fn a_stream_goes_only_to_the_voter_that_has_room() {
     stop_all([a, b]).await;
 }
 
+#[tokio::test]
+async fn without_voters_a_disk_that_is_read_only_refuses_a_move_and_is_still_read() {
+    let (lab, disk) = (Lab::default(), Faulty::<()>::default());
+    let a = lab.builder("a").disk(Arc::new(disk.clone())).start().await.unwrap();
+    let b = lab.joining("b", &[&a]).start().await.unwrap();
+    let [a, b] = linked([a, b]).await;
+    a.streams().set(&orders(), settings()).await.unwrap();
+    append(&a, "one", Expect::Version(0)).await.unwrap();
+    disk.set(Fault::ReadOnly);
+    append(&a, "two", Expect::Version(1)).await.unwrap_err();
+
+    let refused = soon("an answer", b.streams().move_to(&orders(), b.id()))
+        .await
+        .unwrap_err();
+    assert!(refused.to_string().contains("a move has to write at `a`"), "{refused}");
+    assert_eq!(read(&b).await, ["1 one"]);
+    disk.set(Fault::None);
+    stop_all([a, b]).await;
+}
+
+#[tokio::test]
+async fn a_stream_whose_files_cannot_be_created_does_not_stay() {
+    let lab = Lab::default();
+    let (mut has_failed, mut operations) = (0, 0..);
+    loop {
+        let disk = RecordedDisk::default();
+        let a = lab.builder("a").disk(Arc::new(disk.clone())).start().await.unwrap();
+        disk.fail_sync_after(operations.next().unwrap());
+        let is_created = a.streams().set(&orders(), settings()).await.is_ok();
+        assert_eq!(a.streams().get(&orders()).is_some(), is_created, "{operations:?}");
+        a.shutdown().await;
+        if is_created {
+            break;
+        }
+        has_failed += 1;
+    }
+    assert!(has_failed > 1, "the first sync is that of the definition");
+}
+
+fn open_alert(node: &Node, key: &str) -> Option<AlertView> {
+    node.alerts().open().into_iter().find(|alert| alert.key == key)
+}
+
 fn disk_alert(node: &Node) -> Option<AlertView> {
-    node.alerts()
-        .open()
-        .into_iter()
-        .find(|alert| alert.key == "disk_failing:a")
+    open_alert(node, "disk_failing:a")
+}
+
+#[tokio::test]
+async fn a_slow_disk_raises_a_warning_and_keeps_its_streams() {
+    let (lab, disk) = (Lab::default(), Faulty::<()>::default());
+    let a = lab.builder("a").disk(Arc::new(disk.clone()));
+    let a = a.integration(|settings| (settings.enabled, settings.report_health) = (true, false));
+    let a = a.start().await.unwrap();
+    a.streams().set(&orders(), settings()).await.unwrap();
+    append(&a, "one", Expect::Version(0)).await.unwrap();
+
+    disk.set(Fault::Slow);
+    append(&a, "two", Expect::Version(1)).await.unwrap();
+    append(&a, "three", Expect::Version(2)).await.unwrap();
+    disk.set(Fault::None);
+    let alert = patiently("the warning", async || open_alert(&a, "disk_slow:a")).await;
+    assert_eq!(alert.severity, Severity::Warning);
+    assert!(a.snapshot().problems[0].starts_with("its disk is slow"));
+    assert!(disk_alert(&a).is_none());
+    a.shutdown().await;
 }
 
 #[tokio::test]
