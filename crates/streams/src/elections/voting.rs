@@ -124,7 +124,8 @@ impl Elections {
         let ending = async {
             let mut claims = self.copies.claims.changes();
             while let Some(served) = self.copies.served(id) {
-                // A stream that is still being opened cannot be ended yet. Its claim changes when it is open.
+                // `reopen` closes the stream. If it is still being opened, there is nothing to close yet, and the loop
+                // comes here again once it is open.
                 if let Some((stream, own_streams)) = served.upgrade().zip(self.own_streams.upgrade()) {
                     own_streams.reopen(&stream);
                 }

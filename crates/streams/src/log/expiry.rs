@@ -94,7 +94,8 @@ impl Writer {
             return;
         }
         let now = stream.node.broker.timestamp();
-        // A step of the clock shows only against an earlier reading, so it is also read when nothing is due.
+        // Only records the time. A jump of the wall clock is found by comparing it with the previous record, so there
+        // has to be one from before the first value expires.
         self.steady_clock.is_steady(stream.node.uptime(), now, Duration::ZERO);
         if self.put_off_at.take_if(|at| now < *at).is_some() {
             self.expiring = Expiring::default();

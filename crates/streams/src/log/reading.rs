@@ -288,8 +288,8 @@ impl Moment<'_> {
 
     /// Leaves out values that are too old, and adds what the reader is told beside the messages.
     fn finish(&self, read: &ReadStream, mut page: Page) -> Page {
-        // A reader that counts still gets values that are too old: they are in its count, so it would wait for them.
-        // They are removed in a moment anyway.
+        // A reader that asks how many messages are left is also given the values that have expired and are not removed
+        // yet. That number includes them, so the reader would otherwise wait for messages that never come.
         if read.last_per_topic && !read.counts && self.ages.has_limit() {
             let now = self.stream.node.broker.timestamp();
             page.messages.retain(|message| !self.ages.hides(&message.envelope, now));

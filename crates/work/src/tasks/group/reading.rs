@@ -228,7 +228,7 @@ impl Group {
     /// Records that messages were deleted before they were read, from `next` to the seq `last`.
     pub(super) fn on_deleted(&self, state: &mut State, mut next: Place, last: u64) {
         if !state.dispatcher.has_begun() {
-            // Nothing that was deleted before counts as lost, so it does not matter what matched.
+            // Messages that were deleted before the group has begun are no lost jobs, so they need not be counted.
             state.dispatcher.on_deleted(next.epoch, next.seq, last);
             return;
         }
