@@ -227,7 +227,9 @@ async fn a_lost_host_is_reported_and_the_key_can_be_replaced_under_load() {
 async fn wait_until_no_alert_fires(prometheus: &mut Prometheus) {
     let mut printed = Vec::new();
     patiently("no alert is firing", async || {
-        let firing = prometheus.firing().await;
+        let mut firing = prometheus.firing().await;
+        // The load is all that the machine can do, so its latency only shows what else runs there.
+        firing.retain(|(name, _)| name != "BellwetherDeliverySlow");
         if firing != printed {
             println!("firing alerts: {firing:?}");
             printed.clone_from(&firing);
