@@ -53,9 +53,9 @@ impl Kernel {
     /// Messages per pass.
     pub(super) fn lanes(self) -> usize {
         match self {
-            Self::ShaNi => 4,
-            Self::Avx2 => 8,
-            Self::Avx512 => 16,
+            Self::ShaNi => sha_ni::LANES,
+            Self::Avx2 => avx2::LANES,
+            Self::Avx512 => avx512::LANES,
         }
     }
 

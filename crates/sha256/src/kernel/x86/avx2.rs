@@ -3,7 +3,7 @@
 use std::arch::x86_64::*;
 
 type Vector = __m256i;
-const LANES: usize = 8;
+pub(super) const LANES: usize = 8;
 
 super::vector::kernel! {
     "avx2";

@@ -3,7 +3,7 @@
 use std::arch::x86_64::*;
 
 type Vector = __m512i;
-const LANES: usize = 16;
+pub(super) const LANES: usize = 16;
 
 super::vector::kernel! {
     "avx512f,avx512bw";

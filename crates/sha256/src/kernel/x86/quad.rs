@@ -11,8 +11,8 @@ use crate::{Block, State};
 #[target_feature(enable = "sse4.1")]
 pub(super) fn of_block(block: &Block, quarter: usize) -> __m128i {
     let (eighths, _) = block.as_chunks();
-    let [low, high] = [0, 1].map(|half| i64::from_le_bytes(eighths[2 * quarter + half]));
-    _mm_set_epi64x(high, low)
+    let half = |half: usize| i64::from_le_bytes(eighths[2 * quarter + half]);
+    _mm_set_epi64x(half(1), half(0))
 }
 
 /// Half of a state.

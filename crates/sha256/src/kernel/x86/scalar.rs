@@ -1,10 +1,10 @@
 //! SHA-256 of one message in general registers, for processors without SHA instructions.
 //!
-//! Compiled for BMI, whose rotations and `andn` leave their operands as they are. The `sha2` crate has no such variant, and
-//! cannot be told to leave the SHA instructions alone while it runs.
+//! It uses the instructions of BMI, whose rotations need no copy of their operand, and is therefore faster than the portable
+//! code of the `sha2` crate.
 
 use super::ROUNDS;
-use super::vector::each_of_16;
+use super::vector::{each_of_16, places};
 use crate::{Block, State};
 
 /// Compresses blocks (FIPS 180-4, section 6.2.2).
@@ -12,7 +12,8 @@ use crate::{Block, State};
 pub(super) fn compress(state: &mut State, blocks: &[Block]) {
     for block in blocks {
         let (words, _) = block.as_chunks();
-        let mut w: [u32; 16] = std::array::from_fn(|i| u32::from_be_bytes(words[i]));
+        let mut w = [0; 16];
+        each_of_16!(i => w[i] = u32::from_be_bytes(words[i]));
         let mut s = *state;
         let [first, later @ ..] = &ROUNDS;
         each_of_16!(i => round(&mut s, i, w[i].wrapping_add(first[i])));
@@ -22,14 +23,16 @@ pub(super) fn compress(state: &mut State, blocks: &[Block]) {
                 round(&mut s, i, w[i].wrapping_add(constants[i]));
             });
         }
-        *state = std::array::from_fn(|i| state[i].wrapping_add(s[i]));
+        for (state, word) in state.iter_mut().zip(s) {
+            *state = state.wrapping_add(word);
+        }
     }
 }
 
-/// Round `i` of 16. The eight words stay where they are; their names rotate by one place per round instead.
+/// Round `i` of 16.
 #[inline(always)]
 fn round(s: &mut State, i: usize, word: u32) {
-    let [a, b, c, d, e, f, g, h] = [0, 1, 2, 3, 4, 5, 6, 7].map(|place| (16 + place - i) % 8);
+    let [a, b, c, d, e, f, g, h] = places(i);
     let sum1 = s[e].rotate_right(6) ^ s[e].rotate_right(11) ^ s[e].rotate_right(25);
     let sum0 = s[a].rotate_right(2) ^ s[a].rotate_right(13) ^ s[a].rotate_right(22);
     let choice = (s[e] & s[f]) ^ (!s[e] & s[g]);

@@ -11,7 +11,7 @@ use crate::lanes::{self, Digests, Lane};
 use crate::mac::DIGEST_PADDING;
 use crate::{Block, Input, State};
 
-const LANES: usize = 4;
+pub(super) const LANES: usize = 4;
 
 /// A state in the layout of the instructions: words a, b, e, f and c, d, g, h, each from the highest to the lowest.
 type Halves = [__m128i; 2];

@@ -1,4 +1,7 @@
 //! SHA-256 of one message per vector lane: the code shared by all vector widths.
+//!
+//! Arrays are filled by loops. `map` and `from_fn` are not compiled for the kernel's instructions, so they would stay calls,
+//! and pass each vector through memory.
 
 /// Defines a module's kernel in terms of its vector operations.
 ///
@@ -9,11 +12,11 @@ macro_rules! kernel {
         $features:literal;
         $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty { $($body:tt)* })*
     ) => {
-        use super::vector::each_of_16;
+        use super::vector::{each_of_16, places};
         use super::{ROUNDS, quad};
         use crate::lanes::{self, Digests, Lane};
         use crate::mac::DIGEST_PADDING;
-        use crate::{Input, State};
+        use crate::{BLOCK_BYTES, Input, State};
 
         #[target_feature(enable = $features)]
         pub(super) fn finish<'m: 'c, 'c>(batch: impl Iterator<Item = (&'c mut [u8; 32], Input<'m>)>) {
@@ -24,11 +27,16 @@ macro_rules! kernel {
         fn absorb(states: &mut [State; LANES], lanes: &[Lane<'_>; LANES], blocks: usize) {
             let mut state = load(|lane, half| quad::of_state(&states[lane], half));
             for at in 0..blocks {
-                let blocks = lanes.each_ref().map(|lane| lane.block(at));
-                let words = [0, 2].map(|quarter| {
-                    load(|lane, half| quad::of_block(blocks[lane], quarter + half)).map(|words| swap_bytes(words))
-                });
-                compress(&mut state, words);
+                let mut blocks = [&[0; BLOCK_BYTES]; LANES];
+                for (block, lane) in blocks.iter_mut().zip(lanes) {
+                    *block = lane.block(at);
+                }
+                let mut words = [splat(0); 16];
+                for (quarter, words) in words.as_chunks_mut().0.iter_mut().enumerate() {
+                    let [a, b, c, d] = load_four(|lane| quad::of_block(blocks[lane], quarter));
+                    *words = [swap_bytes(a), swap_bytes(b), swap_bytes(c), swap_bytes(d)];
+                }
+                compress(&mut state, &words);
             }
             store(state, states);
         }
@@ -37,7 +45,11 @@ macro_rules! kernel {
         fn hash_outer(digests: &Digests<'_, LANES>) -> [State; LANES] {
             let mut state = load(|lane, half| quad::of_state(digests.outer[lane], half));
             let inner = load(|lane, half| quad::of_state(&digests.inner[lane], half));
-            compress(&mut state, [inner, DIGEST_PADDING.map(|word| splat(word))]);
+            let mut words = [splat(0); 16];
+            for (at, (digest, padding)) in inner.into_iter().zip(DIGEST_PADDING).enumerate() {
+                (words[at], words[8 + at]) = (digest, splat(padding));
+            }
+            compress(&mut state, &words);
             let mut states = [[0; 8]; LANES];
             store(state, &mut states);
             states
@@ -46,10 +58,8 @@ macro_rules! kernel {
         /// Compresses one block per lane (FIPS 180-4, section 6.2.2).
         #[inline(never)]
         #[target_feature(enable = $features)]
-        fn compress(state: &mut [Vector; 8], words: [[Vector; 8]; 2]) {
-            let mut s = *state;
-            let mut w = [splat(0); 16];
-            w.copy_from_slice(words.as_flattened());
+        fn compress(state: &mut [Vector; 8], words: &[Vector; 16]) {
+            let (mut s, mut w) = (*state, *words);
             let [first, later @ ..] = &ROUNDS;
             each_of_16!(i => round(&mut s, i, add(w[i], splat(first[i]))));
             for constants in later {
@@ -61,11 +71,11 @@ macro_rules! kernel {
             state.iter_mut().zip(s).for_each(|(state, word)| *state = add(*state, word));
         }
 
-        /// Round `i` of 16. The eight words stay where they are; their names rotate by one place per round instead.
+        /// Round `i` of 16.
         #[inline]
         #[target_feature(enable = $features)]
         fn round(s: &mut [Vector; 8], i: usize, word: Vector) {
-            let [a, b, c, d, e, f, g, h] = [0, 1, 2, 3, 4, 5, 6, 7].map(|place| (16 + place - i) % 8);
+            let [a, b, c, d, e, f, g, h] = places(i);
             let sum1 = xor(rotate(s[e], 6), rotate(s[e], 11), rotate(s[e], 25));
             let sum0 = xor(rotate(s[a], 2), rotate(s[a], 13), rotate(s[a], 22));
             let first = add(add(add(s[h], word), choose(s[e], s[f], s[g])), sum1);
@@ -87,11 +97,23 @@ macro_rules! kernel {
         #[inline]
         #[target_feature(enable = $features)]
         fn load(quad: impl Fn(usize, usize) -> __m128i) -> [Vector; 8] {
-            let [[a, b, c, d], [e, f, g, h]] = [0, 1].map(|half| {
-                // Each 128-bit part of a vector is transposed separately and holds four consecutive lanes.
-                transpose([0, 1, 2, 3].map(|row| join(std::array::from_fn(|part| quad(4 * part + row, half)))))
-            });
+            let ([a, b, c, d], [e, f, g, h]) = (load_four(|lane| quad(lane, 0)), load_four(|lane| quad(lane, 1)));
             [a, b, c, d, e, f, g, h]
+        }
+
+        /// Four words per lane, which `quad` returns for a lane.
+        #[inline]
+        #[target_feature(enable = $features)]
+        fn load_four(quad: impl Fn(usize) -> __m128i) -> [Vector; 4] {
+            // Each 128-bit part of a vector is transposed separately and holds four consecutive lanes.
+            let row = |row: usize| {
+                let mut parts = [_mm_setzero_si128(); LANES / 4];
+                for (at, part) in parts.iter_mut().enumerate() {
+                    *part = quad(4 * at + row);
+                }
+                join(parts)
+            };
+            transpose([row(0), row(1), row(2), row(3)])
         }
 
         #[inline]
@@ -125,6 +147,22 @@ macro_rules! kernel {
             fn $name($($argument: $type),*) -> $result { $($body)* }
         )*
     };
+}
+
+/// Where the words `a` to `h` are in round `i` of 16. The words stay where they are, and their names rotate instead.
+#[inline(always)]
+pub(super) const fn places(i: usize) -> [usize; 8] {
+    let a = 16 - i;
+    [
+        a % 8,
+        (a + 1) % 8,
+        (a + 2) % 8,
+        (a + 3) % 8,
+        (a + 4) % 8,
+        (a + 5) % 8,
+        (a + 6) % 8,
+        (a + 7) % 8,
+    ]
 }
 
 /// Repeats code for the constants 0 to 15. The compiler does not unroll a loop of this size, and would then index
