@@ -22,7 +22,7 @@ use bellwether_message::{StreamHeader, Timestamp};
 use bellwether_protocol::frame::{MAX_STREAM_HEADER, STREAM_DATA, put_preface};
 use bytes::{BufMut, BytesMut};
 use crc32c::{crc32c, crc32c_append};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 const MAGIC: &[u8; 6] = b"BWFEED";
 /// Raised when an older program could not read the files any more.
@@ -141,13 +141,16 @@ impl Record {
 
     /// The link that these frames give after `link_before`.
     pub(crate) fn link_after(&self, link_before: &Link, frames: &[u8]) -> Link {
-        let mut hash = Sha256::new();
+        // Without SHA instructions, `ring` is nearly twice as fast as `sha2`.
+        let mut hash = Context::new(&SHA256);
         hash.update(link_before);
         let mut fields = BytesMut::new();
         self.put_fields(&mut fields);
         hash.update(&fields);
         hash.update(frames);
-        hash.finalize().into()
+        let mut link = Link::default();
+        link.copy_from_slice(hash.finish().as_ref());
+        link
     }
 
     /// Whether it marks the end of the feed, and has no messages.
