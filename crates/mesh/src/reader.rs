@@ -76,7 +76,7 @@ pub(crate) async fn receive(
             shared.confirmations.send_replace(());
         }
         chunks.resize(next, Bytes::new());
-        // The last messages wait for others that fill the lanes of their hash, but only for those that have arrived.
+        // Messages are verified side by side, so the last ones are kept if more have arrived. They never wait for the network.
         let ready = may_have_more
             .then(|| if_ready(stream.read_chunks(&mut chunks)))
             .flatten();

@@ -84,7 +84,7 @@ pub(crate) struct Client {
     /// The reason why the input waits.
     hold: Option<Hold>,
     capacity: CapacityCheck,
-    /// Whether messages were published together, and further input had arrived behind them.
+    /// Whether the last messages were published together. The next ones may then join them, also after a pause in the input.
     is_in_run: bool,
     drafts: DraftBuilder,
     own_messages: OwnMessages,

@@ -51,12 +51,17 @@ impl Broker {
         };
         let deliver =
             |state: &mut State, seqs, wake: &mut _| exchange.deliver_all(state, draft.topic.as_str(), seqs, wake);
-        exchange.publish_together(append, deliver, self.now(), wakeups)
+        let (seqs, outcome) = exchange.publish_together(append, deliver, self.now(), wakeups);
+        if outcome.is_err() {
+            exchange.counters.dropped(DropReason::Refused).add(1);
+        }
+        (seqs, outcome)
     }
 
-    /// Like [`publish_many`](Self::publish_many), for messages that have nothing in common.
+    /// Like [`publish_many`](Self::publish_many), for messages that have nothing in common. Returns only the seqs: the caller
+    /// [publishes](Self::publish) the remaining messages one by one, which reports and counts a refusal.
     #[doc(hidden)]
-    pub fn publish_each(&self, instance: Instance, drafts: &[Draft]) -> (Range<u64>, Result<(), PublishError>) {
+    pub fn publish_each(&self, instance: Instance, drafts: &[Draft]) -> Range<u64> {
         let exchange = self.exchange(instance);
         let append = |state: &mut State, limit, times| {
             drafts.iter().try_for_each(|draft| {
@@ -72,7 +77,9 @@ impl Broker {
                 has_left | exchange.deliver_own(state, topic, (envelope.seq(), Some(envelope)), wake)
             })
         };
-        exchange.publish_together(append, deliver, self.now(), &mut Wakeups::default())
+        exchange
+            .publish_together(append, deliver, self.now(), &mut Wakeups::default())
+            .0
     }
 }
 
@@ -103,9 +110,6 @@ impl Exchange {
         };
         if has_left {
             self.interest.announce();
-        }
-        if outcome.is_err() {
-            self.counters.dropped(DropReason::Refused).add(1);
         }
         (seqs, outcome)
     }

@@ -141,8 +141,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Whether the batch is to be finished, now that it has [taken](Self::takes) a message. A full one still takes small
-    /// messages until they fill all [lanes](Self::lanes).
+    /// Whether the batch is to be finished, now that it has [taken](Self::takes) a message. A full batch still takes small
+    /// messages until their number is a multiple of [`lanes`](Self::lanes), since hashing fewer would take as long.
     #[inline]
     pub fn is_full_after(&self, body: &[u8]) -> bool {
         match Self::is_large(body) {
@@ -249,8 +249,12 @@ impl BatchBuilder {
         }
         self.copied += 1;
         if self.memory.len() + bytes > self.memory.capacity().max(SEGMENT_BYTES) {
-            // Only the messages that fill the lanes follow, so doubling the memory would waste much of it.
-            let following = self.copied.next_multiple_of(Self::lanes()) - self.copied;
+            // Doubling the memory would waste much of it. A caller that adds to a full batch only goes on to the next multiple
+            // of the lanes; other callers finish the batch after this message.
+            let following = match self.is_full() {
+                true => self.copied.next_multiple_of(Self::lanes()) - self.copied,
+                false => 0,
+            };
             self.memory
                 .reserve_exact(bytes + following * bytes.min(LARGE_MESSAGE_BYTES));
         }

@@ -204,11 +204,11 @@ mod tests {
     }
 
     /// The messages that share memory were hashed together. Only the first message is checked and published alone, although
-    /// the input ends within a message, and the capacity is checked several times.
+    /// the input pauses, within a message or between two, and the capacity is checked several times.
     #[tokio::test]
     async fn messages_that_have_arrived_fill_all_lanes() {
         const FOLLOWING: usize = 96;
-        for bytes in [6_000, 16_384] {
+        for (bytes, begun) in [(6_000, 100), (16_384, 100), (16_384, 0)] {
             let folder = tempfile::tempdir().unwrap();
             let builder = Node::builder(NodeId::new("a").unwrap()).data_dir(folder.path());
             let node = builder.start().await.unwrap();
@@ -218,7 +218,7 @@ mod tests {
             client.announced_payload = bytes;
             let message = format!("PUB events.t {bytes}\r\n{}\r\n", "x".repeat(bytes));
             let text = format!("CONNECT {{\"verbose\":false}}\r\n{}", message.repeat(1 + FOLLOWING));
-            let (first, second) = text.split_at(text.len() - FOLLOWING / 2 * message.len() + 100);
+            let (first, second) = text.split_at(text.len() - FOLLOWING / 2 * message.len() + begun);
             let mut input = BytesMut::new();
             for part in [first, second] {
                 input.extend_from_slice(part.as_bytes());

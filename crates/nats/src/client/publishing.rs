@@ -349,7 +349,7 @@ impl Client {
         }
         drop(wakeups);
         if let Some(seq) = last {
-            self.is_in_run = used < input.len();
+            self.is_in_run = true;
             let id = self.server.node.id_of(instance, seq);
             if let Some(target) = self.targets.find(&self.server, instance, self.drafts.topic()) {
                 self.note_uncaptured(&target, &id);

@@ -140,13 +140,14 @@ impl WriteBatch {
     fn sign(&mut self, messages: Vec<Numbered>, sealer: &Sealer, may_expire: bool) {
         let mut open = BatchBuilder::new(sealer.source().clone());
         for Numbered { draft, place, time } in messages {
-            let is_large = BatchBuilder::is_large(&draft.payload);
-            if is_large || open.is_full() {
+            if !open.takes(&draft.payload) {
                 self.sealed.extend(open.finish());
+                open.reserve_for(&draft.payload);
             }
-            let sealed = sealer.seal(sealer.absorb(&draft.payload), &draft, place.number, time, &mut open);
+            let absorbed = sealer.absorb_if_alone(&draft.payload);
+            let sealed = sealer.seal(absorbed, &draft, place.number, time, &mut open);
             sealed.expect("a checked draft can be sealed");
-            if is_large {
+            if open.is_full_after(&draft.payload) {
                 self.sealed.extend(open.finish());
             }
             if may_expire {
