@@ -49,7 +49,7 @@ pub(crate) fn open_files(
 
     let folder = node.folder_of(id);
     let newest = FeedLog::newest_epoch(&*node.disk, &folder)?.unwrap_or_default();
-    let epoch = definition.next_epoch(node.broker.source().epoch, newest);
+    let epoch = definition.next_epoch(node.broker.source().epoch, newest, node.broker.timestamp());
     let origin = StreamOrigin {
         cluster: node.cluster.clone(),
         instance,

@@ -240,13 +240,18 @@ impl Definition {
     /// compared by their epochs, so no two writers of a stream with copies may choose the same one. It is raised by up to a
     /// minute, so that its last digits stand for the term. Without voters, two nodes may begin the same term: there they
     /// also stand for the home and its start.
-    pub fn next_epoch(&self, node: Epoch, newest: Epoch) -> Epoch {
+    ///
+    /// After the first term, it is no earlier than `now`. The files may lack the epoch of a lost home that has started later
+    /// than this node, and readers of that epoch learn only from a higher one that numbers are given again.
+    pub fn next_epoch(&self, node: Epoch, newest: Epoch, now: Timestamp) -> Epoch {
         const TERMS: u64 = 16;
         const STARTS: u64 = 4_096;
         let lowest = node.0.max(newest.0.saturating_add(1));
         if self.term == 1 && self.copies() == 0 {
             return Epoch(lowest);
         }
+        let now = u64::try_from(now.as_millis()).ok().filter(|_| self.term > 1);
+        let lowest = lowest.max(now.unwrap_or(0));
         let start = Digest::of(self.home.as_str().bytes()).wrapping_add(node.0);
         let mark = match self.has_elections() {
             true => self.term % (TERMS * STARTS),
@@ -562,7 +567,11 @@ mod tests {
         }
         let restored = c.moved(c.home.clone(), vec![b.home], 12);
         let writers = [(&c, 7), (&c, 8), (&restored, 7), (&changed_at_b, 7)];
-        let epochs = writers.map(|(stream, node)| stream.next_epoch(Epoch(node), Epoch(5_000)).0);
+        let epochs = writers.map(|(stream, node)| {
+            stream
+                .next_epoch(Epoch(node), Epoch(5_000), Timestamp::from_millis(0))
+                .0
+        });
         assert!(epochs.iter().all(|epoch| (5_001..71_000).contains(epoch)), "{epochs:?}");
         assert_eq!(std::collections::BTreeSet::from(epochs).len(), 4, "{epochs:?}");
         let text = serde_json::to_string(&restored).unwrap();
@@ -570,6 +579,21 @@ mod tests {
             text.ends_with(r#""holders":["b"],"earlier_homes":[["a",12],["c",12]]}"#),
             "{text}"
         );
+    }
+
+    #[test]
+    fn readers_of_a_lost_home_notice_a_new_home_that_has_missed_its_restart() {
+        const HOUR: u64 = 3_600_000;
+        let orders = definition("orders", Some(settings(Instance::Events, "orders:*")));
+        // All nodes have started in the first hour. The home has started again in the second, while `c` was cut off.
+        let (copied, epoch) = (Epoch(HOUR), Epoch(2 * HOUR));
+        let reader = crate::rules::Lineage {
+            stream: orders.id,
+            epoch,
+        };
+        let at_c = orders.moved(NodeId::new("c").unwrap(), Vec::new(), 10);
+        let next = at_c.next_epoch(Epoch(HOUR), copied, Timestamp::from_millis(3 * HOUR.cast_signed()));
+        assert_eq!(reader.agreed_with(&[(copied, 1), (next, 11)], 50), 10);
     }
 
     #[test]
