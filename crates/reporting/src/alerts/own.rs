@@ -86,7 +86,25 @@ impl OwnAlert {
             return;
         }
         self.context[ALERT_KEY] = key.into();
+        self.name_node(node.id());
         self.publish(node);
+    }
+
+    /// The node that has the problem, if the context names one.
+    fn about(&self) -> Option<&Value> {
+        ["failed_node", "node"].iter().find_map(|name| self.context.get(name))
+    }
+
+    /// A pager shows only the title. So the title of an alert that pages by default must name the node that has the problem,
+    /// or else the `reporter`.
+    fn name_node(&mut self, reporter: &NodeId) {
+        let name = self.about().and_then(Value::as_str).unwrap_or(reporter.as_str());
+        let mut words = self.message.split([' ', ',', ':', ';', '`', '(', ')']);
+        // A name may have dots, and so may the end of a sentence.
+        let is_named = words.any(|word| word == name || word.strip_suffix('.') == Some(name));
+        if self.severity >= Severity::Error && !is_named {
+            self.message = format!("{} (at {name})", self.message);
+        }
     }
 
     /// Raises the alert if its problem `lasts`, when it becomes more severe, and [once a day](REMIND_AFTER); otherwise
@@ -200,13 +218,8 @@ impl OwnAlert {
     pub(crate) fn publish_with_id(mut self, node: &ReportingNode, id_from: Option<u64>) {
         let mut integration = node.integration();
         integration.id_from = id_from;
-        let about = ["failed_node", "node"]
-            .map(|name| self.context.get(name))
-            .into_iter()
-            .flatten()
-            .next();
         let tags = node.tags();
-        if !tags.is_empty() && about.is_none_or(|about| about == node.id().as_str()) {
+        if !tags.is_empty() && self.about().is_none_or(|about| about == node.id().as_str()) {
             self.context["tags"] = json!(tags);
         }
         self.publish_by(node, integration);
@@ -222,6 +235,37 @@ impl OwnAlert {
         let sent = integration.broadcast_alert(&self.alert_type, self.severity.name(), &self.message, self.context);
         if let Ok(Sent::Published(id)) = sent {
             apply_own(node, id.seq);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_title_that_can_page_names_its_node_once() {
+        for (severity, about, title, added) in [
+            (Severity::Error, None, "mail has no worker", " (at web1)"),
+            (Severity::Error, None, "web10 is slow", " (at web1)"),
+            (Severity::Error, None, "it fails at web1: no space", ""),
+            (Severity::Critical, Some("db.eu"), "orders is lost", " (at db.eu)"),
+            (
+                Severity::Critical,
+                Some("db.eu"),
+                "orders is lost with db.eu. To do: restore",
+                "",
+            ),
+            (Severity::Warning, None, "mail has no worker", ""),
+        ] {
+            let mut alert = OwnAlert {
+                severity,
+                message: title.to_owned(),
+                context: about.map_or_else(|| json!({}), |node: &str| json!({"node": node})),
+                ..OwnAlert::with_key("type:subject")
+            };
+            alert.name_node(&NodeId::new("web1").unwrap());
+            assert_eq!(alert.message, format!("{title}{added}"));
         }
     }
 }
