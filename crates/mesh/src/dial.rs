@@ -107,6 +107,9 @@ async fn connect(
     let begun = Instant::now();
     let (endpoints, round_trip) = (&shared.endpoints, shared.dial_limits.busy_round_trip());
     let is_in_crowd = lane == Lane::Urgent && shared.roster.lock().is_crowd();
+    if is_in_crowd && node.is_some() {
+        dial.expect_crowd(link.distance());
+    }
     let handshake = match is_in_crowd {
         true => endpoints.connect_in_crowd(to, &name, round_trip)?,
         false => endpoints.connect(lane, to, &name)?,

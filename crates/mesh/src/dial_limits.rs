@@ -19,6 +19,9 @@ const MAX_LANES: usize = MAX_CONCURRENT / 2;
 const MAX_ABSENT: usize = MAX_CONCURRENT / 2;
 /// Time limit of a dial while the machines are idle. On loopback nothing else reports a closed port.
 const USUAL_LIMIT: Duration = Duration::from_secs(1);
+/// Least time limit of the first dial to a running node of a large mesh, which may be busy with many other handshakes. If the
+/// dial were given up, that node would still compute its answer, and then another one.
+const FIRST_IN_CROWD: Duration = Duration::from_secs(4);
 /// Maximum time limit on busy machines, and of peers that are far away.
 const MAX_LIMIT: Duration = Duration::from_secs(8);
 /// Time for which the duration of a dial says how busy the machines are, and the longest round trip that is concluded from it.
@@ -127,6 +130,13 @@ impl Dial<'_> {
         self.busy_limit = MAX_LIMIT;
     }
 
+    /// Gives it the time limit for a running node of a large mesh, if the path there was never tried.
+    pub(crate) fn expect_crowd(&mut self, distance: Distance) {
+        if distance.round_trip.is_zero() && distance.unanswered == 0 {
+            self.busy_limit = self.busy_limit.max(FIRST_IN_CROWD);
+        }
+    }
+
     /// Waits for the handshake. Returns `None` if nothing answers in time, or if a dial from now on has better chances,
     /// which `dial_now` reports.
     pub(crate) async fn answer<T>(
@@ -228,6 +238,21 @@ mod tests {
             begun.push(timeout(Duration::ZERO, limits.begin()).await.unwrap());
         }
         timeout(Duration::ZERO, limits.begin_lane()).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_dial_to_a_node_of_a_large_mesh_waits_longer() {
+        let limits = DialLimits::default();
+        let (was_up, was_silent) = (Duration::from_millis(1), 1);
+        for (round_trip, unanswered, limit) in [
+            (Duration::ZERO, 0, FIRST_IN_CROWD),
+            (was_up, 0, USUAL_LIMIT),
+            (Duration::ZERO, was_silent, USUAL_LIMIT),
+        ] {
+            let mut dial = limits.begin().await;
+            dial.expect_crowd(Distance { round_trip, unanswered });
+            assert_eq!(dial.busy_limit, limit);
+        }
     }
 
     /// Dials an address where a handshake takes `takes`. Returns whether it succeeded, and the time that it took.

@@ -27,6 +27,9 @@ use crate::stored_names::machine;
 
 /// Pause after the file could not be written.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// With this many members in the file, it is written at most once in this time. A large mesh that starts changes them all the
+/// time, and a node that crashes meanwhile finds the newest members by way of the others.
+const MANY: (usize, Duration) = (20, Duration::from_secs(5));
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
@@ -136,6 +139,9 @@ impl MembersFile {
             match self.store(&mesh).await {
                 Ok(()) => {
                     has_warned = false;
+                    if mesh.known_members().len() >= MANY.0 {
+                        sleep(MANY.1).await;
+                    }
                     // The sender lives as long as the mesh.
                     let _ = changes.changed().await;
                 }

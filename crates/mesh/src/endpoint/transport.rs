@@ -35,8 +35,8 @@ const SMALLEST_PACKET: u16 = 1200;
 /// default of 20, each new link takes four probes in both directions.
 const COARSE_PRECISION: u16 = (MAX_URGENT_PACKET - SMALLEST_PACKET) / 2 + 1;
 /// Number of packets that a peer may receive on the events lane before it has to acknowledge them, unless one is
-/// missing (draft-ietf-quic-ack-frequency). The bulk lane keeps QUIC's default of one: its window is measured by
-/// the acknowledgements, and may be small.
+/// missing (draft-ietf-quic-ack-frequency). The bulk lane keeps QUIC's default of one: its floods matter less
+/// than the wait of alerts behind them, which frequent acknowledgements keep short.
 const UNACKED_PACKETS: u32 = 20;
 /// The same number on a line between zones: fewer than the ten with which a connection starts.
 const UNACKED_LINE_PACKETS: u32 = 8;

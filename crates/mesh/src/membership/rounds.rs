@@ -9,6 +9,9 @@
 //!
 //! The first message on a link lists all nodes, and later ones only what has changed. So a node of a large mesh keeps to a
 //! few partners. Each node has others, which spreads news as fast as random contacts do.
+//!
+//! When a large mesh starts all at once, gossip competes with the handshakes for processor time. A node that has many links
+//! still to dial needs no news of further nodes, so it leaves out most rounds.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
@@ -26,6 +29,8 @@ const SETTLED_CONTACTS: u32 = 2;
 /// From this number of live nodes on, each contacts one node in a round, since every message lists them all. A killed node then
 /// becomes suspect about a second later.
 const LARGE: usize = 48;
+/// While a node of a large mesh is [behind with its links](Rounds::is_behind), it contacts a node only once in this many rounds.
+const ROUNDS_WHILE_BEHIND: u32 = 3;
 /// A mesh is settled once gossip has known the same epochs for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 /// Shortest round trip of a distant node.
@@ -62,6 +67,10 @@ pub(super) struct Rounds {
     turn: usize,
     /// Number of rounds since a distant node was contacted.
     since_far: usize,
+    /// Number of rounds since any node was contacted.
+    since_contact: u32,
+    /// Number of measurements in a row at which more than [`PARTNERS`] live nodes had no link.
+    lacking_links: u32,
 }
 
 impl Rounds {
@@ -80,6 +89,8 @@ impl Rounds {
             salt: rand::random(),
             turn: 0,
             since_far: 0,
+            since_contact: 0,
+            lacking_links: 0,
         }
     }
 
@@ -101,6 +112,7 @@ impl Rounds {
             self.began_at = now;
             self.contacts = 0;
             self.since_far = self.since_far.saturating_add(1);
+            self.since_contact = self.since_contact.saturating_add(1);
         }
         self.contacts = self.contacts.saturating_add(1);
         let is_settled = now.duration_since(self.changed_at) >= SETTLED_AFTER;
@@ -110,13 +122,20 @@ impl Rounds {
             _ if live > PARTNERS || is_settled => SETTLED_CONTACTS,
             _ => CONTACTS,
         };
-        let measure_every = if is_settled { MEASURE_EVERY.0 } else { MEASURE_EVERY.1 };
+        let measure_every = match is_settled && self.lacking_links == 0 {
+            true => MEASURE_EVERY.0,
+            false => MEASURE_EVERY.1,
+        };
         if self.contacts > most {
             return None;
         }
         if now.duration_since(self.measured_at) >= measure_every {
-            self.measure(now);
+            self.measure(now, live);
         }
+        if self.is_behind() && self.since_contact < ROUNDS_WHILE_BEHIND {
+            return None;
+        }
+        self.since_contact = 0;
         let is_far = self.links.contains(&(chosen, true));
         let goes_far = is_far && (!is_settled || self.may_go_far());
         // While nodes start, a busy one may look distant.
@@ -131,7 +150,12 @@ impl Rounds {
         Some(partner.copied().unwrap_or(chosen))
     }
 
-    fn measure(&mut self, now: Instant) {
+    /// Whether many links have been missing for more than a moment. A single node that joins a calm mesh links faster.
+    fn is_behind(&self) -> bool {
+        self.lacking_links >= 2
+    }
+
+    fn measure(&mut self, now: Instant, live: usize) {
         let links = (self.round_trips)().into_iter();
         self.links = links
             .map(|(address, round_trip)| (address, round_trip >= FAR))
@@ -142,6 +166,10 @@ impl Rounds {
             hasher.finish()
         });
         self.measured_at = now;
+        self.lacking_links = match live >= LARGE && live > self.links.len() + 1 + PARTNERS {
+            true => self.lacking_links.saturating_add(1),
+            false => 0,
+        };
     }
 
     /// Whether a distant node may be contacted now. If so, that is noted.
@@ -159,6 +187,7 @@ impl Rounds {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::atomic::{AtomicU16, Ordering};
 
     use tokio::time::advance;
 
@@ -197,6 +226,28 @@ mod tests {
             let contacted = (0..3).filter_map(|_| rounds.contact(address(1), (live, live), |_| true));
             assert_eq!(contacted.count(), expected, "{live} nodes");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_of_a_large_mesh_leaves_rounds_out_until_most_of_its_links_are_up() {
+        let linked = Arc::new(AtomicU16::new(10));
+        let up = linked.clone();
+        let links = move || Vec::from_iter((0..up.load(Ordering::Relaxed)).map(|port| (address(port), FAR / 10)));
+        let mut rounds = Rounds::new(INTERVAL, Arc::new(links));
+        let mut contacts = async |count, live| {
+            let mut contacts = 0;
+            for _ in 0..count {
+                advance(INTERVAL).await;
+                contacts += usize::from(rounds.contact(address(1), (live, live), |_| true).is_some());
+            }
+            contacts
+        };
+        assert_eq!(contacts(15, LARGE - 1).await, 15, "the mesh is not large");
+        assert_eq!(contacts(9, 80).await, 9, "the links may be up in a moment");
+        assert_eq!(contacts(60, 80).await, 20);
+        linked.store(75, Ordering::Relaxed);
+        contacts(5, 80).await;
+        assert_eq!(contacts(60, 80).await, 60, "a few nodes stay without a link");
     }
 
     #[tokio::test(start_paused = true)]

@@ -38,6 +38,18 @@ impl MemberLog {
 
     /// Logs the differences between two views, which are sorted by node id.
     pub(super) fn on_changes(&self, before: &[Member], after: &[Member]) {
+        // Most rows are unchanged, and a large mesh that starts has hundreds of changes.
+        let same = before.iter().zip(after).take_while(|(old, new)| old == new).count();
+        let (before, after) = (
+            before.get(same..).unwrap_or_default(),
+            after.get(same..).unwrap_or_default(),
+        );
+        let pairs = before.iter().rev().zip(after.iter().rev());
+        let same = pairs.take_while(|(old, new)| old == new).count();
+        let (before, after) = (
+            before.split_at(before.len() - same).0,
+            after.split_at(after.len() - same).0,
+        );
         for member in after {
             let (node, epoch) = (&member.node, member.epoch);
             match row_of(before, node) {
