@@ -43,8 +43,8 @@ impl Layer {
     /// or white space; an empty text is an empty list. All other empty variables count as unset. Numbers may have a
     /// unit, such as `10s` or `64MiB`.
     ///
-    /// Thresholds and access control can only be set in a file. `BELLWETHER_CONFIG`, `BELLWETHER_NODE` and the other
-    /// variables of the program are left to it.
+    /// Thresholds, endpoints, checks, tags, settings of single stores and access control can only be set in a file.
+    /// `BELLWETHER_CONFIG`, `BELLWETHER_NODE` and the other variables of the program are left to it.
     ///
     /// Pass `std::env::vars_os()`: `vars()` panics if any variable is not Unicode.
     ///

@@ -38,7 +38,7 @@ list_routes! {
 
     /// One message type
     /// ?form 'json-schema'|'example' - return schemas or examples of the types instead
-    /// ?schema_version 1..65535 - the version of an event type; default: the newest
+    /// ?schema_version 1..65535 - the version of an event type; default: the present one
     /// {instance} Instance - its instance
     /// {tag} text<128> (node_health_updated) - its tag or name
     /// 200 MessageType|EventType|any - its fields, or its schema or example

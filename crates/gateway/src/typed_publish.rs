@@ -35,7 +35,7 @@ use crate::routes::list_routes;
 const TYPED: &str = "
  {instance} Instance - the instance of the type
  {tag} text<128> (node_health_updated) - the type's tag or name
- ?schema_version 1..65535 - the version of an event type; default: the newest
+ ?schema_version 1..65535 - the version of an event type; default: the present one
  body object";
 
 list_routes! {

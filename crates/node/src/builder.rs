@@ -16,8 +16,8 @@ use crate::spans::Spans;
 
 /// Configures a node; [`start`](Self::start) starts it.
 ///
-/// By default the node listens on a free port of the loopback interface, has no cluster secret (and so serves only this
-/// process) and keeps its epoch in the user's state directory.
+/// By default the node [chooses its address](Self::listen), has no cluster secret (and so serves only this process) and
+/// keeps its epoch in the user's state directory.
 #[derive(Debug, Clone)]
 #[must_use = "nothing runs until `start` is called"]
 pub struct NodeBuilder {

@@ -21,7 +21,7 @@ pub(crate) struct DraftOptions {
     /// Event tag, which names the message's type, such as `critical_alert` [default: message]
     #[arg(long, value_name = "TAG", value_parser = event)]
     event: Option<String>,
-    /// Version of the payload's schema [default: the newest of its event type, or 1]
+    /// Version of the payload's schema [default: the present one of its event type, or 1]
     #[arg(long, value_name = "N")]
     schema_version: Option<NonZeroU16>,
     /// Header of the message, such as `Trace-Id: 17`; repeatable. Nodes pass headers on unchanged

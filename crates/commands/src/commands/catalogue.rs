@@ -46,7 +46,7 @@ pub(crate) struct Catalogue {
     /// Show only the built-in types, and ask no node for event types
     #[arg(long)]
     built_in: bool,
-    /// Show this version of an event type [default: the newest]
+    /// Show this version of an event type [default: the present one]
     #[arg(long, value_name = "N", requires = "subject")]
     schema_version: Option<NonZeroU16>,
     #[command(flatten)]

@@ -15,7 +15,7 @@ use crate::runtime::block_on;
 /// Publish a typed message, validated and completed by the node
 #[derive(Debug, Args)]
 pub(crate) struct Say {
-    /// Instance to publish to, see `bellwether instances`; `events` has no types
+    /// Instance to publish to, see `bellwether instances`
     instance: Instance,
     /// Event tag or type name
     #[arg(value_name = "TYPE")]

@@ -27,7 +27,7 @@ pub(crate) struct Validate {
     /// Message: JSON, `@FILE`, or `@-` for standard input
     #[arg(default_value = "{}")]
     json: Input,
-    /// Validate against this version of an event type [default: the newest]
+    /// Validate against this version of an event type [default: the present one]
     #[arg(long, value_name = "N")]
     schema_version: Option<NonZeroU16>,
     #[command(flatten)]
