@@ -148,7 +148,10 @@ impl Backlog {
             self.close();
             self.open.reserve_for(payload);
         }
-        let absorbed = sealer.absorb_if_alone(payload);
+        let absorbed = match BatchBuilder::is_alone(payload) {
+            true => sealer.absorb(payload),
+            false => Absorbed::default(),
+        };
         let seq = self.add((sealer, absorbed), (draft, payload), (now, time))?;
         if self.open.is_full_after(payload) {
             self.close();

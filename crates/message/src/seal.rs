@@ -162,16 +162,6 @@ impl Sealer {
         Absorbed { large }
     }
 
-    /// Like [`absorb`](Self::absorb), for one of several messages that are sealed together. A medium payload is left to its
-    /// batch, which hashes it side by side with others.
-    #[inline]
-    pub fn absorb_if_alone(&self, payload: &[u8]) -> Absorbed {
-        match BatchBuilder::is_alone(payload) {
-            true => self.absorb(payload),
-            false => Absorbed::default(),
-        }
-    }
-
     /// Does the rest of sealing: encodes the head with the message's seq, and adds the message to `batch`, framed to
     /// follow the previous message. The batch signs it before it can be read. `absorbed` is the result of
     /// [`absorb`](Self::absorb) for the draft's payload; the batch must be [one of this

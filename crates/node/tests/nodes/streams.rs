@@ -24,7 +24,7 @@ use std::time::Duration;
 use bellwether::streams::{
     Append, AppendError, Expect, ReadStream, StreamError, StreamName, StreamSettings, Streams, WhenFull,
 };
-use bellwether::{Delivery, Instance, Node};
+use bellwether::{Instance, Node};
 use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::embedded::*;
 
@@ -516,40 +516,6 @@ async fn what_a_stream_cannot_take_is_refused_with_the_reason() {
     let wrong = Append::new(one(), Expect::Version(0)).and(one(), Expect::Version(0));
     assert!(refused(wrong).await.contains("has version 1 and number 1"));
     assert_eq!(read(&streams, everything()).await, [""; 0]);
-    node.shutdown().await;
-}
-
-/// Payloads from 4 KiB to 33 KiB are signed side by side, and larger ones alone.
-#[tokio::test]
-async fn messages_of_mixed_sizes_in_one_append_are_read_and_published_whole() {
-    let lab = Lab::default();
-    let (node, streams) = start(&lab).await;
-    let (mut subscription, _) = node.subscribe(INSTANCE, [pattern("orders:*")]).await.unwrap();
-    let sizes = [9_000; 20].into_iter().chain([10, 5_000, 30_000, 40_000, 5_000, 10]);
-    let texts = Vec::from_iter(
-        (1..)
-            .zip(sizes)
-            .map(|(number, size)| format!("<{number}>{}", "x".repeat(size))),
-    );
-    let first = Append::new(draft("orders:1", &texts[0]), Expect::Any);
-    let all = texts[1..]
-        .iter()
-        .fold(first, |all, text| all.and(draft("orders:1", text), Expect::Any));
-    streams.append(&orders(), all).await.unwrap();
-    for text in &texts {
-        let Some(Delivery::Message(message)) = soon("the next message", subscription.next()).await else {
-            panic!("a message is missing");
-        };
-        assert!(message.payload() == text.as_bytes());
-    }
-    let stored = Vec::from_iter(
-        (1..)
-            .zip(&texts)
-            .map(|(number, text)| format!("{number} orders:1 {text} v{number}")),
-    );
-    assert!(read(&streams, everything()).await == stored);
-    let (_lab, _node, from_disk) = start_copy(&lab.folder().join("a")).await;
-    assert!(read(&from_disk, everything()).await == stored);
     node.shutdown().await;
 }
 

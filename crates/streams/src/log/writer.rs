@@ -140,14 +140,13 @@ impl WriteBatch {
     fn sign(&mut self, messages: Vec<Numbered>, sealer: &Sealer, may_expire: bool) {
         let mut open = BatchBuilder::new(sealer.source().clone());
         for Numbered { draft, place, time } in messages {
-            if !open.takes(&draft.payload) {
+            let is_large = BatchBuilder::is_large(&draft.payload);
+            if is_large || open.is_full() {
                 self.sealed.extend(open.finish());
-                open.reserve_for(&draft.payload);
             }
-            let absorbed = sealer.absorb_if_alone(&draft.payload);
-            let sealed = sealer.seal(absorbed, &draft, place.number, time, &mut open);
+            let sealed = sealer.seal(sealer.absorb(&draft.payload), &draft, place.number, time, &mut open);
             sealed.expect("a checked draft can be sealed");
-            if open.is_full_after(&draft.payload) {
+            if is_large {
                 self.sealed.extend(open.finish());
             }
             if may_expire {

@@ -161,9 +161,9 @@ fn drafts_of(stream: &Stream, appended: &[&Envelope]) -> Vec<Draft> {
 }
 
 /// Publishes appended messages under one lock, so that they are signed side by side. Returns how many: it stops at the first
-/// that is refused, and leaves very large ones to [`publish`], which signs them outside of that lock.
+/// that is refused, and leaves large ones to [`publish`], which signs them outside of that lock.
 fn publish_together(stream: &Stream, instance: Instance, drafts: &[Draft]) -> usize {
-    if drafts.len() < 2 || drafts.iter().any(|draft| BatchBuilder::is_alone(&draft.payload)) {
+    if drafts.len() < 2 || drafts.iter().any(|draft| BatchBuilder::is_large(&draft.payload)) {
         return 0;
     }
     // Held until the seqs are noted, as in `publish`.
