@@ -192,7 +192,7 @@ impl Broker {
         }
     }
 
-    /// This node's wall-clock time: for information, never for decisions.
+    /// This node's wall-clock time: for information, never to decide what is delivered.
     pub fn timestamp(&self) -> Timestamp {
         (self.inner.clock)()
     }

@@ -15,6 +15,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,9 @@ const SETTLED_CONTACTS: u32 = 2;
 const LARGE: usize = 48;
 /// While a node of a large mesh is [behind with its links](Rounds::is_behind), it contacts a node only once in this many rounds.
 const ROUNDS_WHILE_BEHIND: u32 = 3;
+/// Seconds for which many links must have been missing for that. A single node that joins a calm mesh links faster, and links
+/// that take longer are probably blocked.
+const BEHIND_FOR: Range<u32> = 2..180;
 /// A mesh is settled once gossip has known the same epochs for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 /// Shortest round trip of a distant node.
@@ -150,9 +154,9 @@ impl Rounds {
         Some(partner.copied().unwrap_or(chosen))
     }
 
-    /// Whether many links have been missing for more than a moment. A single node that joins a calm mesh links faster.
+    /// Whether many links are missing because the mesh is starting.
     fn is_behind(&self) -> bool {
-        self.lacking_links >= 2
+        BEHIND_FOR.contains(&self.lacking_links)
     }
 
     fn measure(&mut self, now: Instant, live: usize) {
@@ -248,6 +252,9 @@ mod tests {
         linked.store(75, Ordering::Relaxed);
         contacts(5, 80).await;
         assert_eq!(contacts(60, 80).await, 60, "a few nodes stay without a link");
+        linked.store(10, Ordering::Relaxed);
+        contacts(1_000, 80).await;
+        assert_eq!(contacts(60, 80).await, 60, "many do for minutes");
     }
 
     #[tokio::test(start_paused = true)]
