@@ -22,6 +22,7 @@ use crate::directory::Directory;
 use crate::log::{Snapshot, StoredPurge};
 use crate::questions::{BackupCursor, RETRY_AFTER};
 use crate::requests::{HOME_BYTES, SetStreamError, StreamError};
+use crate::rules::election::TERMS_AFTER_LOSS;
 use crate::rules::{Definition, Erasures, MAX_PURGES, Purge, Removed, StreamId, StreamName};
 use crate::serving::Serving;
 
@@ -277,7 +278,8 @@ impl Restores {
             // With `captures_from`, the restored stream would once more capture all messages that the nodes retain.
             settings.additions.captures_from = None;
             let deleted_in = deleted.as_ref().map_or(0, |deleted| deleted.term);
-            let term = saved.term.max(deleted_in) + 1;
+            // A mesh that never had the stream cannot know how many terms have followed the backup.
+            let term = saved.term.max(deleted_in) + if deleted.is_some() { 1 } else { TERMS_AFTER_LOSS };
             let definition = Definition {
                 change: deleted.map_or(0, |deleted| deleted.change) + 1,
                 settings: Some(settings),

@@ -241,8 +241,8 @@ impl Definition {
     /// minute, so that its last digits stand for the term. Without voters, two nodes may begin the same term: there they
     /// also stand for the home and its start.
     ///
-    /// After the first term, it is no earlier than `now`. The files may lack the epoch of a lost home that has started later
-    /// than this node, and readers of that epoch learn only from a higher one that numbers are given again.
+    /// After a restore or a lost home, the files may lack whole epochs, whose readers learn only from a higher epoch that
+    /// numbers are given again. So it is also no earlier than `now` and the [lead](Self::lead_of_term) of its term.
     pub fn next_epoch(&self, node: Epoch, newest: Epoch, now: Timestamp) -> Epoch {
         const TERMS: u64 = 16;
         const STARTS: u64 = 4_096;
@@ -251,13 +251,23 @@ impl Definition {
             return Epoch(lowest);
         }
         let now = u64::try_from(now.as_millis()).ok().filter(|_| self.term > 1);
-        let lowest = lowest.max(now.unwrap_or(0));
+        let lowest = lowest.max(now.map_or(0, |now| now + self.lead_of_term()));
         let start = Digest::of(self.home.as_str().bytes()).wrapping_add(node.0);
         let mark = match self.has_elections() {
             true => self.term % (TERMS * STARTS),
             false => self.term % TERMS * STARTS + start % STARTS,
         };
         Epoch(lowest.saturating_add(mark.wrapping_sub(lowest) % (TERMS * STARTS)))
+    }
+
+    /// Milliseconds by which the epochs of this term are ahead of the clock. Each term adds the minute by which an epoch may be
+    /// raised, and a minute by which the clocks of two homes may differ. So a later term has a higher epoch.
+    fn lead_of_term(&self) -> u64 {
+        const PER_TERM: u64 = 2 * 65_536;
+        // The first election and a deletion leave out 2^32 terms. That counts as 1,024.
+        let terms = (self.term & 0xffff_ffff) + (self.term >> 32) * 1_024;
+        // Epochs stay below 2^53, for readers of JSON.
+        terms.min(1 << 32) * PER_TERM
     }
 
     /// Number of copies that the settings ask for.
@@ -567,12 +577,9 @@ mod tests {
         }
         let restored = c.moved(c.home.clone(), vec![b.home], 12);
         let writers = [(&c, 7), (&c, 8), (&restored, 7), (&changed_at_b, 7)];
-        let epochs = writers.map(|(stream, node)| {
-            stream
-                .next_epoch(Epoch(node), Epoch(5_000), Timestamp::from_millis(0))
-                .0
-        });
-        assert!(epochs.iter().all(|epoch| (5_001..71_000).contains(epoch)), "{epochs:?}");
+        let (newest, now) = (1_800_000_000_000, Timestamp::from_millis(0));
+        let epochs = writers.map(|(stream, node)| stream.next_epoch(Epoch(node), Epoch(newest), now).0 - newest);
+        assert!(epochs.iter().all(|epoch| (1..=65_536).contains(epoch)), "{epochs:?}");
         assert_eq!(std::collections::BTreeSet::from(epochs).len(), 4, "{epochs:?}");
         let text = serde_json::to_string(&restored).unwrap();
         assert!(
@@ -582,18 +589,23 @@ mod tests {
     }
 
     #[test]
-    fn readers_of_a_lost_home_notice_a_new_home_that_has_missed_its_restart() {
-        const HOUR: u64 = 3_600_000;
+    fn readers_notice_a_new_home_whose_files_lack_their_epoch() {
+        const HOUR: i64 = 3_600_000;
+        let (started, c) = (Epoch(1_800_000_000_000), NodeId::new("c").unwrap());
+        let at = |millis| Timestamp::from_millis(started.0.cast_signed() + millis);
         let orders = definition("orders", Some(settings(Instance::Events, "orders:*")));
-        // All nodes have started in the first hour. The home has started again in the second, while `c` was cut off.
-        let (copied, epoch) = (Epoch(HOUR), Epoch(2 * HOUR));
-        let reader = crate::rules::Lineage {
-            stream: orders.id,
-            epoch,
-        };
-        let at_c = orders.moved(NodeId::new("c").unwrap(), Vec::new(), 10);
-        let next = at_c.next_epoch(Epoch(HOUR), copied, Timestamp::from_millis(3 * HOUR.cast_signed()));
-        assert_eq!(reader.agreed_with(&[(copied, 1), (next, 11)], 50), 10);
+        let moved = orders.moved(NodeId::new("b").unwrap(), Vec::new(), u64::MAX);
+        let restarted = Epoch(started.0 + 24 * HOUR.cast_unsigned());
+        // The old home has just got the stream, or was restarted a day later.
+        for (old, node, now) in [(&moved, started, 0), (&orders, restarted, 24 * HOUR)] {
+            let (stream, epoch) = (old.id, old.next_epoch(node, started, at(now)));
+            let reader = crate::rules::Lineage { stream, epoch };
+            for behind in [0, 60_000] {
+                let new = old.moved(c.clone(), Vec::new(), 10);
+                let next = new.next_epoch(started, started, at(now - behind));
+                assert_eq!(reader.agreed_with(&[(started, 1), (next, 11)], 50), 10);
+            }
+        }
     }
 
     #[test]

@@ -265,6 +265,30 @@ async fn a_restore_overwrites_nothing_and_readers_notice_that_it_sets_a_stream_b
 }
 
 #[tokio::test]
+async fn readers_notice_a_restore_from_before_the_last_moves() {
+    let lab = Lab::default();
+    let [a, b] = lab.two_embedded().await;
+    a.streams().set(&orders(), settings()).await.unwrap();
+    append(&a, "one", Expect::Any).await.unwrap();
+    let parts = save(&a, &orders()).await;
+    for home in [&b, &a, &b] {
+        home.streams().move_to(&orders(), home.id()).await.unwrap();
+        append(home, "lost", Expect::Any).await.unwrap();
+    }
+    let mut position = ReadStream::new([]).after(2);
+    position.lineage = b.streams().read(&orders(), &position).await.unwrap().lineage;
+    b.streams().delete(&orders()).await.unwrap();
+    until("the stream is deleted", || a.streams().get(&orders()).is_none()).await;
+    restore(&a, &parts).await.unwrap();
+    assert_eq!(append(&a, "another", Expect::Version(1)).await.unwrap(), 2);
+    let noticed = a.streams().read(&orders(), &position).await;
+    assert!(
+        matches!(noticed, Err(StreamError::OtherLineage { agreed: 1, .. })),
+        "{noticed:?}"
+    );
+}
+
+#[tokio::test]
 async fn a_restore_that_is_interrupted_or_refused_leaves_nothing() {
     let lab = Lab::default();
     let (a, x) = (lab.start("a", &[]).await, elsewhere(&lab, "x", &[]).await);
