@@ -44,6 +44,11 @@ pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> T {
     within(SOON, what, work).await
 }
 
+/// Waits for `work` as [`soon`] does, but panics much later, after 90 s: for a load of many messages.
+pub async fn under_load<T>(what: &str, work: impl Future<Output = T>) -> T {
+    within(PATIENCE, what, work).await
+}
+
 /// Calls `poll` until its condition holds or it returns a value. Panics after [`SOON`].
 pub async fn eventually<O: Outcome>(what: &str, poll: impl AsyncFnMut() -> O) -> O::Value {
     within(SOON, what, repeat(POLL_INTERVAL, poll)).await

@@ -10,8 +10,11 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
-use crate::deadline::soon;
+use crate::deadline::{soon, under_load};
 use crate::net::Net;
+
+/// From this size on, the input of a command is a load: an unoptimised node takes seconds for it.
+const LOAD_BYTES: usize = 1024 * 1024;
 
 /// Returns a command for the program `bellwether`, without the settings in this test's environment.
 pub fn bellwether() -> Command {
@@ -65,8 +68,14 @@ impl Finished {
         let mut stdin = child.stdin.take().expect("stdin is piped");
         // A command that exits before it has read all its input is not an error.
         let feed = async move { stdin.write_all(input).await.ok() };
-        let (finished, _) = tokio::join!(Self::from_child(child), feed);
-        finished
+        let exit = async {
+            if input.len() < LOAD_BYTES {
+                return Self::from_child(child).await;
+            }
+            let output = under_load("the command exits", child.wait_with_output()).await;
+            output.expect("the command's output can be read").into()
+        };
+        tokio::join!(exit, feed).0
     }
 
     /// Waits for a command started by [`spawn`] to exit.
