@@ -52,7 +52,10 @@ async fn after_a_cut_longer_than_the_backlog_the_peer_gets_one_exact_gap() {
     run_for(NORMAL_LOAD).await;
 
     scenario.cut("a", "b");
+    let before = c.received_feeds(on_c).await.of("a").last_seq;
     run_for(seconds(4, 20)).await;
+    // A slow machine publishes less than the backlog holds in that time.
+    c.wait_for_seq(on_c, "a", before + SMALL_BACKLOG as u64 * 3 / 2).await;
     scenario.heal();
     // The load continues until the link is up again, so that more messages follow the gap than fit in the backlog.
     wait_for_new_message(&mut b, on_b, "a").await;
