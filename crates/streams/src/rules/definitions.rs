@@ -242,7 +242,7 @@ impl Definition {
     /// also stand for the home and its start.
     ///
     /// After a restore or a lost home, the files may lack whole epochs, whose readers learn only from a higher epoch that
-    /// numbers are given again. So it is also no earlier than `now` and the [lead](Self::lead_of_term) of its term.
+    /// numbers are given again. So it is also no earlier than `now` and a lead that grows with each term.
     pub fn next_epoch(&self, node: Epoch, newest: Epoch, now: Timestamp) -> Epoch {
         const TERMS: u64 = 16;
         const STARTS: u64 = 4_096;
