@@ -350,8 +350,6 @@ fn server_config(identity: &Identity) -> ServerConfig {
     // A NAT may give a dialer another port at any time. QUIC checks a new address before it sends much there.
     config.migration(true);
     config.max_incoming(MAX_INCOMING);
-    // Dialers keep no tokens from one connection to the next.
-    config.validation_token.sent(0);
     config
 }
 
