@@ -36,10 +36,15 @@ struct Sites {
 
 impl Sites {
     fn new(delay_ms: u64, jitter_ms: u64) -> Self {
+        Self::with_seed(1, delay_ms, jitter_ms)
+    }
+
+    /// The seed decides which packets are delayed or lost.
+    fn with_seed(seed: u64, delay_ms: u64, jitter_ms: u64) -> Self {
         clock::begin();
         let mtu = 1452;
         let net = SimNet::new(
-            1,
+            seed,
             net::Path {
                 delay_ms,
                 jitter_ms,
@@ -323,7 +328,10 @@ impl NarrowPath {
     const STEP: Duration = Duration::from_millis(10);
 
     async fn new(flooded: Instance, delay_ms: u64, zones: [&str; 2]) -> Self {
-        let sites = Sites::new(delay_ms, 1);
+        Self::between(Sites::new(delay_ms, 1), flooded, zones).await
+    }
+
+    async fn between(sites: Sites, flooded: Instance, zones: [&str; 2]) -> Self {
         let nodes = sites.start(zones).await;
         let mut flood = subscribe(&nodes[1], flooded).await;
         tokio::spawn(async move { while flood.next().await.is_some() {} });
@@ -380,9 +388,10 @@ async fn a_flood_after_a_quiet_time_fills_the_path_but_not_its_buffer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_fills_a_path_that_loses_or_reorders_packets() {
-    for instance in ONE_OF_EACH_LANE {
+    // What a loss costs depends on its moment, so each lane has seeds of its own.
+    for (seed, instance) in (1..).zip(ONE_OF_EACH_LANE.repeat(2)) {
         for (delay_ms, loss, jitter_ms) in [(50, 10, 0), (30, 0, 5)] {
-            let mut path = NarrowPath::new(instance, delay_ms, ["", ""]).await;
+            let mut path = NarrowPath::between(Sites::with_seed(seed, delay_ms, 1), instance, ["", ""]).await;
             let duplicates = 0;
             path.sites.impose(
                 &[1],
@@ -395,7 +404,7 @@ async fn a_flood_fills_a_path_that_loses_or_reorders_packets() {
             );
             path.carry(150).await;
             let (_, used) = path.carry(150).await;
-            assert!(used > 70, "{instance}, loss {loss}, jitter {jitter_ms}: {used} %");
+            assert!(used > 70, "{instance}, seed {seed}, loss {loss}: {used} %");
         }
     }
 }

@@ -65,6 +65,8 @@ struct Window {
     draining_since: Option<Instant>,
     /// The present round, which lasts for the shortest round trip and the [`SLACK`].
     round: Round,
+    /// The shortest round trip of the packets of the previous round.
+    fastest_before: Option<Duration>,
     /// The present period and the previous period.
     periods: [Period; 2],
 }
@@ -135,6 +137,7 @@ impl Window {
             shortest: None,
             draining_since: None,
             round: Round::new(now),
+            fastest_before: None,
             periods: Default::default(),
         }
     }
@@ -144,9 +147,11 @@ impl Window {
         KEPT_FOR.max(shortest.saturating_mul(2 * PERIOD_ROUNDS))
     }
 
-    /// Whether all packets of this round have waited in a buffer.
+    /// Whether all packets of this round and the previous one have waited in a buffer. This round alone may only have the
+    /// end of one burst so far, which has waited behind the rest of that burst.
     fn is_buffer_in_use(&self) -> bool {
-        let times = self.round.fastest.zip(self.shortest);
+        let fastest = self.round.fastest.into_iter().chain(self.fastest_before).min();
+        let times = fastest.zip(self.shortest);
         times.is_some_and(|(fastest, (shortest, _))| fastest > shortest + shortest / 16 + SLACK)
     }
 
@@ -210,7 +215,7 @@ impl Controller for Window {
                     present.load = Load::Full;
                 }
             }
-            self.round = Round::new(now);
+            self.fastest_before = std::mem::replace(&mut self.round, Round::new(now)).fastest;
         }
         self.round.fastest = Some(self.round.fastest.map_or(took, |fastest| fastest.min(took)));
         self.round.delivered += bytes;
