@@ -331,7 +331,7 @@ fn report_missing(group: &Value) {
     let missing: Vec<&str> = missing.filter_map(Value::as_str).collect();
     if !missing.is_empty() {
         let (name, nodes) = (group["group"].as_str().unwrap_or_default(), missing.join(", "));
-        let words = format!("{name}: without the messages of {nodes}, which do not answer");
+        let words = format!("{name}: without the messages of {nodes}: no answer");
         print_stderr(printable(&words));
     }
 }
