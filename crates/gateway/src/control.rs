@@ -45,7 +45,7 @@ list_routes! {
     POST "/v1/drain" drain = drain, errors BadQuery NotControlled Stopping;
 
     /// Leave the mesh at once and stop
-    /// Does not wait for clients, and at most one second for peers.
+    /// Does not wait for clients, and at most one second for peers; with `forget`, up to the drain time.
     /// ?forget boolean - retire: first pass streams and copies to other nodes, and wait while jobs get done. Then the node
     ///   and its members forget each other. If the request is aborted, the node goes on running.
     /// ?force boolean - with `forget`: take along what cannot be passed on
@@ -97,7 +97,7 @@ pub enum ControlRequest {
 pub enum Stop {
     /// Send clients to other nodes and hand over all messages first.
     Drain,
-    /// Stop at once, and hand over only messages that peers confirm within a second.
+    /// Stop at once, and hand over only messages that peers confirm within a second; after a retirement, within the drain time.
     Leave,
 }
 

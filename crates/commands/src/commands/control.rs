@@ -28,6 +28,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between queries of the progress, which is shown on a terminal only.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
+const DRAIN_SETTING: &str = "`drain_timeout_ms`";
 const FORCE_HINT: &str = "`bellwether leave --forget --force` goes all the same, and takes that along.";
 
 const RELOADED: Columns = Columns("CHANGED NEEDS_RESTART UNCHANGED");
@@ -139,7 +140,7 @@ impl Drain {
         let back_within = self.back_within.map(|time| format!("for={}ms", duration::millis(time)));
         let query = Vec::from_iter(back_within.into_iter().chain(self.all.then(|| "all".to_owned())));
         let path = format!("/v1/drain?{}", query.join("&"));
-        stop(&self.node, path.trim_end_matches('?'), Some("`drain_timeout_ms`"))
+        stop(&self.node, path.trim_end_matches('?'), Some(DRAIN_SETTING))
     }
 }
 
@@ -148,8 +149,8 @@ impl Leave {
         match (self.forget, self.force) {
             _ if self.check => check(&self.node),
             (false, _) => stop(&self.node, "/v1/leave", None),
-            (true, false) => stop(&self.node, "/v1/leave?forget", None),
-            (true, true) => stop(&self.node, "/v1/leave?forget&force", None),
+            (true, false) => stop(&self.node, "/v1/leave?forget", Some(DRAIN_SETTING)),
+            (true, true) => stop(&self.node, "/v1/leave?forget&force", Some(DRAIN_SETTING)),
         }
     }
 }

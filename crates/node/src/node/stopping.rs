@@ -31,10 +31,14 @@ impl Node {
     }
 
     /// Stops like [`shutdown`](Self::shutdown), but gives peers at most 1 s to confirm, or the drain timeout if that is
-    /// shorter.
+    /// shorter. A node that has [retired](Self::retire) has no later start at which it could deliver the rest, so its peers
+    /// get the whole drain timeout.
     pub async fn leave(&self) -> Stopped {
-        let within = self.inner.drain_timeout.load(Ordering::Relaxed);
-        self.stop_within(Duration::from_millis(within).min(LEAVE_TIMEOUT)).await
+        let within = Duration::from_millis(self.inner.drain_timeout.load(Ordering::Relaxed));
+        match self.mesh().is_some_and(Mesh::leaves_for_good) {
+            true => self.stop_within(within).await,
+            false => self.stop_within(within.min(LEAVE_TIMEOUT)).await,
+        }
     }
 
     fn stop_within(&self, within: Duration) -> BoxFuture<'_, Stopped> {

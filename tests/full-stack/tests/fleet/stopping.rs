@@ -271,3 +271,13 @@ async fn a_node_does_not_retire_with_a_dead_letter_of_a_stream() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_retires_waits_for_peers_that_need_more_than_a_second() {
+    let fleet = Fleet::of(&[""; 3]).await;
+    let node = fleet.node(1);
+    node.retire().await.unwrap();
+    let far = Impairment::Distant { delay_ms: 700 };
+    fleet.net.impose(vec![Condition::new(Hosts::ALL, Hosts::ALL, far)]);
+    assert_eq!(node.leave().await.unconfirmed, []);
+}

@@ -29,7 +29,7 @@ pub(super) struct Stopping {
 impl Stopping {
     /// Stops the node. To drain, it first asks clients that can switch to another node to do so, then drains the node,
     /// which ends the streams of the other clients, and then stops the listeners. To leave, it does not wait for
-    /// clients, and peers have one second to confirm the last messages.
+    /// clients, and [`Node::leave`] says how long it waits for peers.
     pub(super) async fn stop(
         self,
         node: &Node,
