@@ -196,6 +196,11 @@ impl Definition {
         }
     }
 
+    /// Whether a voter has been added before another one is removed.
+    pub(crate) fn has_extra_voter(&self) -> bool {
+        self.voters.len() > self.wanted_voters()
+    }
+
     /// How much of the stream's `bytes` counts towards the limit of a node. Voters have equal shares, so that an election
     /// makes none of them refuse appends.
     pub fn share_of(&self, node: &NodeId, bytes: u64) -> u64 {

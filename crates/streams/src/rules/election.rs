@@ -229,9 +229,18 @@ pub fn next_change(
     // Among voters with the same faults, the previous home of the stream is removed first.
     let was_home = |voter: &Voter| stream.earlier_homes.last().is_some_and(|(home, _)| *home == voter.node);
     let worst = others.max_by_key(|voter| (faults(voter), was_home(voter), progress(voter) != Progress::Complete))?;
-    let has_too_many = stream.voters.len() > wanted + usize::from(successor.is_some());
+    let successor_votes = stream.voters.iter().any(|voter| is_successor(&voter.node));
+    let has_too_many = stream.voters.len() > wanted + usize::from(successor_votes);
     let replacement = ready.first().filter(|_| faults(worst) != (false, false));
     let next = (has_too_many || replacement.is_some()).then(|| without_voter(stream, &worst.node))?;
+    // Of two voters that stop, one may be gone already without anybody having noticed. If the other one was removed first,
+    // it would go, too, and no majority would be left to add the new voter.
+    let is_sound = |voter: &Voter| voter.node == stream.home || faults(voter) == (false, false);
+    let (is_away, _) = faults(worst);
+    let is_needed = stream.voters.len() == wanted && !is_away && !is_majority(&next, is_sound);
+    if let Some(new) = replacement.filter(|_| is_needed) {
+        return Some(with_voter(stream, own_copy, new));
+    }
     Some(match replacement.filter(|_| is_planted(Planted::TwoVotersAtOnce)) {
         Some(new) => Definition {
             change: next.change,

@@ -533,6 +533,9 @@ impl Replication {
             Leave::NotYet
         } else if !known.holders.contains(holder) || situation.are_enough(is_there) {
             Leave::Granted
+        } else if !recovers && known.has_extra_voter() && self.missing_voters(now).is_none() {
+            // Its vote may be needed to remove that voter.
+            Leave::NotYet
         } else if !self.is_filling(now) {
             if recovers { Leave::Granted } else { Leave::Needed }
         } else if recovers {

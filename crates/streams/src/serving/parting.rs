@@ -144,7 +144,7 @@ impl Departure {
             self.serving.node.check_voters(stream).is_ok() && !self.serving.node.lacks(&stream.home, Feature::Notices);
         if is_majority(stream, |voter| staying.contains(&voter.node)) {
             Leave::Granted
-        } else if may_answer && staying.iter().any(|node| stream.voter(node).is_none()) {
+        } else if may_answer && (stream.has_extra_voter() || staying.iter().any(|node| stream.voter(node).is_none())) {
             Leave::NotYet
         } else {
             Leave::Needed

@@ -157,6 +157,29 @@ async fn a_rollout_with_a_dead_host_pauses_a_large_stream_only_for_each_restart(
     }
 }
 
+/// The first node is told that it may go, and is gone before a home notices that.
+#[tokio::test(start_paused = true)]
+async fn five_become_three_by_two_sigterms_that_are_milliseconds_apart() {
+    for apart_ms in [10, 34, 49, 55, 61] {
+        let mut fleet = Fleet::of(&[""; 5]).await;
+        let mut ledgers = Vec::new();
+        for nth in 0..10 {
+            ledgers.push(Ledger::create(fleet.node(1 + nth % 5), &format!("s{nth}"), Copies::Default).await);
+        }
+        sleep(Duration::from_secs(2)).await;
+        let stop = move |node: Node| async move {
+            sleep(Duration::from_millis(apart_ms * (number(node.id()) as u64 - 4))).await;
+            node.shutdown().await;
+        };
+        let event = format!("two stops, {apart_ms} ms apart");
+        assert_eq!(fleet.stop_with(&[4, 5], stop).await, [], "{event}");
+        sleep(Duration::from_secs(1)).await;
+        for ledger in &ledgers {
+            ledger.check(fleet.node(1), &event).await;
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn five_become_three_by_two_sigterms_although_no_copy_is_filled_in_time() {
     // The home, the two other voters, and a node without a copy.

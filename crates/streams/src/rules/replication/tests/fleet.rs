@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::*;
-use crate::rules::election::Voter;
+use crate::rules::election::{Voter, is_majority};
 
 /// The rule of a stream at `a`, among nodes that answer at once unless they are slow or away. Each name is one letter.
 struct Home {
@@ -12,6 +12,8 @@ struct Home {
     senders: BTreeMap<NodeId, Sender>,
     /// Nodes whose copies do not catch up.
     slow: BTreeSet<NodeId>,
+    /// Nodes that no longer answer, of which no sender has learnt yet.
+    silent: BTreeSet<NodeId>,
     alerts: usize,
 }
 
@@ -46,6 +48,7 @@ impl Home {
             },
             senders: BTreeMap::new(),
             slow: BTreeSet::new(),
+            silent: BTreeSet::new(),
             alerts: 0,
         };
         this.run(Event::OwnCopy(u64::from(holders.len() > 1)));
@@ -85,7 +88,7 @@ impl Home {
                     events.extend(self.take(step));
                 }
             }
-            for (node, sender) in &self.senders {
+            for (node, sender) in self.senders.iter().filter(|(node, _)| !self.silent.contains(*node)) {
                 let is_away = matches!(self.outlook.going.get(node), Some(Going::Absent | Going::Unreliable));
                 let has = (!self.slow.contains(node)).then(|| self.rule.written());
                 events.extend(match is_away {
@@ -147,6 +150,35 @@ fn a_voter_that_the_majority_needs_goes_once_another_one_is_filled() {
         let voters = &home.rule.definition().voters;
         assert!(voters.len() == 3 && voters[2].node == node("d"), "{}", home.state());
     }
+}
+
+#[test]
+fn the_second_voter_that_stops_keeps_its_vote_until_the_new_one_has_its_own() {
+    for (first, second) in [("b", "c"), ("c", "b")] {
+        let mut home = Home::new("bc", "d", false);
+        home.go(first, Going::Stopping);
+        assert_eq!(home.leave_of(first), Leave::Granted);
+        home.silent.extend(nodes("bc"));
+        home.go(second, Going::Stopping);
+        assert_eq!((home.leave_of(second), &*home.state()), (Leave::NotYet, "abcd/bcd/bcd"));
+        home.silent.remove(&node(second));
+        home.run(Event::Tick);
+        assert_eq!(home.leave_of(second), Leave::Granted, "{}", home.state());
+        let stream = home.rule.definition();
+        let stays = |voter: &Voter| nodes("ad").contains(&voter.node);
+        assert!(is_majority(stream, stays), "{}", home.state());
+        assert_eq!(stream.voters.len(), 3);
+    }
+}
+
+#[test]
+fn a_move_to_a_slow_node_does_not_keep_a_voter_that_stops() {
+    let mut home = Home::new("bc", "de", false);
+    home.slow.insert(node("e"));
+    home.run(Event::Successor(node("e")));
+    home.go("bc", Going::Stopping);
+    assert_eq!(home.leave_of("c"), Leave::Granted, "{}", home.state());
+    assert_eq!(home.rule.definition().voters.len(), 3);
 }
 
 #[test]
