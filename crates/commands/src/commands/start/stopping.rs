@@ -60,8 +60,9 @@ impl Stopping {
         if let Some(listeners) = listeners {
             listeners.stop().await;
         }
+        let has_retired = node.mesh().is_some_and(|mesh| mesh.leaves_for_good());
         match node.lost_at_stop() {
-            0 => outcome(&unconfirmed, mode),
+            0 => outcome(&unconfirmed, mode == Stop::Drain || has_retired),
             lost => Err(not_kept(lost)),
         }
     }
@@ -88,12 +89,12 @@ impl Stopping {
     }
 }
 
-fn outcome(unconfirmed: &[NodeId], mode: Stop) -> Result<(), Failure> {
+fn outcome(unconfirmed: &[NodeId], had_drain_timeout: bool) -> Result<(), Failure> {
     if unconfirmed.is_empty() {
         tracing::info!("stopped");
         return Ok(());
     }
     let nodes: Vec<_> = unconfirmed.iter().map(NodeId::as_str).collect();
-    let setting = (mode == Stop::Drain).then_some("--drain-timeout-ms");
+    let setting = had_drain_timeout.then_some("--drain-timeout-ms");
     Err(not_confirmed_by(&nodes.join(", "), setting))
 }
