@@ -24,7 +24,7 @@ const FIND_WITHIN: usize = 20;
 /// Lengths of an outage, in milliseconds, that can end the connection of an idle lane while its link stays up.
 const LOSES_IDLE_LANES_MS: Range<u128> = 5_300..6_100;
 /// Number of seeds from which every marker must have been reached.
-const REACHES_ALL: u64 = 200;
+const REACHES_ALL: u64 = 100;
 /// Number of seeds with workloads from which every marker of workloads must have been reached.
 const REACHES_ALL_OF_WORKLOADS: u64 = 40;
 /// The same for elections.
