@@ -157,7 +157,7 @@ async fn a_rollout_with_a_dead_host_pauses_a_large_stream_only_for_each_restart(
     }
 }
 
-/// The first node is told that it may go, and is gone before a home notices that.
+/// The first node gets permission to stop, and stops answering before the homes of its streams notice.
 #[tokio::test(start_paused = true)]
 async fn five_become_three_by_two_sigterms_that_are_milliseconds_apart() {
     for apart_ms in [10, 34, 49, 55, 61] {
