@@ -12,8 +12,9 @@ pub(crate) use sha2::block_api::compress256 as compress;
 pub(crate) use self::x86::compress;
 use crate::Input;
 
-/// Environment variable with which benchmarks and tests force a kernel: `sha-ni`, `avx2` or `avx512`. With the last two, no
-/// SHA instructions are used at all, as on a processor without them. A kernel that the processor lacks is not forced.
+/// Environment variable with which benchmarks and tests force a kernel: `sha-ni`, `avx2`, `avx512vl` or `avx512`. With the
+/// last three, no SHA instructions are used at all, as on a processor without them. A kernel that the processor lacks is not
+/// forced.
 pub const FORCE: &str = "SHA256_KERNEL";
 
 /// An implementation of [`Mac::finish_many`](crate::Mac::finish_many) that runs on this processor.

@@ -119,4 +119,21 @@ fn blocks_are_compressed_alike_without_sha_instructions() {
         sha2::block_api::compress256(&mut expected, &blocks[..count]);
         assert_eq!(state, expected, "{count} blocks");
     }
+    Kernel::repeat_test_with_each("kernel::tests::blocks_are_compressed_alike_without_sha_instructions");
+}
+
+/// A processor with AVX-512 and without SHA instructions would lower its clock rate for 512 bits.
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn only_processors_with_sha_instructions_choose_512_bits() {
+    let has = |name| Kernel::available().any(|kernel| kernel.name() == name);
+    let by_preference = match has("sha-ni") {
+        true => ["avx512", "sha-ni"],
+        false => ["avx512vl", "avx2"],
+    };
+    let expected = by_preference.into_iter().find(|name| has(name)).unwrap_or("single");
+    assert_eq!(
+        Kernel::chosen().name(),
+        std::env::var(FORCE).as_deref().unwrap_or(expected)
+    );
 }

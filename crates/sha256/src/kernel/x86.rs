@@ -2,6 +2,7 @@
 
 mod avx2;
 mod avx512;
+mod avx512vl;
 mod quad;
 mod scalar;
 mod sha_ni;
@@ -22,13 +23,15 @@ pub(super) enum Kernel {
     ShaNi,
     /// Eight messages in 256-bit vectors.
     Avx2,
+    /// Eight messages in 256-bit vectors, with the instructions of AVX-512.
+    Avx512Vl,
     /// 16 messages in 512-bit vectors.
     Avx512,
 }
 
 impl Kernel {
     pub(super) fn available() -> impl Iterator<Item = Self> {
-        [Self::ShaNi, Self::Avx2, Self::Avx512]
+        [Self::ShaNi, Self::Avx2, Self::Avx512Vl, Self::Avx512]
             .into_iter()
             .filter(|kernel| kernel.is_available())
     }
@@ -38,14 +41,21 @@ impl Kernel {
         match self {
             Self::ShaNi => is_x86_feature_detected!("sha") && is_x86_feature_detected!("sse4.1"),
             Self::Avx2 => is_x86_feature_detected!("avx2"),
+            Self::Avx512Vl => is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512vl"),
             Self::Avx512 => is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw"),
         }
+    }
+
+    /// Whether the processor has the instructions, and no other kernel is forced.
+    fn may_run(self) -> bool {
+        self.is_available() && FORCED.is_none_or(|forced| forced == self)
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::ShaNi => "sha-ni",
             Self::Avx2 => "avx2",
+            Self::Avx512Vl => "avx512vl",
             Self::Avx512 => "avx512",
         }
     }
@@ -54,7 +64,7 @@ impl Kernel {
     pub(super) fn lanes(self) -> usize {
         match self {
             Self::ShaNi => sha_ni::LANES,
-            Self::Avx2 => avx2::LANES,
+            Self::Avx2 | Self::Avx512Vl => avx2::LANES,
             Self::Avx512 => avx512::LANES,
         }
     }
@@ -74,6 +84,7 @@ impl Kernel {
             match self {
                 Self::ShaNi => sha_ni::finish(batch),
                 Self::Avx2 => avx2::finish(batch),
+                Self::Avx512Vl => avx512vl::finish(batch),
                 Self::Avx512 => avx512::finish(batch),
             }
         }
@@ -129,7 +140,13 @@ static CHOICE: LazyLock<Vec<Choice>> = LazyLock::new(|| {
         // `tape-sha256` 0.2.2 reports for its kernels on Emerald Rapids and Zen 5.
         [Choice::new(Kernel::Avx512, 12), Choice::new(Kernel::ShaNi, 2)]
     } else {
-        [Choice::new(Kernel::Avx512, 2), Choice::new(Kernel::Avx2, 2)]
+        // Processors with AVX-512 and without SHA instructions lower their clock rate for 512 bits. That costs the rest of
+        // the node more than 16 lanes save, so 16 lanes run only if they are forced.
+        let by_preference = [Kernel::Avx512Vl, Kernel::Avx2, Kernel::Avx512];
+        [
+            by_preference.into_iter().find_map(|kernel| Choice::new(kernel, 2)),
+            None,
+        ]
     };
     choice.into_iter().flatten().collect()
 });
@@ -142,7 +159,7 @@ static FORCED: LazyLock<Option<Kernel>> = LazyLock::new(|| {
 
 /// Whether the SHA instructions are there, and may be used.
 fn has_sha() -> bool {
-    Kernel::ShaNi.is_available() && FORCED.is_none_or(|forced| forced == Kernel::ShaNi)
+    Kernel::ShaNi.may_run()
 }
 
 /// Compresses the blocks of one message.
@@ -160,7 +177,10 @@ pub(crate) fn compress(state: &mut State, blocks: &[Block]) {
     reason = "calls a function compiled for instructions that not every processor has"
 )]
 pub(super) fn compress_without_sha(state: &mut State, blocks: &[Block]) {
-    if is_x86_feature_detected!("bmi1") && is_x86_feature_detected!("bmi2") {
+    if Kernel::Avx512Vl.may_run() {
+        // SAFETY: the processor has the instructions of this function.
+        unsafe { avx512vl::compress_one(state, blocks) }
+    } else if is_x86_feature_detected!("bmi1") && is_x86_feature_detected!("bmi2") {
         // SAFETY: the processor has the instructions of this function.
         unsafe { scalar::compress(state, blocks) }
     } else {
@@ -176,8 +196,7 @@ struct Choice {
 
 impl Choice {
     fn new(kernel: Kernel, least: usize) -> Option<Self> {
-        let may_run = kernel.is_available() && FORCED.is_none_or(|forced| forced == kernel);
-        (may_run && kernel.passes_self_test()).then_some(Self { kernel, least })
+        (kernel.may_run() && kernel.passes_self_test()).then_some(Self { kernel, least })
     }
 
     /// Number of messages this kernel takes from a batch of `messages`.

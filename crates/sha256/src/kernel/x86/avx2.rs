@@ -2,7 +2,7 @@
 
 use std::arch::x86_64::*;
 
-type Vector = __m256i;
+pub(super) type Vector = __m256i;
 pub(super) const LANES: usize = 8;
 
 super::vector::kernel! {

@@ -8,23 +8,41 @@
 /// A `Vector` holds a 32-bit word of each of `LANES` messages. All functions are compiled for `$features`. A macro, as
 /// methods of a trait cannot be compiled for certain instructions.
 macro_rules! kernel {
-    (
-        $features:literal;
-        $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty { $($body:tt)* })*
-    ) => {
-        use super::vector::{each_of_16, places};
-        use super::{ROUNDS, quad};
+    ($features:literal; $($operations:tt)*) => {
+        use super::quad;
         use crate::lanes::{self, Digests, Lane};
         use crate::mac::DIGEST_PADDING;
         use crate::{BLOCK_BYTES, Input, State};
 
+        super::vector::rounds! { $features; $($operations)* }
+
         #[target_feature(enable = $features)]
         pub(super) fn finish<'m: 'c, 'c>(batch: impl Iterator<Item = (&'c mut [u8; 32], Input<'m>)>) {
-            lanes::finish(|states, lanes, blocks| absorb(states, lanes, blocks), |digests| hash_outer(digests), batch);
+            finish_with(|state, words| compress(state, words), batch);
+        }
+
+        /// Computes the codes of a batch with the given rounds. Must not be inlined: it would be compiled for the caller's
+        /// instructions.
+        #[inline(never)]
+        #[target_feature(enable = $features)]
+        pub(super) fn finish_with<'m: 'c, 'c>(
+            compress: impl Fn(&mut [Vector; 8], &[Vector; 16]) + Copy,
+            batch: impl Iterator<Item = (&'c mut [u8; 32], Input<'m>)>,
+        ) {
+            lanes::finish(
+                |states, lanes, blocks| absorb(compress, states, lanes, blocks),
+                |digests| hash_outer(compress, digests),
+                batch,
+            );
         }
 
         #[target_feature(enable = $features)]
-        fn absorb(states: &mut [State; LANES], lanes: &[Lane<'_>; LANES], blocks: usize) {
+        fn absorb(
+            compress: impl Fn(&mut [Vector; 8], &[Vector; 16]),
+            states: &mut [State; LANES],
+            lanes: &[Lane<'_>; LANES],
+            blocks: usize,
+        ) {
             let mut state = load(|lane, half| quad::of_state(&states[lane], half));
             for at in 0..blocks {
                 let mut blocks = [&[0; BLOCK_BYTES]; LANES];
@@ -42,7 +60,7 @@ macro_rules! kernel {
         }
 
         #[target_feature(enable = $features)]
-        fn hash_outer(digests: &Digests<'_, LANES>) -> [State; LANES] {
+        fn hash_outer(compress: impl Fn(&mut [Vector; 8], &[Vector; 16]), digests: &Digests<'_, LANES>) -> [State; LANES] {
             let mut state = load(|lane, half| quad::of_state(digests.outer[lane], half));
             let inner = load(|lane, half| quad::of_state(&digests.inner[lane], half));
             let mut words = [splat(0); 16];
@@ -53,44 +71,6 @@ macro_rules! kernel {
             let mut states = [[0; 8]; LANES];
             store(state, &mut states);
             states
-        }
-
-        /// Compresses one block per lane (FIPS 180-4, section 6.2.2).
-        #[inline(never)]
-        #[target_feature(enable = $features)]
-        fn compress(state: &mut [Vector; 8], words: &[Vector; 16]) {
-            let (mut s, mut w) = (*state, *words);
-            let [first, later @ ..] = &ROUNDS;
-            each_of_16!(i => round(&mut s, i, add(w[i], splat(first[i]))));
-            for constants in later {
-                each_of_16!(i => {
-                    w[i] = next_word(&w, i);
-                    round(&mut s, i, add(w[i], splat(constants[i])));
-                });
-            }
-            state.iter_mut().zip(s).for_each(|(state, word)| *state = add(*state, word));
-        }
-
-        /// Round `i` of 16.
-        #[inline]
-        #[target_feature(enable = $features)]
-        fn round(s: &mut [Vector; 8], i: usize, word: Vector) {
-            let [a, b, c, d, e, f, g, h] = places(i);
-            let sum1 = xor(rotate(s[e], 6), rotate(s[e], 11), rotate(s[e], 25));
-            let sum0 = xor(rotate(s[a], 2), rotate(s[a], 13), rotate(s[a], 22));
-            let first = add(add(add(s[h], word), choose(s[e], s[f], s[g])), sum1);
-            s[d] = add(s[d], first);
-            s[h] = add(first, add(majority(s[a], s[b], s[c]), sum0));
-        }
-
-        /// The word of the message schedule that replaces word `i` for the next 16 rounds.
-        #[inline]
-        #[target_feature(enable = $features)]
-        fn next_word(w: &[Vector; 16], i: usize) -> Vector {
-            let (w1, w9, w14) = (w[(i + 1) % 16], w[(i + 9) % 16], w[(i + 14) % 16]);
-            let sigma0 = xor(rotate(w1, 7), rotate(w1, 18), shift(w1, 3));
-            let sigma1 = xor(rotate(w14, 17), rotate(w14, 19), shift(w14, 10));
-            add(add(w[i], sigma0), add(w9, sigma1))
         }
 
         /// Eight words per lane; `quad` returns four of them for a lane and a half.
@@ -140,11 +120,60 @@ macro_rules! kernel {
                 interleave_high_64(ab_high, cd_high),
             ]
         }
+    };
+}
+
+/// Defines `compress` in terms of a module's vector operations.
+macro_rules! rounds {
+    (
+        $features:literal;
+        $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty { $($body:tt)* })*
+    ) => {
+        use super::ROUNDS;
+        use super::vector::{each_of_16, places};
+
+        /// Compresses one block per lane (FIPS 180-4, section 6.2.2).
+        #[inline(never)]
+        #[target_feature(enable = $features)]
+        fn compress(state: &mut [Vector; 8], words: &[Vector; 16]) {
+            let (mut s, mut w) = (*state, *words);
+            let [first, later @ ..] = &ROUNDS;
+            each_of_16!(i => round(&mut s, i, add(w[i], splat(first[i]))));
+            for constants in later {
+                each_of_16!(i => {
+                    w[i] = next_word(&w, i);
+                    round(&mut s, i, add(w[i], splat(constants[i])));
+                });
+            }
+            state.iter_mut().zip(s).for_each(|(state, word)| *state = add(*state, word));
+        }
+
+        /// Round `i` of 16.
+        #[inline]
+        #[target_feature(enable = $features)]
+        fn round(s: &mut [Vector; 8], i: usize, word: Vector) {
+            let [a, b, c, d, e, f, g, h] = places(i);
+            let sum1 = xor(rotate(s[e], 6), rotate(s[e], 11), rotate(s[e], 25));
+            let sum0 = xor(rotate(s[a], 2), rotate(s[a], 13), rotate(s[a], 22));
+            let first = add(add(add(s[h], word), choose(s[e], s[f], s[g])), sum1);
+            s[d] = add(s[d], first);
+            s[h] = add(first, add(majority(s[a], s[b], s[c]), sum0));
+        }
+
+        /// The word of the message schedule that replaces word `i` for the next 16 rounds.
+        #[inline]
+        #[target_feature(enable = $features)]
+        fn next_word(w: &[Vector; 16], i: usize) -> Vector {
+            let (w1, w9, w14) = (w[(i + 1) % 16], w[(i + 9) % 16], w[(i + 14) % 16]);
+            let sigma0 = xor(rotate(w1, 7), rotate(w1, 18), shift(w1, 3));
+            let sigma1 = xor(rotate(w14, 17), rotate(w14, 19), shift(w14, 10));
+            add(add(w[i], sigma0), add(w9, sigma1))
+        }
 
         $(
             #[inline]
             #[target_feature(enable = $features)]
-            fn $name($($argument: $type),*) -> $result { $($body)* }
+            pub(super) fn $name($($argument: $type),*) -> $result { $($body)* }
         )*
     };
 }
@@ -172,4 +201,4 @@ macro_rules! each_of_16 {
     ($i:ident => $code:expr; $($n:literal)*) => { $({ let $i = $n; $code; })* };
 }
 
-pub(super) use {each_of_16, kernel};
+pub(super) use {each_of_16, kernel, rounds};
