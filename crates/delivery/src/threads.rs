@@ -7,6 +7,7 @@
 
 mod moving_stream;
 mod placement;
+mod wake_queue;
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -15,7 +16,7 @@ use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 
 use bellwether_lock::Mutex;
@@ -26,6 +27,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub use self::moving_stream::MovingStream;
 use self::placement::{Load, Place, Usage};
+use self::wake_queue::WakeQueue;
 
 thread_local! {
     /// Set on the thread of the listeners.
@@ -38,7 +40,8 @@ thread_local! {
 pub fn serve_on_threads<T>(runtime: &Runtime, node: Handle, threads: usize, listeners: impl Future<Output = T>) -> T {
     let shared = Arc::new(Threads {
         count: threads,
-        node,
+        first: WakeQueue::new(runtime.handle().clone()),
+        node: WakeQueue::new(node),
         further: Mutex::default(),
         load: Mutex::new(Load::new(Instant::now())),
         clients: AtomicUsize::new(0),
@@ -71,9 +74,9 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
         threads: threads.clone(),
     });
     while let Some(client) = next.take() {
-        let (runtime, _counted) = match client.place {
+        let (queue, _counted) = match client.place {
             Place::First => {
-                next = client.serve().await;
+                next = client.serve(threads.first.clone()).await;
                 continue;
             }
             Place::Node => (threads.node.clone(), Arc::default()),
@@ -85,7 +88,7 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
                 }
             },
         };
-        next = match AbortOnDropHandle::new(runtime.spawn(client.serve())).await {
+        next = match AbortOnDropHandle::new(queue.runtime.spawn(client.serve(queue.clone()))).await {
             Ok(client) => client,
             Err(err) if err.is_panic() => resume_unwind(err.into_panic()),
             Err(_) => None,
@@ -96,7 +99,8 @@ pub(crate) async fn serve_client(serving: Pin<Box<dyn Future<Output = ()> + Send
 struct Threads {
     /// The greatest number of threads, including the first.
     count: usize,
-    node: Handle,
+    first: Arc<WakeQueue>,
+    node: Arc<WakeQueue>,
     further: Mutex<Vec<FurtherThread>>,
     load: Mutex<Load>,
     /// Number of clients that were accepted.
@@ -105,7 +109,7 @@ struct Threads {
 }
 
 struct FurtherThread {
-    runtime: Handle,
+    queue: Arc<WakeQueue>,
     /// Counts its clients: each holds a reference, in addition to the reference here.
     clients: Arc<()>,
     thread: JoinHandle<Option<Runtime>>,
@@ -113,12 +117,12 @@ struct FurtherThread {
 
 impl Threads {
     /// The further thread with the fewest clients. Starts another one if all have clients and the limit allows it.
-    fn least_used(&self) -> io::Result<(Handle, Arc<()>)> {
+    fn least_used(&self) -> io::Result<(Arc<WakeQueue>, Arc<()>)> {
         let mut further = self.further.lock();
         let least = further.iter().min_by_key(|thread| Arc::strong_count(&thread.clients));
         let may_start = further.len() + 1 < self.count;
         if let Some(least) = least.filter(|least| !may_start || Arc::strong_count(&least.clients) == 1) {
-            return Ok((least.runtime.clone(), least.clients.clone()));
+            return Ok((least.queue.clone(), least.clients.clone()));
         }
         let (stop, (started, runtime)) = (self.stop.clone(), std::sync::mpsc::sync_channel::<Runtime>(1));
         let serve = move || {
@@ -129,15 +133,15 @@ impl Threads {
         let thread = thread::Builder::new().name("clients".to_owned()).spawn(serve)?;
         // Created after the thread: if that cannot start, a runtime would be dropped inside a task, which panics.
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, clients) = (runtime.handle().clone(), Arc::new(()));
+        let (queue, clients) = (WakeQueue::new(runtime.handle().clone()), Arc::new(()));
         // The thread waits for it.
         let _ = started.send(runtime);
         further.push(FurtherThread {
-            runtime: handle.clone(),
+            queue: queue.clone(),
             clients: clients.clone(),
             thread,
         });
-        Ok((handle, clients))
+        Ok((queue, clients))
     }
 }
 
@@ -151,10 +155,12 @@ struct Client {
 
 impl Client {
     /// Serves the client on this thread. Returns it once it belongs elsewhere; `None` when its connection has ended.
-    async fn serve(mut self) -> Option<Self> {
-        let moves = poll_fn(|context| {
+    async fn serve(mut self, queue: Arc<WakeQueue>) -> Option<Self> {
+        // This future stays in one task, so its waker does not change.
+        let waker = poll_fn(|context| Poll::Ready(queue.waker(context.waker().clone()))).await;
+        let moves = poll_fn(|_| {
             let began = Instant::now();
-            if self.serving.as_mut().poll(context).is_ready() {
+            if self.serving.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
                 return Poll::Ready(false);
             }
             let place = self.usage.on_poll(began..Instant::now(), &mut self.threads.load.lock());
