@@ -54,6 +54,13 @@ impl<T> ReadySet<T> {
         key
     }
 
+    /// Adds an item like [`insert`](Self::insert), but does not wake the task, which would be polled once more for nothing.
+    /// No item wakes the task until its next [`poll_woken`](Self::poll_woken).
+    pub fn insert_while_awake(&mut self, item: T) -> u64 {
+        self.woken.lock().task = None;
+        self.insert(item)
+    }
+
     /// Polls the items that were woken, until one is ready, and returns its key, too. The returned item is polled again
     /// after the others.
     pub fn next<R>(&mut self, mut poll: impl FnMut(&mut T, &mut Context<'_>) -> Poll<R>) -> Option<(u64, R)> {
@@ -91,7 +98,9 @@ impl<T> ReadySet<T> {
         if !woken.keys.is_empty() {
             return Poll::Ready(());
         }
-        woken.task = Some(context.waker().clone());
+        if !woken.task.as_ref().is_some_and(|task| task.will_wake(context.waker())) {
+            woken.task = Some(context.waker().clone());
+        }
         Poll::Pending
     }
 
@@ -205,6 +214,26 @@ mod tests {
         assert_eq!(next(&mut set), (None, 7));
         set.retain(|_| false);
         assert!(set.is_empty());
+    }
+
+    #[test]
+    fn a_task_that_is_awake_is_not_woken_for_its_new_item() {
+        // The task is an item of an outer set, which shows its wake-ups.
+        let mut tasks = ReadySet::default();
+        let key = tasks.insert(ReadySet::default());
+        assert_eq!(tasks.next(|set, context| set.poll_woken(context)), None);
+        let set = tasks.get_mut(key).unwrap();
+        set.insert_while_awake(());
+        assert!(set.has_woken() && !tasks.has_woken());
+
+        tasks.wake_item(key);
+        let set = tasks.get_mut(key).unwrap();
+        let sleep =
+            |set: &mut ReadySet<()>, context: &mut Context<'_>| set.poll_next(context, |(), _| Poll::<()>::Pending);
+        assert!(sleep(set, &mut Context::from_waker(Waker::noop())).is_pending());
+        assert_eq!(tasks.next(sleep), None);
+        tasks.get_mut(key).unwrap().wake(|()| true);
+        assert!(tasks.has_woken(), "the latest waker counts");
     }
 
     #[tokio::test]

@@ -62,6 +62,7 @@ impl DraftBuilder {
     /// [`Refusal`] if the subject, the reply subject or the headers are invalid.
     pub(crate) fn prepare(&mut self, message: &Publish<'_>) -> Result<Instance, Refusal> {
         let instance = self.set_topic(message.subject).map_err(|err| err.to_string())?;
+        let mut address = self.draft.reply_to.take().unwrap_or_default();
         if !self.is_plain {
             self.reset();
         }
@@ -71,11 +72,10 @@ impl DraftBuilder {
             self.add_header(LONG_SUBJECT, &String::from_utf8_lossy(message.subject))?;
         }
         if let Some(reply) = message.reply {
-            let (instance, topic) = self
-                .naming
-                .place_of(reply)
-                .map_err(|err| format!("reply subject: {err}"))?;
-            self.draft.reply_to = Some([instance.name(), "/", topic.as_str()].concat());
+            address.clear();
+            let written = self.naming.write_address(reply, &mut address);
+            written.map_err(|err| format!("reply subject: {err}"))?;
+            self.draft.reply_to = Some(address);
         }
         // Some clients send a block of no bytes for headers that are empty.
         if let Some(block) = message.headers.filter(|block| !block.is_empty()) {
@@ -168,7 +168,6 @@ impl DraftBuilder {
         self.draft.event = Cow::Borrowed(DEFAULT_EVENT);
         self.draft.content_type = ContentType::Bytes;
         self.draft.headers = Headers::default();
-        self.draft.reply_to = None;
         self.draft.originating_node = None;
         (self.draft.correlation_id, self.draft.causation_id) = (None, None);
     }

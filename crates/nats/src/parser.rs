@@ -55,6 +55,10 @@ pub enum ParseError {
 /// # Errors
 /// [`ParseError`] if the input is invalid.
 pub fn parse(input: &[u8], max_payload: usize) -> Result<Parsed<'_>, ParseError> {
+    // The usual case for a client that waits for each answer.
+    if input.is_empty() {
+        return Ok(Parsed::Incomplete { needed: 1 });
+    }
     if let Some((line, control)) = parse_plain_publish(input) {
         return parse_body(input, control, line, max_payload);
     }

@@ -37,11 +37,30 @@ pub(crate) enum Naming {
 impl Naming {
     /// The instance and topic of a subject.
     pub(crate) fn place_of(self, subject: &[u8]) -> Result<(Instance, Topic), SubjectError> {
+        let (named, tokens) = self.split(subject)?;
+        let mut topic = String::with_capacity(Topic::NATS.len() + 1 + tokens.len());
+        write_topic(named, tokens, &mut topic)?;
+        let topic = Topic::new(&topic).map_err(|_| SubjectError::TooLong)?;
+        Ok((named.unwrap_or(Instance::Events), topic))
+    }
+
+    /// Appends the [place](Self::place_of) of a subject as `instance/topic`, which is how a message names the address for
+    /// replies. After an error, a part may have been written.
+    pub(crate) fn write_address(self, subject: &[u8], out: &mut String) -> Result<(), SubjectError> {
+        let (named, tokens) = self.split(subject)?;
+        let instance = named.unwrap_or(Instance::Events).name();
+        out.reserve(instance.len() + 1 + Topic::NATS.len() + 1 + tokens.len());
+        out.extend([instance, "/"]);
+        Topic::check(write_topic(named, tokens, out)?).map_err(|_| SubjectError::TooLong)
+    }
+
+    /// The instance that a subject names, if any, and its other tokens.
+    fn split(self, subject: &[u8]) -> Result<(Option<Instance>, &str), SubjectError> {
         let subject = std::str::from_utf8(subject).map_err(|_| SubjectError::Invalid)?;
         match self.instance_in(subject) {
-            Some((instance, tokens)) => place_in(Some(instance), tokens),
+            Some((instance, tokens)) => Ok((Some(instance), tokens)),
             None if self == Self::Own && subject.starts_with(INSTANCES_ROOT) => Err(SubjectError::NoInstance),
-            None => place_in(None, subject),
+            None => Ok((None, subject)),
         }
     }
 
@@ -148,6 +167,9 @@ impl Naming {
 
     /// The subject without such a prefix.
     pub(crate) fn without_prefix(self, subject: &[u8]) -> &[u8] {
+        if !subject.starts_with(b"ex_esdb_") {
+            return subject;
+        }
         let prefix = std::str::from_utf8(subject).map_or(0, |subject| self.prefix_len(subject));
         subject.get(prefix..).unwrap_or(subject)
     }
@@ -178,30 +200,29 @@ pub fn parse_subject(subject: &[u8]) -> Option<(Instance, Topic)> {
     Naming::Instances.place_of(subject).ok()
 }
 
-/// The topic of the tokens after the name of an instance. Without an instance, they are a whole subject.
-fn place_in(named: Option<Instance>, tokens: &str) -> Result<(Instance, Topic), SubjectError> {
-    let mut topic = String::with_capacity(Topic::NATS.len() + 1 + tokens.len());
-    let instance = named.unwrap_or_else(|| {
-        topic.push_str(Topic::NATS);
-        Instance::Events
-    });
-    let is_below_nats = !topic.is_empty();
+/// Appends the topic of the tokens after the name of an instance, and returns it; it may be too long. Without an instance,
+/// the tokens are a whole subject.
+fn write_topic<'a>(named: Option<Instance>, tokens: &str, out: &'a mut String) -> Result<&'a str, SubjectError> {
+    let (begin, instance, is_below_nats) = (out.len(), named.unwrap_or(Instance::Events), named.is_none());
+    if is_below_nats {
+        out.push_str(Topic::NATS);
+    }
     for token in tokens.split('.') {
         let level = level_of(token, is_below_nats).ok_or_else(|| match is_token(token) {
             true => SubjectError::InInstance(instance),
             false => SubjectError::Invalid,
         })?;
-        if !topic.is_empty() {
-            topic.push(':');
+        if out.len() > begin {
+            out.push(':');
         }
-        topic.push_str(&level);
+        out.push_str(&level);
     }
-    if !is_below_nats && instance == Instance::Events && is_under(&topic, Topic::NATS) {
+    let topic = out.get(begin..).unwrap_or_default();
+    if !is_below_nats && instance == Instance::Events && is_under(topic, Topic::NATS) {
         // Topics under `$nats` have a subject without the instance.
         return Err(SubjectError::InInstance(instance));
     }
-    let topic = Topic::new(&topic).map_err(|_| SubjectError::TooLong)?;
-    Ok((instance, topic))
+    Ok(topic)
 }
 
 /// The topic by whose name permissions decide on a request to JetStream. Its subject may end with a filter. So it may
@@ -260,6 +281,12 @@ mod tests {
     }
 
     fn parse(subject: &str) -> Option<(Instance, String)> {
+        for naming in [Naming::Instances, Naming::Own] {
+            let (place, mut address) = (naming.place_of(subject.as_bytes()), String::new());
+            let written = naming.write_address(subject.as_bytes(), &mut address);
+            let expected = place.map(|(instance, topic)| format!("{}/{topic}", instance.name()));
+            assert_eq!(written.map(|()| address), expected);
+        }
         parse_subject(subject.as_bytes()).map(|(instance, topic)| (instance, topic.to_string()))
     }
 

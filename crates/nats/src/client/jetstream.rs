@@ -103,7 +103,7 @@ impl ClientJetStream {
     /// output is pending, so a response is not built before the client reads.
     fn call(&mut self, to: &str, answer: impl Future<Output = Option<Answer>> + Send + 'static) {
         self.calls += 1;
-        self.tasks.insert(Task {
+        self.tasks.insert_while_awake(Task {
             future: Box::pin(answer),
             to: to.to_owned(),
             is_consumer: false,
@@ -332,11 +332,14 @@ impl Client {
         if let Some(number) = last.filter(|number| self.subscriptions.is_open(*number)) {
             return Some(number);
         }
-        let number = self
-            .subscriptions
-            .matching(self.server.naming.without_prefix(subject.as_bytes()))?;
+        let number = self.subscription_to(subject.as_bytes())?;
         self.jetstream().last_target = Some((subject.clone(), number));
         Some(number)
+    }
+
+    /// The subscription that gets what this node itself sends on a subject.
+    pub(super) fn subscription_to(&self, subject: &[u8]) -> Option<u64> {
+        self.subscriptions.matching(self.server.naming.without_prefix(subject))
     }
 
     fn send_status(&mut self, status: &Status) {
@@ -345,8 +348,10 @@ impl Client {
 
     /// Sends a response to a subscription of this client, unless it has named no subject for that.
     fn respond(&mut self, to: &str, headers: &str, payload: &[u8]) {
-        if !to.is_empty() {
-            self.send_to(&Target::Subject(to.into()), None, headers, payload);
+        if !to.is_empty()
+            && let Some(number) = self.subscription_to(to.as_bytes())
+        {
+            self.send_control(number, (to, None), headers, payload);
         }
     }
 
@@ -355,6 +360,17 @@ impl Client {
             return;
         };
         let (Target::Subject(subject) | Target::Subscription(_, subject)) = target;
+        self.send_control(number, (subject, reply), headers, payload);
+    }
+
+    /// Sends a message of this node itself to a subscription. `headers` may be empty.
+    pub(super) fn send_control(
+        &mut self,
+        number: u64,
+        (subject, reply): (&str, Option<&str>),
+        headers: &str,
+        payload: &[u8],
+    ) {
         let headers = Some(headers).filter(|headers| !headers.is_empty());
         self.write_to(number, |encoder, sid, out| {
             encoder.write_control((subject, sid, reply), headers, payload, out);

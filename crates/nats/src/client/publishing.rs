@@ -435,14 +435,11 @@ impl Client {
 
     /// Answers a request without responders with status 503.
     pub(super) fn send_no_responders(&mut self, subject: &[u8], reply: &[u8]) {
-        let Some(number) = self.subscriptions.matching(self.server.naming.without_prefix(reply)) else {
+        let Some(number) = self.subscription_to(reply) else {
             return;
         };
         let headers = format!("503\r\nNats-Subject: {}", String::from_utf8_lossy(subject));
-        let reply = String::from_utf8_lossy(reply);
-        self.write_to(number, |encoder, sid, out| {
-            encoder.write_control((&reply, sid, None), Some(&headers), b"", out);
-        });
+        self.send_control(number, (&String::from_utf8_lossy(reply), None), &headers, b"");
     }
 }
 

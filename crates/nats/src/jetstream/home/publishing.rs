@@ -66,7 +66,7 @@ pub(crate) struct Prepared {
 pub(crate) struct Targets {
     changes: watch::Receiver<()>,
     has_streams: bool,
-    known: HashMap<(Instance, Topic), Option<Arc<Target>>>,
+    known: HashMap<(Instance, Topic), Option<Arc<Target>>, foldhash::fast::RandomState>,
     /// To read the configuration of a stream costs more than an append, so it is not done for each topic.
     streams: HashMap<StreamName, Arc<Target>>,
 }
@@ -99,7 +99,7 @@ impl Targets {
         Self {
             changes,
             has_streams: false,
-            known: HashMap::new(),
+            known: HashMap::default(),
             streams: HashMap::new(),
         }
     }
