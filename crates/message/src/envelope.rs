@@ -9,7 +9,7 @@ use crate::batch::Batch;
 use crate::head::ONLY_PAYLOAD;
 use crate::record::Record;
 use crate::segment::{Piece, SEGMENT_BYTES, Segment};
-use crate::{Draft, Head, Instance, KeyId, MessageId, NodeId, Source, Timestamp, Topic};
+use crate::{DEFAULT_EVENT, Draft, Head, Instance, KeyId, MessageId, NodeId, Source, Timestamp, Topic};
 
 /// One published message, immutable and cheap to clone (one reference count).
 ///
@@ -34,6 +34,7 @@ struct Standalone {
 
 /// Why decoding cannot fail.
 const DECODES: &str = "a head is encoded here or decoded once before its envelope exists";
+const HAS_TOPIC: &str = "the topic of a published message is valid";
 
 impl Envelope {
     pub(crate) fn standalone(source: Arc<Source>, body: Bytes, record: Record) -> Self {
@@ -103,19 +104,45 @@ impl Envelope {
 
     /// A draft equal to the published draft.
     pub fn to_draft(&self) -> Draft {
+        let mut draft = Draft::new(Topic::new(self.topic()).expect(HAS_TOPIC), DEFAULT_EVENT);
+        self.copy_head_to(&mut draft);
+        draft.payload = self.payload().to_vec();
+        draft
+    }
+
+    /// Sets all fields of a draft but its payload. Most fields keep their memory.
+    #[doc(hidden)]
+    pub fn copy_head_to(&self, draft: &mut Draft) {
+        let copy = |text: Option<&str>, to: &mut Option<String>| match text {
+            Some(text) => text.clone_into(to.get_or_insert_default()),
+            None => *to = None,
+        };
         let head = self.head();
-        Draft {
-            topic: Topic::new(head.topic).expect("the topic of a published message is valid"),
-            event: head.event.to_owned().into(),
-            originating_node: head.originating_node.and_then(|node| NodeId::new(node).ok()),
-            correlation_id: head.correlation_id.map(str::to_owned),
-            causation_id: head.causation_id.map(str::to_owned),
-            schema_version: head.schema_version,
-            reply_to: head.reply_to().map(str::to_owned),
-            headers: head.headers().to_headers(),
-            content_type: head.content_type(),
-            payload: self.payload().to_vec(),
+        // Without `..`, so that a new field cannot be forgotten.
+        let Draft {
+            topic,
+            event,
+            originating_node,
+            correlation_id,
+            causation_id,
+            schema_version,
+            reply_to,
+            headers,
+            content_type,
+            payload: _,
+        } = draft;
+        if topic.as_str() != head.topic {
+            *topic = Topic::new(head.topic).expect(HAS_TOPIC);
         }
+        if *event != head.event {
+            *event = head.event.to_owned().into();
+        }
+        *originating_node = head.originating_node.and_then(|node| NodeId::new(node).ok());
+        copy(head.correlation_id, correlation_id);
+        copy(head.causation_id, causation_id);
+        copy(head.reply_to(), reply_to);
+        head.headers().copy_to(headers);
+        (*schema_version, *content_type) = (head.schema_version, head.content_type());
     }
 
     /// Whether it has headers, without decoding its head.

@@ -155,6 +155,11 @@ impl<'a> HeadersView<'a> {
     pub fn to_headers(&self) -> Headers {
         Headers(self.0.to_owned())
     }
+
+    /// Overwrites `headers` with a copy, in the memory that they have.
+    pub(crate) fn copy_to(&self, headers: &mut Headers) {
+        self.0.clone_into(&mut headers.0);
+    }
 }
 
 impl fmt::Debug for Headers {

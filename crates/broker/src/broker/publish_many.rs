@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::Duration;
 
-use bellwether_message::{Draft, Instance, Timestamp, check_payload_size};
+use bellwether_message::{Draft, Envelope, Headers, Instance, Timestamp, check_payload_size};
 
 use super::state::State;
 use super::{Broker, Exchange, PublishError};
@@ -58,24 +58,38 @@ impl Broker {
         (seqs, outcome)
     }
 
-    /// Like [`publish_many`](Self::publish_many), for messages that have nothing in common. Returns only the seqs: the caller
+    /// Publishes messages of another feed as new messages, together as in [`publish_many`](Self::publish_many).
+    /// `change_headers` is called for each, under the lock of the instance. Returns only the seqs: the caller
     /// [publishes](Self::publish) the remaining messages one by one, which reports and counts a refusal.
     #[doc(hidden)]
-    pub fn publish_each(&self, instance: Instance, drafts: &[Draft]) -> Range<u64> {
+    pub fn publish_each(
+        &self,
+        instance: Instance,
+        messages: &[&Envelope],
+        mut change_headers: impl FnMut(&Envelope, &mut Headers),
+    ) -> Range<u64> {
+        let Some(mut draft) = messages.first().map(|first| first.to_draft()) else {
+            return 0..0;
+        };
         let exchange = self.exchange(instance);
         let append = |state: &mut State, limit, times| {
-            drafts.iter().try_for_each(|draft| {
-                draft.check(limit)?;
-                state.append((draft, &draft.payload), limit, times)
+            messages.iter().try_for_each(|message| {
+                message.copy_head_to(&mut draft);
+                change_headers(message, &mut draft.headers);
+                // The head has been checked when the message was first published or received.
+                state.append((&draft, message.payload()), limit, times)
             })
         };
         let deliver = |state: &mut State, seqs: Range<u64>, wake: &mut _| {
-            let envelopes = Vec::from_iter(state.backlog.envelopes_from(seqs.start));
-            let messages = envelopes.into_iter().zip(drafts);
-            messages.fold(false, |has_left, (envelope, draft)| {
-                let topic = state.routes.find(draft.topic.as_str().as_bytes());
-                has_left | exchange.deliver_own(state, topic, (envelope.seq(), Some(envelope)), wake)
-            })
+            let mut envelopes = Vec::with_capacity(messages.len());
+            envelopes.extend(state.backlog.envelopes_from(seqs.start));
+            envelopes
+                .into_iter()
+                .zip(messages)
+                .fold(false, |has_left, (envelope, message)| {
+                    let topic = state.routes.find(message.topic().as_bytes());
+                    has_left | exchange.deliver_own(state, topic, (envelope.seq(), Some(envelope)), wake)
+                })
         };
         exchange
             .publish_together(append, deliver, self.now(), &mut Wakeups::default())

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bellwether_message::Instance::Alerts;
 use bellwether_message::views::ClientInfo;
-use bellwether_message::{Batch, ContentType, DEFAULT_MAX_PAYLOAD_BYTES, Draft, Envelope, Instance, Pattern};
+use bellwether_message::{Batch, ContentType, DEFAULT_MAX_PAYLOAD_BYTES, Draft, Envelope, Head, Instance, Pattern};
 
 use crate::{
     Attempt, BacklogExtent, Broker, Delivery, DropReason, Gap, GapCause, InstanceSettings, KEY_WINDOW, PublishError,
@@ -104,6 +104,37 @@ fn messages_published_together_end_with_one_that_is_refused() {
     let counters = broker.counters(Alerts);
     assert_eq!(counters.published.value(), 4);
     assert_eq!(counters.dropped(DropReason::Refused).value(), 1);
+}
+
+#[test]
+fn messages_of_another_feed_are_published_without_the_fields_of_their_neighbours() {
+    let mut full = draft("b")
+        .text("full")
+        .correlation_id("c")
+        .causation_id("d")
+        .reply_to("events/r");
+    (full.event, full.schema_version) = ("other".into(), 7);
+    full.originating_node = Some(samples::source("x").node.clone());
+    full.headers.push("Trace", "17").unwrap();
+    let drafts = [full.clone(), draft("a"), full, draft("a")];
+    let stored = (11..)
+        .zip(&drafts)
+        .map(|(seq, draft)| samples::batch("b", [seq], draft));
+    let stored = Vec::from_iter(stored.filter_map(|batch| batch.envelopes().next()));
+    let broker = broker();
+    let (mut all, mut some) = (subscribe(&broker, "*"), subscribe(&broker, "a"));
+    let published = broker.publish_each(Alerts, &Vec::from_iter(&stored), |message, headers| {
+        headers.push("Was", &message.seq().to_string()).unwrap();
+    });
+    assert_eq!((published, seqs(&mut some)), (1..5, vec![2, 4]));
+    for (was, mut expected) in (11..).zip(drafts) {
+        let Some(Delivery::Message(message)) = all.try_next() else {
+            panic!("message {was} is missing")
+        };
+        expected.headers.push("Was", &was.to_string()).unwrap();
+        let head = Head::new(&expected, message.seq(), message.source().epoch, message.timestamp());
+        assert_eq!((message.head(), message.payload()), (head, &expected.payload[..]));
+    }
 }
 
 #[test]

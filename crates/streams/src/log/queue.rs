@@ -119,19 +119,16 @@ impl Queue {
 
     /// Takes the requests that are served together: appends, or one of another kind.
     fn take_next(&mut self) -> Vec<Request> {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        while self.has_next() {
-            let Some(Request::Append(next)) = self.waiting.front() else {
-                taken.extend(self.waiting.pop_front_if(|_| bytes == 0));
-                break;
-            };
-            if bytes > 0 && bytes + next.bytes > BATCH_BYTES {
-                break;
-            }
-            bytes += next.bytes.max(1);
-            taken.extend(self.waiting.pop_front());
+        if !self.has_next() {
+            return Vec::new();
         }
-        taken
+        let sizes_so_far = self.waiting.iter().scan(0, |bytes, request| {
+            let Request::Append(next) = request else { return None };
+            *bytes += next.bytes;
+            Some(*bytes)
+        });
+        let appends = sizes_so_far.take_while(|bytes| *bytes <= BATCH_BYTES).count();
+        self.waiting.drain(..appends.max(1)).collect()
     }
 }
 

@@ -331,11 +331,9 @@ impl Moment<'_> {
         if read.last_per_topic || self.settings.max_messages_per_topic.is_some() {
             return None;
         }
-        let tail: Vec<Batch> = self.stream.with_state(|state| {
-            let has_all = state.tail.front()?.first_seq() <= read.after + 1;
-            let wanted = state.tail.iter().filter(|batch| batch.last_seq() > read.after);
-            has_all.then(|| wanted.cloned().collect())
-        })?;
+        let tail: Vec<Batch> = self
+            .stream
+            .with_state(|state| Some(state.tail_after(read.after)?.cloned().collect()))?;
         let messages = tail.iter().flat_map(Batch::envelopes);
         let messages = messages.filter(|message| message.seq() > read.after && message.seq() <= last);
         let selected = messages.filter(|message| read.selects(message.topic()));

@@ -140,7 +140,7 @@ pub(crate) struct State {
     /// The numbers of the messages that reads with wildcards select.
     pub(super) selections: Selections,
     /// The newest messages.
-    pub(crate) tail: VecDeque<Batch>,
+    tail: VecDeque<Batch>,
     tail_bytes: usize,
 }
 
@@ -386,6 +386,13 @@ impl State {
         {
             self.tail_bytes -= oldest.piece().bytes;
         }
+    }
+
+    /// The batches with the messages above the number `after`; `None` unless all these messages are in memory.
+    pub(crate) fn tail_after(&self, after: u64) -> Option<impl Iterator<Item = &Batch>> {
+        let has_all = self.tail.front()?.first_seq() <= after + 1;
+        let earlier = self.tail.partition_point(|batch| batch.last_seq() <= after);
+        has_all.then(|| self.tail.range(earlier..))
     }
 
     /// Frees the memory of an idle stream.

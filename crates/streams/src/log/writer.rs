@@ -141,12 +141,12 @@ impl WriteBatch {
         let mut open = BatchBuilder::new(sealer.source().clone());
         for Numbered { draft, place, time } in messages {
             let is_large = BatchBuilder::is_large(&draft.payload);
-            if is_large || open.is_full() {
+            if is_large {
                 self.sealed.extend(open.finish());
             }
             let sealed = sealer.seal(sealer.absorb(&draft.payload), &draft, place.number, time, &mut open);
             sealed.expect("a checked draft can be sealed");
-            if is_large {
+            if is_large || open.is_full_after(&draft.payload) {
                 self.sealed.extend(open.finish());
             }
             if may_expire {
@@ -188,7 +188,7 @@ impl Writer {
 
     /// Serves appends, or one other request.
     pub(super) fn serve(&mut self, stream: &Arc<Stream>, requests: Vec<Request>) {
-        let mut appends = Vec::new();
+        let mut appends = Vec::with_capacity(requests.len());
         for request in requests {
             match request {
                 Request::Append(waiting) => appends.push(waiting),
@@ -572,5 +572,43 @@ impl Writer {
         if present.key() != self.sealer.key() {
             self.sealer = Arc::new(present.for_source(self.log.source()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bellwether_message::{Draft, Epoch, Instance, NodeId, Source};
+
+    use super::*;
+
+    #[test]
+    fn the_messages_of_a_write_batch_fill_all_lanes() {
+        const MESSAGES: u64 = 96;
+        let (node, time) = (NodeId::new("a").unwrap(), Timestamp::from_millis(1));
+        let sealer = Sealer::new("c", None, Arc::new(Source { node, epoch: Epoch(1) }), Instance::Events);
+        let messages = (1..=MESSAGES).map(|number| Numbered {
+            draft: Draft::new(Topic::new("t").unwrap(), "e").text("x".repeat(3_000)),
+            place: Newest {
+                number,
+                version: number,
+            },
+            time,
+        });
+        let mut batch = WriteBatch {
+            last: MESSAGES,
+            time,
+            sealed: Vec::new(),
+            placed: Vec::new(),
+            expiring: Vec::new(),
+            keys: HashMap::new(),
+            ids: HashMap::new(),
+            answers: Vec::new(),
+        };
+        batch.sign(messages.collect(), &sealer, false);
+        let lanes = batch
+            .sealed
+            .iter()
+            .map(|sealed| sealed.len().next_multiple_of(BatchBuilder::lanes()));
+        assert_eq!(lanes.sum::<usize>() as u64, MESSAGES);
     }
 }

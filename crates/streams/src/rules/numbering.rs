@@ -55,7 +55,7 @@ pub struct WrongVersion {
 #[derive(Debug)]
 pub struct Numbering {
     last: u64,
-    topics: HashMap<Topic, Newest>,
+    topics: HashMap<Topic, Newest, foldhash::fast::RandomState>,
 }
 
 impl Numbering {
@@ -63,7 +63,7 @@ impl Numbering {
     pub fn after(last: u64) -> Self {
         Self {
             last,
-            topics: HashMap::new(),
+            topics: HashMap::default(),
         }
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bellwether_broker::PublishError;
 use bellwether_mesh::on_disk;
-use bellwether_message::{BatchBuilder, Draft, Envelope, Instance};
+use bellwether_message::{BatchBuilder, Draft, Envelope, Headers, Instance};
 use bellwether_store::{Journal, StreamScan};
 use tokio::time::sleep;
 
@@ -130,13 +130,15 @@ async fn publish_appended(stream: &Arc<Stream>) {
             }
         }
         let appended = Vec::from_iter(messages.iter().filter(|message| origin_of(message).is_none()));
-        let (drafts, instance) = (drafts_of(stream, &appended), stream.settings().instance);
-        let together = publish_together(stream, instance, &drafts);
+        let (mut add_number, instance) = (number_adder(stream), stream.settings().instance);
+        let together = publish_together(stream, instance, &appended, &mut add_number);
         if let Some(last) = appended.iter().take(together).next_back() {
             stream.bridge.set_published(last.seq());
         }
-        for (message, draft) in appended.iter().zip(&drafts).skip(together) {
-            if !publish(stream, instance, draft).await {
+        for message in appended.iter().skip(together) {
+            let mut draft = message.to_draft();
+            add_number(message, &mut draft.headers);
+            if !publish(stream, instance, &draft).await {
                 return;
             }
             stream.bridge.set_published(message.seq());
@@ -145,30 +147,32 @@ async fn publish_appended(stream: &Arc<Stream>) {
     }
 }
 
-/// Appended messages as they are published on their topics.
-fn drafts_of(stream: &Stream, appended: &[&Envelope]) -> Vec<Draft> {
+/// Returns a function that adds the header [`APPENDED_AS`] of an appended message.
+fn number_adder(stream: &Stream) -> impl FnMut(&Envelope, &mut Headers) {
     let mut place = format!("{}/", stream.name());
     let name_bytes = place.len();
-    let draft_of = |message: &&Envelope| {
-        let mut draft = message.to_draft();
+    move |message, headers| {
         place.truncate(name_bytes);
         // Writing to memory cannot fail, and the header fits: space for it was left when the append was checked.
         let _ = write!(place, "{}", message.seq());
-        let _ = draft.headers.push(APPENDED_AS, &place);
-        draft
-    };
-    appended.iter().map(draft_of).collect()
+        let _ = headers.push(APPENDED_AS, &place);
+    }
 }
 
 /// Publishes appended messages under one lock, so that they are signed side by side. Returns how many: it stops at the first
 /// that is refused, and leaves large ones to [`publish`], which signs them outside of that lock.
-fn publish_together(stream: &Stream, instance: Instance, drafts: &[Draft]) -> usize {
-    if drafts.len() < 2 || drafts.iter().any(|draft| BatchBuilder::is_large(&draft.payload)) {
+fn publish_together(
+    stream: &Stream,
+    instance: Instance,
+    messages: &[&Envelope],
+    add_number: impl FnMut(&Envelope, &mut Headers),
+) -> usize {
+    if messages.len() < 2 || messages.iter().any(|message| BatchBuilder::is_large(message.payload())) {
         return 0;
     }
     // Held until the seqs are noted, as in `publish`.
     let mut own = stream.bridge.published.lock();
-    let seqs = stream.node.broker.publish_each(instance, drafts);
+    let seqs = stream.node.broker.publish_each(instance, messages, add_number);
     own.iter_mut().for_each(|own| own.extend(seqs.clone()));
     seqs.count()
 }
@@ -204,11 +208,7 @@ async fn publish(stream: &Stream, instance: Instance, draft: &Draft) -> bool {
 /// `scan` is kept from one call to the next while they are on disk: a new one reads its file from the beginning.
 async fn next_stored(stream: &Stream, after: u64, scan: &mut Option<StreamScan>) -> io::Result<(Vec<Envelope>, u64)> {
     let continued = scan.take().filter(|scan| scan.next_number() == after + 1);
-    let in_memory = stream.with_state(|state| {
-        let has_next = state.tail.front()?.first_seq() <= after + 1;
-        let next = state.tail.iter().find(|batch| batch.last_seq() > after)?;
-        has_next.then(|| next.clone())
-    });
+    let in_memory = stream.with_state(|state| state.tail_after(after)?.next().cloned());
     if let Some(batch) = in_memory {
         let messages = batch.envelopes().filter(|message| message.seq() > after);
         return Ok((messages.collect(), batch.last_seq()));
