@@ -34,11 +34,11 @@ impl Node {
     /// shorter. A node that has [retired](Self::retire) has no later start at which it could deliver the rest, so its peers
     /// get the whole drain timeout.
     pub async fn leave(&self) -> Stopped {
-        let within = Duration::from_millis(self.inner.drain_timeout.load(Ordering::Relaxed));
-        match self.mesh().is_some_and(Mesh::leaves_for_good) {
-            true => self.stop_within(within).await,
-            false => self.stop_within(within.min(LEAVE_TIMEOUT)).await,
+        if self.mesh().is_some_and(Mesh::leaves_for_good) {
+            return self.shutdown().await;
         }
+        let within = Duration::from_millis(self.inner.drain_timeout.load(Ordering::Relaxed));
+        self.stop_within(within.min(LEAVE_TIMEOUT)).await
     }
 
     fn stop_within(&self, within: Duration) -> BoxFuture<'_, Stopped> {
