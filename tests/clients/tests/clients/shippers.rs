@@ -49,8 +49,10 @@ fn unpacked(program: &str) -> Option<(Command, PathBuf)> {
 /// Starts a shipper, and logs to its socket until the line arrives as a field of a message's JSON.
 async fn expect_line(node: &Process, mut shipper: Command, socket: &Path, (topics, field): (&str, &str)) {
     let mut messages = node.client().await.open(&format!("pattern=logging/{topics}")).await;
-    let _shipper = shipper
+    let shipper = shipper
         .env("BELLWETHER_NODE", node.url())
+        // Child processes inherit this variable, so the test can find them.
+        .env("SHIPPER_SOCKET", socket)
         .stdin(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
@@ -68,6 +70,19 @@ async fn expect_line(node: &Process, mut shipper: Command, socket: &Path, (topic
         () = logging => {}
         () = receiving => {}
     }
+    drop(shipper);
+    // A `pub --lines` with an unanswered line would wait for its node to come back, and outlive the test.
+    let variable = format!("SHIPPER_SOCKET={}", socket.display());
+    patiently("the programs of the shipper to end", async || {
+        !is_in_any_environment(&variable)
+    })
+    .await;
+}
+
+fn is_in_any_environment(variable: &str) -> bool {
+    let processes = std::fs::read_dir("/proc").expect("this is Linux").flatten();
+    let mut environments = processes.filter_map(|process| std::fs::read(process.path().join("environ")).ok());
+    environments.any(|environment| String::from_utf8_lossy(&environment).contains(variable))
 }
 
 #[tokio::test]
