@@ -26,7 +26,7 @@ def machine() -> str:
     flags = [f"`{flag}`" for flag in ("sha_ni", "avx2", "avx512f") if flag in processor.split()]
     commit = output("git rev-parse --short=8 HEAD") + "+" * bool(output("git status --porcelain -- . ':!*.md'"))
     return textwrap.fill(
-        f"All figures are of one run of commit {commit}. The machine has {len(os.sched_getaffinity(0))} cores"
+        f"All tables are of one run of commit {commit}. The machine has {len(os.sched_getaffinity(0))} cores"
         f" ({model[1] if model else platform.machine()}, with {' and '.join(flags) or 'no instructions for hashing'}),"
         f" Linux {platform.release().split('-')[0]}, rustc {output('rustc --version').split()[1]}"
         f" and nats-server {output('nats-server --version').split('v')[-1]}.",
