@@ -15,7 +15,7 @@ use super::replicating::look_at_members;
 use crate::log::Stream;
 use crate::questions::MayGo;
 use crate::rules::election::is_majority;
-use crate::rules::outlook::Leave;
+use crate::rules::outlook::{Going, Leave};
 use crate::rules::replication::Event;
 use crate::rules::{Definition, StreamId};
 
@@ -84,8 +84,12 @@ impl Departure {
                     return;
                 }
                 let answers = self.ask_homes(&open, Instant::now() >= hurries_at).await;
-                let of_home = |known: &Definition| answers.get(&known.id).map(|(leave, _)| *leave);
-                said.extend((open.iter()).map(|known| (known.id, of_home(known).unwrap_or_else(|| self.guess(known)))));
+                let leave = |known: &Definition| match answers.get(&known.id) {
+                    Some((leave, _)) => *leave,
+                    None if self.awaits_home(known) => Leave::Soon,
+                    None => self.guess(known),
+                };
+                said.extend(open.iter().map(|known| (known.id, leave(known))));
                 if !self.moving.is_empty() || said.values().any(|leave| matches!(leave, Leave::Soon | Leave::NotYet)) {
                     sleep(ASK_AGAIN_AFTER).await;
                 }
@@ -129,6 +133,17 @@ impl Departure {
             .sum();
         let elsewhere = self.ask_homes(&held, false).await.into_values();
         elsewhere.fold(here, |sum, (_, filled)| sum.wrapping_add(filled))
+    }
+
+    /// Whether to ask a home again that has said nothing about a stream without voters. It may be handing the stream over, or
+    /// opening it, and a new home takes a minute to replace a holder that has never answered.
+    fn awaits_home(&self, stream: &Definition) -> bool {
+        let node = &self.serving.node;
+        let going = || node.placement(stream.id).going.get(&stream.home).copied();
+        !stream.has_elections()
+            && node.has(&stream.home, Feature::Notices)
+            && !matches!(going(), Some(Going::Absent | Going::Unreliable))
+            && node.running().contains(&stream.home)
     }
 
     /// What the home would say, as far as this node can tell.
