@@ -219,9 +219,10 @@ impl Mesh {
         self.shared.duplicates.lock().recent(self.uptime())
     }
 
-    /// Sets the [duplicates](Self::duplicates) that alerts name, so that this node refuses them, too.
-    pub fn set_duplicates_of_others(&self, reported: Vec<(NodeId, SocketAddr)>) {
-        self.shared.duplicates.lock().reported = reported;
+    /// Has this node also refuse the [duplicates](Self::duplicates) that other nodes report. `reported` is called whenever a
+    /// new node asks to join, and must not keep the mesh alive. Only the first call of this method counts.
+    pub fn refuse_duplicates_in(&self, reported: impl Fn() -> Vec<(NodeId, SocketAddr)> + Send + Sync + 'static) {
+        self.shared.reported_duplicates.get_or_init(|| Box::new(reported));
     }
 
     /// Waits until the first join is complete. Cancel safe.

@@ -6,8 +6,8 @@ mod member_log;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
@@ -111,6 +111,7 @@ pub(crate) struct Shared {
     /// Whether the coming stop is for good, so that this node and its members forget each other.
     pub(crate) leaves_for_good: AtomicBool,
     pub(crate) duplicates: Mutex<Duplicates>,
+    pub(crate) reported_duplicates: OnceLock<admission::ReportedDuplicates>,
     pub(crate) started: Instant,
     pub(crate) wakeups: WakeupSchedule,
     pub(crate) has_joined: AtomicBool,

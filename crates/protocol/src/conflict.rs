@@ -31,8 +31,6 @@ pub fn first_yields(first: (Epoch, bool), second: (Epoch, bool)) -> bool {
 pub struct Duplicates {
     /// When this node has last refused each, by its name and address.
     refused: BTreeMap<(NodeId, SocketAddr), Duration>,
-    /// Those that any node reports, by an alert.
-    pub reported: Vec<(NodeId, SocketAddr)>,
 }
 
 impl Duplicates {
@@ -63,11 +61,10 @@ impl Duplicates {
         recent
     }
 
-    /// Whether this node or another has refused a node with this name and address lately.
+    /// Whether this node has refused a node with this name and address lately.
     pub fn has(&self, node: &NodeId, address: SocketAddr, now: Duration) -> bool {
-        let key = (node.clone(), address);
-        let refused_at = self.refused.get(&key);
-        refused_at.is_some_and(|at| now.saturating_sub(*at) < REPORTED_FOR) || self.reported.contains(&key)
+        let refused_at = self.refused.get(&(node.clone(), address));
+        refused_at.is_some_and(|at| now.saturating_sub(*at) < REPORTED_FOR)
     }
 }
 

@@ -215,6 +215,37 @@ async fn a_node_of_another_mesh_at_the_address_of_a_former_member_stays_apart() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_refuses_a_clone_from_the_moment_that_it_has_the_alert() {
+    let mut fleet = Fleet::of(&[""; 3]).await;
+    let is_refused_by = async |fleet: &mut Fleet, seed| {
+        let clone = Machine {
+            at: 4,
+            seed: Some(seed),
+            clone_of: Some(2),
+            ..Machine::default()
+        };
+        fleet.hosts.insert(4, clone);
+        fleet.start(4).await;
+        let reason = timeout(HEALED_WITHIN, fleet.node(4).failed()).await;
+        fleet.remove(4).await;
+        reason.is_ok_and(|reason| reason.starts_with("duplicate_node_id"))
+    };
+    assert!(is_refused_by(&mut fleet, 1).await);
+    fleet.stop(2).await;
+    let alerted = async {
+        while !fleet
+            .node(3)
+            .alerts()
+            .is_raised(&format!("duplicate_node_id:{}", id(2)))
+        {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(HEALED_WITHIN, alerted).await.unwrap();
+    assert!(is_refused_by(&mut fleet, 3).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_follows_its_host_to_other_addresses_and_loses_nothing() {
     for (zones, follows_seed) in [([""; 4], false), ([""; 4], true), (["x", "x", "y", "z"], false)] {
         let mut fleet = Fleet::plan(&zones);

@@ -3,8 +3,8 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bellwether_broker::Broker;
@@ -210,6 +210,7 @@ impl Mesh {
                 known_changed: watch::Sender::default(),
                 leaves_for_good: AtomicBool::new(false),
                 duplicates: Mutex::default(),
+                reported_duplicates: OnceLock::new(),
                 started: Instant::now(),
                 wakeups: wakeups.clone(),
                 has_joined: AtomicBool::new(has_joined),

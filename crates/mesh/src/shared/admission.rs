@@ -21,6 +21,9 @@ const OLDER_EPOCH_ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
 /// Interval at which the older epoch is pinged, or its link awaited.
 const ANSWER_POLL: Duration = Duration::from_millis(50);
 
+/// Returns the name and address of each second node that an open alert names.
+pub(crate) type ReportedDuplicates = Box<dyn Fn() -> Vec<(NodeId, SocketAddr)> + Send + Sync>;
+
 impl Shared {
     /// The node that has answered a dial, if nothing shows that it belongs to this mesh. Clouds give the address of a removed
     /// host to the next one, of whatever system. So only a seed may lead to a node that is not known by its name.
@@ -99,7 +102,9 @@ impl Shared {
 
     /// Whether a name is kept for its member, which may be rebooting: the node at this address was refused as a second one.
     fn is_name_kept(&self, node: &NodeId, address: SocketAddr) -> bool {
-        if !self.duplicates.lock().has(node, address, self.started.elapsed()) {
+        let was_refused_here = self.duplicates.lock().has(node, address, self.started.elapsed());
+        let reported = self.reported_duplicates.get().map(|reported| reported());
+        if !was_refused_here && !reported.unwrap_or_default().contains(&(node.clone(), address)) {
             return false;
         }
         let member = self

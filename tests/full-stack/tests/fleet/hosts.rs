@@ -60,6 +60,8 @@ pub(crate) struct Machine {
     pub(crate) follows_seed: bool,
     pub(crate) domain: Option<String>,
     pub(crate) is_ephemeral: bool,
+    /// The host whose name its node has, if that is another host.
+    pub(crate) clone_of: Option<usize>,
     /// Whether it keeps [`ON_DISK`] on disk, with copies at two other nodes.
     pub(crate) stores_messages: bool,
     pub(crate) disk: RecordedDisk,
@@ -129,7 +131,7 @@ impl Fleet {
         let (sockets, data_dir) = (HostSockets::new(&self.net), self.folder.path().join(host.to_string()));
         let machine = self.host(host);
         sockets.set_address(Some(address_of(machine.at).ip()));
-        let mut builder = Node::builder(id(host))
+        let mut builder = Node::builder(id(machine.clone_of.unwrap_or(host)))
             .secrets([SECRET])
             .unwrap()
             .data_dir(data_dir)
