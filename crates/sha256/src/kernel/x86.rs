@@ -177,15 +177,33 @@ pub(crate) fn compress(state: &mut State, blocks: &[Block]) {
     reason = "calls a function compiled for instructions that not every processor has"
 )]
 pub(super) fn compress_without_sha(state: &mut State, blocks: &[Block]) {
-    if Kernel::Avx512Vl.may_run() {
-        // SAFETY: the processor has the instructions of this function.
-        unsafe { avx512vl::compress_one(state, blocks) }
-    } else if is_x86_feature_detected!("bmi1") && is_x86_feature_detected!("bmi2") {
-        // SAFETY: the processor has the instructions of this function.
-        unsafe { scalar::compress(state, blocks) }
-    } else {
-        compress256(state, blocks);
-    }
+    static CHOSEN: LazyLock<Compress> = LazyLock::new(|| {
+        let has_bmi = is_x86_feature_detected!("bmi1") && is_x86_feature_detected!("bmi2");
+        let fastest: Compress = if Kernel::Avx512Vl.may_run() {
+            // SAFETY: the processor has the instructions of this function.
+            |state, blocks| unsafe { avx512vl::compress_one(state, blocks) }
+        } else if has_bmi {
+            // SAFETY: the processor has the instructions of this function.
+            |state, blocks| unsafe { scalar::compress(state, blocks) }
+        } else {
+            compress256
+        };
+        let is_right = compresses_like_sha2(fastest);
+        debug_assert!(is_right, "the fallback must not hide a mistake from tests");
+        if is_right { fastest } else { compress256 }
+    });
+    CHOSEN(state, blocks);
+}
+
+type Compress = fn(&mut State, &[Block]);
+
+/// The self-test of the code for one message.
+fn compresses_like_sha2(compress: Compress) -> bool {
+    let block: Block = std::array::from_fn(|at| u8::try_from(at).unwrap_or_default());
+    let (mut own, mut known) = (State::default(), State::default());
+    compress(&mut own, &[block; 3]);
+    compress256(&mut known, &[block; 3]);
+    own == known
 }
 
 struct Choice {
