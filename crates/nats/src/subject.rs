@@ -182,7 +182,9 @@ pub(crate) enum SubjectError {
     #[error("Invalid Publish Subject")]
     Invalid,
     /// The subject names an instance, in which no topic can have this name.
-    #[error("below `{0}`, a token must not contain any of : % * > + or a control character; other subjects may")]
+    #[error(
+        "below `{0}`, a token must not contain any of : % * > + or a control character; other subjects may. The escapes %2E %20 %2A %3E %25 are allowed"
+    )]
     InInstance(Instance),
     #[error("the subject stands for a topic, which has at most 240 bytes and 16 levels")]
     TooLong,

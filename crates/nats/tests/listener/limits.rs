@@ -55,7 +55,7 @@ async fn a_refused_message_or_subscription_does_not_end_the_connection() {
         (
             "SUB events.user:1 1",
             "Permissions Violation for Subscription to \"events.user:1\": below `events`, a token must not contain any of : % \
-             * > + or a control character; other subjects may",
+             * > + or a control character; other subjects may. The escapes %2E %20 %2A %3E %25 are allowed",
         ),
         (
             "SUB events.$queue.w.a 1",
@@ -68,7 +68,7 @@ async fn a_refused_message_or_subscription_does_not_end_the_connection() {
         (
             "PUB events.user:1 0\r\n",
             "Permissions Violation for Publish to \"events.user:1\": below `events`, a token must not contain any of : % * > \
-             + or a control character; other subjects may",
+             + or a control character; other subjects may. The escapes %2E %20 %2A %3E %25 are allowed",
         ),
         (
             "PUB a.b.c.d.e.f.g.h.i.j.k.l.m.n.o.p.q 0\r\n",
