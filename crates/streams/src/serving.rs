@@ -209,6 +209,9 @@ impl Serving {
             claim.by(&stream);
             *stream.claim.lock() = Some(claim);
             stream.copying.on(Event::OwnCopy(own_copy));
+            if self.copies.has_received(&definition) {
+                stream.copying.on(Event::Received);
+            }
             self.directory.add_follower(id, &stream.copying);
             if definition.has_elections() {
                 self.start_copying(&stream);

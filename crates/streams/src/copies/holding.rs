@@ -36,6 +36,8 @@ pub struct Copies {
     /// An entry stays until its stream is deleted, so that there is one lock for its files.
     slots: Mutex<BTreeMap<StreamId, Arc<Mutex<Slot>>>>,
     with_files: Mutex<BTreeSet<StreamId>>,
+    /// The last term for which this node has received each stream as its next home. Never on disk, where a backup would keep it.
+    received_for: Mutex<BTreeMap<StreamId, u64>>,
     pub(crate) claims: Arc<Claims>,
     pub(crate) fills: Mutex<Fills>,
     /// Notified when there are files of one more stream.
@@ -75,6 +77,7 @@ impl Copies {
             own_streams,
             slots: Mutex::default(),
             with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
+            received_for: Mutex::default(),
             claims: Arc::default(),
             fills: Mutex::default(),
             added: Notify::new(),
@@ -132,10 +135,16 @@ impl Copies {
         self.claims.get(id)
     }
 
+    /// Whether this node has received all of a stream since its start, to be its home in the present term.
+    pub(crate) fn has_received(&self, stream: &Definition) -> bool {
+        self.received_for.lock().get(&stream.id) == Some(&stream.term)
+    }
+
     /// Forgets a deleted stream.
     pub(crate) fn forget(&self, id: StreamId) {
         self.slots.lock().remove(&id);
         self.with_files.lock().remove(&id);
+        self.received_for.lock().remove(&id);
     }
 
     fn slot(&self, id: StreamId) -> Arc<Mutex<Slot>> {
@@ -377,7 +386,7 @@ impl Copies {
         if let Some(last) = update.cut {
             self.branch_after(id, session, last).await?;
         }
-        let (is_whole, own) = (update.is_whole, self.node.own().clone());
+        let (is_whole, home_in, own) = (update.is_whole, update.home_in, self.node.own().clone());
         let applied = self.in_session((id, session), move |files, _, stream| {
             // The session may have begun with a definition in which this node was no voter, so that its vote did not matter.
             if update.copied_in.is_some() && !files.standing().may_follow(&own, stream) {
@@ -391,6 +400,9 @@ impl Copies {
             Ok(Ok((files.last(), files.last() > before, files.standing().copy)))
         });
         let (last, has_grown, copy) = applied.await??;
+        if let Some(term) = home_in {
+            self.received_for.lock().insert(id, term);
+        }
         self.fills
             .lock()
             .on_update(id, is_whole.then_some(copy), has_grown, self.node.uptime());

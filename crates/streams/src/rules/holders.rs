@@ -16,8 +16,9 @@ use crate::rules::election::{Progress, Seen, Voter};
 
 /// A holder that appends wait for is replaced when it has been away this long. A restart takes about a second.
 const REPLACE_NEEDED_AFTER: Duration = Duration::from_secs(2);
-/// Any other holder is replaced after this time: a new copy costs the whole stream. So is one that has not answered yet: the
-/// whole mesh may be starting, and the home from an older backup.
+/// Any other holder is replaced after this time: a new copy costs the whole stream. So is a holder that has not answered
+/// yet, unless the home [is complete](Holders::on_home_complete): the whole mesh may be starting, and the home from an older
+/// backup.
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
 /// Number of holders that must answer before a node continues a stream from their copies.
@@ -46,7 +47,11 @@ impl Written {
 
 /// What the home of a stream knows of the nodes to which it sends copies.
 #[derive(Debug, Default)]
-pub struct Holders(BTreeMap<NodeId, Holder>);
+pub struct Holders {
+    nodes: BTreeMap<NodeId, Holder>,
+    /// Whether the home has received its files since its start, so that no listed holder has more.
+    is_home_complete: bool,
+}
 
 #[derive(Debug, Default)]
 struct Holder {
@@ -62,15 +67,20 @@ struct Holder {
 }
 
 impl Holders {
+    /// The home has received the whole stream since its node has started.
+    pub fn on_home_complete(&mut self) {
+        self.is_home_complete = true;
+    }
+
     /// A node has answered. `has` is what it has synced, or `None` while it catches up.
     pub fn on_answer(&mut self, node: &NodeId, has: Option<Written>) {
-        let holder = self.0.entry(node.clone()).or_default();
+        let holder = self.nodes.entry(node.clone()).or_default();
         (holder.has, holder.away_since, holder.was_seen) = (has, None, true);
     }
 
     /// A session has begun with the copy that has this id. What another copy of the node had no longer counts.
     pub fn on_copy(&mut self, node: &NodeId, copy: u64) {
-        let holder = self.0.entry(node.clone()).or_default();
+        let holder = self.nodes.entry(node.clone()).or_default();
         if std::mem::replace(&mut holder.copy, copy) != copy {
             (holder.has, holder.round) = (None, 0);
         }
@@ -78,18 +88,18 @@ impl Holders {
 
     /// A node has answered an update that was sent in this round.
     pub fn on_round(&mut self, node: &NodeId, round: u64) {
-        let holder = self.0.entry(node.clone()).or_default();
+        let holder = self.nodes.entry(node.clone()).or_default();
         holder.round = holder.round.max(round);
     }
 
     /// Whether the node of a voter was last seen with the copy that votes.
     pub fn has_copy_of(&self, voter: &Voter) -> bool {
-        self.0.get(&voter.node).is_some_and(|holder| voter.is(holder.copy))
+        self.nodes.get(&voter.node).is_some_and(|holder| voter.is(holder.copy))
     }
 
     /// The last round that a voter has answered.
     pub fn round_of(&self, voter: &Voter) -> u64 {
-        let holder = self.0.get(&voter.node).filter(|holder| voter.is(holder.copy));
+        let holder = self.nodes.get(&voter.node).filter(|holder| voter.is(holder.copy));
         holder.map_or(0, |holder| holder.round)
     }
 
@@ -97,12 +107,12 @@ impl Holders {
     pub fn is_missing(&self, voter: &Voter, now: Duration) -> bool {
         let has_other_copy = |holder: &Holder| holder.copy != 0 && !voter.is(holder.copy);
         self.away_for(&voter.node, now) >= Some(REPLACE_NEEDED_AFTER)
-            || self.0.get(&voter.node).is_some_and(has_other_copy)
+            || self.nodes.get(&voter.node).is_some_and(has_other_copy)
     }
 
     /// All nodes with how far they are, if the home has `written`.
     pub fn seen(&self, written: Written, is_suitable: impl Fn(&NodeId) -> bool) -> Vec<Seen> {
-        let seen = self.0.iter().map(|(node, holder)| Seen {
+        let seen = self.nodes.iter().map(|(node, holder)| Seen {
             voter: Voter {
                 node: node.clone(),
                 copy: holder.copy,
@@ -120,29 +130,33 @@ impl Holders {
 
     /// A node does not answer, or cannot write.
     pub fn on_away(&mut self, node: &NodeId, now: Duration) {
-        self.0.entry(node.clone()).or_default().away_since.get_or_insert(now);
+        self.nodes
+            .entry(node.clone())
+            .or_default()
+            .away_since
+            .get_or_insert(now);
     }
 
     /// Forgets the nodes that get no more messages: they may delete their copies.
     pub fn keep_only(&mut self, is_target: impl Fn(&NodeId) -> bool) {
-        self.0.retain(|node, _| is_target(node));
+        self.nodes.retain(|node, _| is_target(node));
     }
 
     /// Whether a node has synced everything up to `written`.
     pub fn has(&self, node: &NodeId, written: Written) -> bool {
-        let has = self.0.get(node).and_then(|holder| holder.has);
+        let has = self.nodes.get(node).and_then(|holder| holder.has);
         has.is_some_and(|has| has.covers(written))
     }
 
     /// Whether a node has caught up, and answers.
     pub fn is_current(&self, node: &NodeId) -> bool {
-        let holder = self.0.get(node);
+        let holder = self.nodes.get(node);
         holder.is_some_and(|holder| holder.has.is_some() && holder.away_since.is_none())
     }
 
     /// How long a node has been away; `None` if it is not.
     pub fn away_for(&self, node: &NodeId, now: Duration) -> Option<Duration> {
-        Some(now.saturating_sub(self.0.get(node)?.away_since?))
+        Some(now.saturating_sub(self.nodes.get(node)?.away_since?))
     }
 
     /// Whether everything up to `written` may be committed: half of the copies have it, rounded up.
@@ -157,7 +171,8 @@ impl Holders {
         let is_away = |node: &NodeId, time| self.away_for(node, now).is_some_and(|away| away >= time);
         let present = listed.iter().filter(|node| !is_away(node, Duration::ZERO)).count();
         let are_needed = present < copies.div_ceil(2);
-        let stays = |node: &&NodeId| match self.0.get(*node).is_some_and(|holder| holder.was_seen) && are_needed {
+        let was_seen = |node: &NodeId| self.nodes.get(node).is_some_and(|holder| holder.was_seen);
+        let stays = |node: &&NodeId| match are_needed && (self.is_home_complete || was_seen(node)) {
             true => !is_away(node, REPLACE_NEEDED_AFTER),
             false => !is_away(node, REPLACE_AFTER),
         };
@@ -175,7 +190,7 @@ impl Holders {
 
     /// The next time at which the [targets](Self::targets) may change although nothing happens.
     pub fn next_due(&self, now: Duration) -> Option<Duration> {
-        let away = self.0.values().filter_map(|holder| holder.away_since);
+        let away = self.nodes.values().filter_map(|holder| holder.away_since);
         let due = away.flat_map(|since| [since + REPLACE_NEEDED_AFTER, since + REPLACE_AFTER]);
         due.filter(|due| *due > now).min()
     }
@@ -191,9 +206,9 @@ impl Holders {
         written: Written,
         makes_way: impl Fn(&NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
-        let is_away = |node: &NodeId| self.0.get(node).is_some_and(|holder| holder.away_since.is_some());
+        let is_away = |node: &NodeId| self.nodes.get(node).is_some_and(|holder| holder.away_since.is_some());
         let new = self
-            .0
+            .nodes
             .keys()
             .filter(|node| !listed.contains(node) && self.is_current(node));
         let mut next: Vec<NodeId> = listed.iter().chain(new).cloned().collect();
@@ -306,6 +321,16 @@ mod tests {
         holders.on_answer(&all[1], Some(at(7)));
         assert_eq!(holders.next_list(&nodes("b"), 1, at(7), |_| false), Some(nodes("e")));
         assert_eq!(holders.next_list(&nodes("b"), 0, at(7), |_| false), Some(Vec::new()));
+    }
+
+    #[test]
+    fn a_complete_home_soon_replaces_a_holder_that_has_never_answered() {
+        let (mut holders, all, after) = (Holders::default(), nodes("d b c"), Duration::from_secs);
+        holders.on_home_complete();
+        holders.on_away(&nodes("b")[0], after(0));
+        assert_eq!(holders.targets(&nodes("b"), 1, &all, after(1)), nodes("b"));
+        assert_eq!(holders.targets(&nodes("b"), 1, &all, after(2)), nodes("b d"));
+        assert_eq!(holders.targets(&nodes("b c"), 2, &all, after(59)), nodes("b c"));
     }
 
     #[test]

@@ -84,12 +84,8 @@ impl Departure {
                     return;
                 }
                 let answers = self.ask_homes(&open, Instant::now() >= hurries_at).await;
-                let leave = |known: &Definition| match answers.get(&known.id) {
-                    Some((leave, _)) => *leave,
-                    None if self.awaits_home(known) => Leave::Soon,
-                    None => self.guess(known),
-                };
-                said.extend(open.iter().map(|known| (known.id, leave(known))));
+                let of_home = |known: &Definition| answers.get(&known.id).map(|(leave, _)| *leave);
+                said.extend((open.iter()).map(|known| (known.id, of_home(known).unwrap_or_else(|| self.guess(known)))));
                 if !self.moving.is_empty() || said.values().any(|leave| matches!(leave, Leave::Soon | Leave::NotYet)) {
                     sleep(ASK_AGAIN_AFTER).await;
                 }
@@ -135,28 +131,27 @@ impl Departure {
         elsewhere.fold(here, |sum, (_, filled)| sum.wrapping_add(filled))
     }
 
-    /// Whether to ask a home again that has said nothing about a stream without voters. It may be handing the stream over, or
-    /// opening it, and a new home takes a minute to replace a holder that has never answered.
-    fn awaits_home(&self, stream: &Definition) -> bool {
-        let node = &self.serving.node;
-        let going = || node.placement(stream.id).going.get(&stream.home).copied();
-        !stream.has_elections()
-            && node.has(&stream.home, Feature::Notices)
-            && !matches!(going(), Some(Going::Absent | Going::Unreliable))
-            && node.running().contains(&stream.home)
-    }
-
     /// What the home would say, as far as this node can tell.
     fn guess(&self, stream: &Definition) -> Leave {
+        let node = &self.serving.node;
+        let placement = node.placement(stream.id);
         if !stream.has_elections() {
-            let is_home = stream.home == *self.serving.node.own();
-            return if is_home { Leave::Needed } else { Leave::Granted };
+            // A home that runs may be handing the stream over, or opening it. Without this holder, appends would then pause.
+            let may_answer = node.has(&stream.home, Feature::Notices)
+                && !matches!(
+                    placement.going.get(&stream.home),
+                    Some(Going::Absent | Going::Unreliable)
+                )
+                && node.running().contains(&stream.home);
+            return match (stream.home == *node.own(), may_answer) {
+                (true, _) => Leave::Needed,
+                (false, true) => Leave::Soon,
+                (false, false) => Leave::Granted,
+            };
         }
-        let placement = self.serving.node.placement(stream.id);
         let staying = placement.outlook(stream).candidates;
         // The home may be between two elections. It can replace voters only while most of them run.
-        let may_answer =
-            self.serving.node.check_voters(stream).is_ok() && !self.serving.node.lacks(&stream.home, Feature::Notices);
+        let may_answer = node.check_voters(stream).is_ok() && !node.lacks(&stream.home, Feature::Notices);
         if is_majority(stream, |voter| staying.contains(&voter.node)) {
             Leave::Granted
         } else if may_answer && (stream.has_extra_voter() || staying.iter().any(|node| stream.voter(node).is_none())) {

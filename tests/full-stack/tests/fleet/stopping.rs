@@ -84,6 +84,24 @@ async fn no_data_moves_when_the_whole_mesh_is_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_home_soon_replaces_a_holder_that_was_lost_during_the_hand_over() {
+    let mut fleet = Fleet::of(&[""; 4]).await;
+    let ledger = Ledger::create(fleet.node(1), "one_copy", Copies::Chosen(1)).await;
+    sleep(Duration::from_secs(2)).await;
+    let holder = number(&ledger.info(fleet.node(1)).holders[0]);
+    let successor = if holder == 2 { 3 } else { 2 };
+    fleet.lose_power(&[holder]).await;
+    fleet
+        .node(1)
+        .streams()
+        .move_to(&ledger.name, &id(successor))
+        .await
+        .unwrap();
+    assert_eq!(ledger.keepers(fleet.node(1)), BTreeSet::from([holder, successor]));
+    ledger.check(fleet.node(successor), "the hand-over").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_were_stopped_one_by_one_start_in_any_order() {
     let rng = &mut Rng::of(seed(), "orders");
     let mut shuffled = |mut hosts: Vec<usize>| {
