@@ -32,9 +32,14 @@ use crate::jetstream::subjects::{Kind, Published, Request};
 use crate::jetstream::unfinished::Unfinished;
 use crate::operation::Publish;
 
-/// Requests and answers of a client that are not finished. When there are this many, no further input is read.
-const MAX_CALLS: usize = 256;
-/// Size of their payloads, and of the messages of fast batches that wait. From this size on, no further input is read.
+/// The weight of a client's calls: its requests and answers that are not finished. From this weight on, no further input is
+/// read.
+const MAX_CALLS_WEIGHT: usize = 1024;
+/// The weight of most calls, of which a client can so have 256.
+const CALL_WEIGHT: usize = 4;
+/// An append only waits in a queue, and shares a sync with the appends beside it. So more of them make larger batches.
+const APPEND_WEIGHT: usize = 1;
+/// Size of the payloads of calls, and of the waiting messages of fast batches. From this size on, no further input is read.
 const MAX_CALLS_BYTES: usize = 16 * 1024 * 1024;
 /// Payload of a request in bytes. A longer one is refused.
 const MAX_REQUEST_BYTES: usize = 64 * 1024;
@@ -43,8 +48,8 @@ pub(super) struct ClientJetStream {
     outbox: Outbox,
     frames: Frames,
     tasks: ReadySet<Task>,
-    /// Number of tasks that are not consumers.
-    calls: usize,
+    /// The weight of the tasks that are not consumers.
+    calls_weight: usize,
     /// The payloads that these tasks hold.
     payloads: Unfinished,
     /// The pull requests that wait, for all consumers.
@@ -67,7 +72,8 @@ struct Task {
     future: Pin<Box<dyn Future<Output = Option<Answer>> + Send>>,
     /// Subject for the response.
     to: String,
-    is_consumer: bool,
+    /// The weight of a call. `None` for a consumer.
+    weight: Option<usize>,
 }
 
 impl Task {
@@ -85,7 +91,7 @@ impl Default for ClientJetStream {
             outbox,
             frames,
             tasks: ReadySet::default(),
-            calls: 0,
+            calls_weight: 0,
             payloads: Unfinished::default(),
             pulls: Unfinished::default(),
             consumers: Vec::new(),
@@ -102,20 +108,29 @@ impl ClientJetStream {
     /// Sends the client the headers and payload that `answer` returns, once it is ready. No task is polled while much
     /// output is pending, so a response is not built before the client reads.
     fn call(&mut self, to: &str, answer: impl Future<Output = Option<Answer>> + Send + 'static) {
-        self.calls += 1;
+        self.call_with_weight(to, CALL_WEIGHT, answer);
+    }
+
+    fn call_with_weight(
+        &mut self,
+        to: &str,
+        weight: usize,
+        answer: impl Future<Output = Option<Answer>> + Send + 'static,
+    ) {
+        self.calls_weight += weight;
         self.tasks.insert_while_awake(Task {
             future: Box::pin(answer),
             to: to.to_owned(),
-            is_consumer: false,
+            weight: Some(weight),
         });
     }
 
     pub(super) fn may_call(&self) -> bool {
-        self.calls < MAX_CALLS && self.payloads.bytes() < MAX_CALLS_BYTES
+        self.calls_weight < MAX_CALLS_WEIGHT && self.payloads.bytes() < MAX_CALLS_BYTES
     }
 
     pub(super) fn has_calls(&self) -> bool {
-        self.calls > 0
+        self.calls_weight > 0
     }
 
     pub(super) fn poll_woken(&self, context: &mut Context<'_>) -> Poll<()> {
@@ -124,11 +139,13 @@ impl ClientJetStream {
 
     /// Returns whether the task has pushed the messages of a view.
     fn on_task_ended(&mut self, key: u64) -> bool {
-        let task = self.tasks.remove(key);
-        if task.is_some_and(|task| task.is_consumer) {
+        let Some(task) = self.tasks.remove(key) else {
+            return false;
+        };
+        let Some(weight) = task.weight else {
             return self.on_consumer_ended(key);
-        }
-        self.calls = self.calls.saturating_sub(1);
+        };
+        self.calls_weight -= weight;
         false
     }
 }

@@ -7,6 +7,7 @@ use bellwether::streams::StreamName;
 use tokio::sync::mpsc;
 
 use super::super::{Client, Outcome};
+use super::{APPEND_WEIGHT, CALL_WEIGHT};
 use crate::jetstream::api::may_purge;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::home::atomic::InBatch;
@@ -69,7 +70,13 @@ impl Client {
     ) {
         let (target, streams) = (target.clone(), self.server.node.streams());
         let counted = self.jetstream().payloads.add(messages.bytes);
-        self.jetstream().call(reply, async move {
+        // A rollup also purges, with a request of its own.
+        let weight = if messages.is_rollup() {
+            CALL_WEIGHT
+        } else {
+            APPEND_WEIGHT
+        };
+        self.jetstream().call_with_weight(reply, weight, async move {
             let _counted = counted;
             // An append that tokio interrupts before it is queued would be overtaken by later ones of this client.
             let outcome = tokio::task::unconstrained(target.append(&streams, messages)).await;

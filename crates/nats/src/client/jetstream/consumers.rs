@@ -204,7 +204,7 @@ impl Client {
                 None
             }),
             to: String::new(),
-            is_consumer: true,
+            weight: None,
         });
         jetstream.consumers.push(Running {
             task,

@@ -322,7 +322,7 @@ impl Prepared {
         !has_key && !self.is_rollup() && expect_last.is_none() && expect_last_key.is_none() && expect_newest.is_none()
     }
 
-    pub(super) fn is_rollup(&self) -> bool {
+    pub(crate) fn is_rollup(&self) -> bool {
         self.rollup.is_some()
     }
 

@@ -1,4 +1,4 @@
-//! Many messages at once: atomic and fast batches, and direct gets.
+//! Many messages at once: appends in a row, atomic and fast batches, and direct gets.
 
 use bellwether_tests::json::AssertHas;
 use serde_json::{Value, json};
@@ -19,6 +19,28 @@ impl Wire {
     async fn messages(&mut self) -> Value {
         self.ask("STREAM.INFO.ORDERS", &Value::Null).await["state"]["messages"].take()
     }
+}
+
+#[tokio::test]
+async fn more_appends_than_may_be_unanswered_are_stored_in_order_from_any_node() {
+    const APPENDS: u64 = 2_500;
+    let servers = TestServer::three().await;
+    let mut creator = with_orders(&servers[0], 1).await;
+    let mut last = 1;
+    for server in &servers {
+        let mut wire = asking(server).await;
+        wire.wait_for_stream("ORDERS").await;
+        wire.carry_out("SUB seq.* 1\r\n").await;
+        let appends = (last + 1..=last + APPENDS).map(|seq| format!("PUB orders.a seq.{seq} 0\r\n\r\n"));
+        wire.send(&Vec::from_iter(appends).concat()).await;
+        for _ in 0..APPENDS {
+            let reply = wire.message().await;
+            let answer: Value = serde_json::from_str(&reply.payload).unwrap();
+            assert_eq!(reply.line, format!("MSG seq.{} 1", answer["seq"]), "{answer}");
+        }
+        last += APPENDS;
+    }
+    assert_eq!(creator.messages().await, last);
 }
 
 #[tokio::test]
