@@ -6,6 +6,7 @@ Run by `scripts/bench listeners`, in a network namespace of its own. Both get th
 import argparse
 import json
 import os
+import re
 import socket
 import statistics
 import subprocess
@@ -42,8 +43,10 @@ ROWS = {
     "request-beside-flood": Row("request", "time.now", other=2, is_flooded=True),
     "request-64": Row("request", "time.now", clients=64, other=2),
     "stored-256": Row("request", "r1.a", clients=256),
+    "stored-pipelined": Row("pipeline", "r1.a"),
     "replicas-1": Row("request", "r3.a"),
     "replicas-256": Row("request", "r3.a", clients=256),
+    "replicas-pipelined": Row("pipeline", "r3.a"),
     "http": Row("http", "orders:new"),
     "http-beside-flood": Row("http", "orders:new", is_flooded=True),
     "websocket": Row("websocket", "orders:new"),
@@ -74,18 +77,29 @@ def server_command(system: str, number: int, program: str, folder: str) -> list[
     return [program, "start", "--name", name, "--data-dir", data, "--seed", f"{network}.1:7400", *listeners]
 
 
+def ask(system: str, request: str, payload: str = "") -> bytes:
+    """What the first server sends soon after a request to JetStream."""
+    with socket.create_connection((f"{NETWORKS[system]}.1", 4222)) as connection:
+        connection.sendall(f"CONNECT {{}}\r\nSUB in 1\r\nPUB $JS.API.{request} in {len(payload)}\r\n{payload}\r\n".encode())
+        time.sleep(0.3)
+        return connection.recv(1 << 16)
+
+
 def create_stream(system: str, replicas: int) -> None:
-    """Tries until the servers have found each other."""
+    """Tries until the servers have found each other, and the stream's leader is the server of the clients.
+
+    NATS chooses a leader by chance, and is slower when appends have to travel to another server.
+    """
     config = json.dumps({"name": f"R{replicas}", "subjects": [f"r{replicas}.*"], "num_replicas": replicas})
-    request = f"CONNECT {{}}\r\nSUB in 1\r\nPUB $JS.API.STREAM.CREATE.R{replicas} in {len(config)}\r\n{config}\r\n"
     for _ in range(60):
         time.sleep(0.5)
-        with socket.create_connection((f"{NETWORKS[system]}.1", 4222)) as connection:
-            connection.sendall(request.encode())
-            time.sleep(0.3)
-            if b'"created"' in connection.recv(1 << 16):
+        answer = ask(system, f"STREAM.CREATE.R{replicas}", config)
+        server, leader = (re.search(b'"%s":"(.+?)"' % field, answer) for field in (b"server_name", b"leader"))
+        if server and leader:
+            if server[1] == leader[1]:
                 return
-    raise SystemExit(f"{system} does not create a stream with {replicas} replicas")
+            ask(system, f"STREAM.DELETE.R{replicas}")
+    raise SystemExit(f"{system} does not create a stream with {replicas} replicas at its first server")
 
 
 def processor_seconds(servers: list[int]) -> float:

@@ -5,12 +5,14 @@
 //! - `stream`: one publisher at ADDRESS, and subscribers at OTHER, of whom it is at most 2 MiB or 8,192 messages ahead.
 //! - `flood`: one publisher that waits for nothing.
 //! - `request`: each client waits for its reply: from a stream, or from a further client at OTHER.
+//! - `pipeline`: one client appends to a stream, and is up to 2,000 appends ahead of the replies.
 //! - `http`, `websocket`: one client publishes on `events`, and waits for each answer.
 
 mod nats;
 mod web;
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -24,6 +26,8 @@ use self::nats::Nats;
 const SETTLE: Duration = Duration::from_millis(300);
 /// A publisher writes about this many bytes at once.
 const WRITTEN_BYTES: usize = 64 * 1024;
+/// Unanswered appends of the mode `pipeline`.
+const PIPELINED: usize = 2_000;
 
 /// What the clients have got so far.
 #[derive(Default)]
@@ -72,6 +76,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 );
                 tasks.spawn_local_on(request(client, message, tally.clone()), &local);
             }
+        }
+        ("pipeline", []) => {
+            let inbox = format!("_INBOX.{}", std::process::id());
+            let client = Nats::connect(address, Some(&inbox)).await?;
+            let message = nats::message(subject, &inbox, &payload);
+            tasks.spawn_local_on(pipeline(client, message, tally.clone()), &local);
         }
         ("http" | "websocket", []) => {
             let (mut client, tally) = (
@@ -136,16 +146,34 @@ async fn echo(mut service: Nats) -> io::Result<()> {
 async fn request(mut client: Nats, message: String, tally: Rc<Tally>) -> io::Result<()> {
     time_each(&tally, async || {
         client.send(message.as_bytes()).await?;
-        let mut error = None;
-        let mut check = |_: &str, reply: &[u8]| {
-            error = reply
-                .starts_with(br#"{"error""#)
-                .then(|| String::from_utf8_lossy(reply).into_owned());
-        };
-        while client.receive(&mut check).await? == 0 {}
-        error.map_or(Ok(()), |error| Err(io::Error::other(error)))
+        while replies(&mut client).await? == 0 {}
+        Ok(())
     })
     .await
+}
+
+async fn pipeline(mut client: Nats, message: String, tally: Rc<Tally>) -> io::Result<()> {
+    let (all, mut sent_at) = (message.repeat(PIPELINED), VecDeque::new());
+    loop {
+        let free = PIPELINED - sent_at.len();
+        sent_at.resize(PIPELINED, Instant::now());
+        client.send(&all.as_bytes()[..free * message.len()]).await?;
+        let (answered, now) = (replies(&mut client).await?, Instant::now());
+        let waits = sent_at.drain(..answered).map(|sent| now - sent);
+        tally.waits.borrow_mut().extend(waits);
+    }
+}
+
+/// Reads once, and returns the number of replies. Fails if any of them is an error.
+async fn replies(client: &mut Nats) -> io::Result<usize> {
+    let mut error = None;
+    let check = |_: &str, reply: &[u8]| {
+        if reply.starts_with(br#"{"error""#) {
+            error = Some(String::from_utf8_lossy(reply).into_owned());
+        }
+    };
+    let count = client.receive(check).await?;
+    error.map_or(Ok(count), |error| Err(io::Error::other(error)))
 }
 
 /// Repeats a round trip, and notes how long each takes.
