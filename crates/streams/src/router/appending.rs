@@ -54,7 +54,11 @@ impl Router {
                 let (bytes, admitted) = self.admit(name, &stream.settings(), &mut append)?;
                 let space = self.space_for(bytes).await;
                 let (waiting, answered) = self.waiting(append, bytes, space);
-                if let Some(Request::Append(waiting)) = stream.try_ask(Request::Append(waiting)) {
+                let refused = match self.would_overtake(stream.id, &waiting) {
+                    true => Some(Request::Append(waiting)),
+                    false => stream.try_ask(Request::Append(waiting)),
+                };
+                if let Some(Request::Append(waiting)) = refused {
                     let definition = stream.copying.definition.borrow().clone();
                     self.forward(definition, waiting);
                 }
@@ -115,7 +119,11 @@ impl Router {
         let space = self.space_for(bytes).await;
         let (waiting, answered) = self.waiting(append, bytes, space);
         let id = stream.id;
-        let refused = match self.serving.here(&stream).await? {
+        let here = match stream.home == *self.node.own() && self.would_overtake(id, &waiting) {
+            true => None,
+            false => self.serving.here(&stream).await?,
+        };
+        let refused = match here {
             Some(open) => open.try_ask(Request::Append(waiting)),
             None => Some(Request::Append(waiting)),
         };

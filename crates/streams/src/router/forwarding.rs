@@ -11,7 +11,7 @@ use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
 use tokio::time::Instant;
 
 use super::Router;
-use crate::log::Waiting;
+use crate::log::{Request, Waiting};
 use crate::questions::{self, AppendHead, Outcomes, Question, Refused, frame, unframe};
 use crate::requests::{Append, AppendError};
 use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
@@ -48,11 +48,17 @@ impl Router {
         if is_first {
             let this = self.clone();
             self.node.supervisor.spawn("appends to other nodes", async move {
-                while let Some(appends) = this.next_to_forward(stream.id) {
+                while let Some(appends) = this.next_to_forward(&stream) {
                     this.forward_together(&stream, appends).await;
                 }
             });
         }
+    }
+
+    /// Whether an append has to be forwarded although this node is the home: the stream has just moved here, and earlier
+    /// appends are still being forwarded. The records of a process cannot be forwarded, and their conditions order them.
+    pub(super) fn would_overtake(&self, stream: StreamId, waiting: &Waiting) -> bool {
+        !waiting.append.is_of_process && self.forwarding.lock().0.contains_key(&stream)
     }
 
     /// An idempotency key for an append without one.
@@ -61,9 +67,22 @@ impl Router {
         forwarded_key(*random, next.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn next_to_forward(&self, stream: StreamId) -> Option<Vec<Waiting>> {
+    fn next_to_forward(&self, stream: &Definition) -> Option<Vec<Waiting>> {
+        let here = self
+            .serving
+            .opened_by_name(&stream.name)
+            .filter(|open| open.id == stream.id);
         let mut forwarding = self.forwarding.lock();
-        let waiting = forwarding.0.get_mut(&stream)?;
+        let waiting = forwarding.0.get_mut(&stream.id)?;
+        // A stream that has moved here takes the whole queue, which under load would never become empty otherwise.
+        while let Some(open) = &here
+            && let Some(next) = waiting.pop_front()
+        {
+            if let Some(Request::Append(refused)) = open.try_ask(Request::Append(next)) {
+                waiting.push_front(refused);
+                break;
+            }
+        }
         let (mut taken, mut bytes, mut messages) = (Vec::new(), 0, 0);
         while let Some(next) = waiting.front()
             && (taken.is_empty() || bytes + next.bytes <= TOGETHER_BYTES)
@@ -74,7 +93,7 @@ impl Router {
             taken.extend(waiting.pop_front());
         }
         if taken.is_empty() {
-            forwarding.0.remove(&stream);
+            forwarding.0.remove(&stream.id);
             return None;
         }
         Some(taken)

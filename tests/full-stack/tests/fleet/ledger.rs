@@ -71,6 +71,13 @@ impl Ledger {
         times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap()
     }
 
+    /// The numbers of the answered appends, in the order in which the appends were sent.
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        let mut answered = self.written.lock().answered.clone();
+        answered.sort_by_key(|(_, text, _)| text.split_whitespace().last().unwrap().parse::<u64>().unwrap());
+        answered.into_iter().map(|(number, ..)| number).collect()
+    }
+
     pub(crate) fn info(&self, node: &Node) -> StreamInfo {
         node.streams().get(&self.name).unwrap()
     }

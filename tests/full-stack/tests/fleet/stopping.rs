@@ -102,6 +102,35 @@ async fn a_new_home_soon_replaces_a_holder_that_was_lost_during_the_hand_over() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn appends_in_a_row_keep_their_order_when_the_stream_moves_to_their_node_and_away() {
+    let fleet = Fleet::of(&[""; 3]).await;
+    for copies in 0..=2 {
+        let ledger = Ledger::create(fleet.node(1), &format!("with_{copies}"), Copies::Chosen(copies)).await;
+        sleep(Duration::from_secs(2)).await;
+        let mut appends = JoinSet::new();
+        let writing = async {
+            loop {
+                let (ledger, node) = (ledger.clone(), fleet.node(2).clone());
+                appends.spawn(async move { ledger.append(&node, 0).await.unwrap() });
+                sleep(Duration::from_millis(2)).await;
+            }
+        };
+        let moving = async {
+            for home in [3, 2, 1] {
+                fleet.node(1).streams().move_to(&ledger.name, &id(home)).await.unwrap();
+                sleep(Duration::from_millis(300)).await;
+            }
+        };
+        tokio::select! {
+            () = writing => {}
+            () = moving => {}
+        }
+        let last = appends.join_all().await.len() as u64 + 1;
+        assert_eq!(ledger.numbers(), Vec::from_iter(1..=last), "{copies} copies");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_were_stopped_one_by_one_start_in_any_order() {
     let rng = &mut Rng::of(seed(), "orders");
     let mut shuffled = |mut hosts: Vec<usize>| {
