@@ -2,6 +2,7 @@
 //! memory of a request stands for its cost, and no time is measured.
 
 use bellwether::streams::{Append, Expect, StreamName};
+use bellwether_tests::deadline::patiently;
 use bellwether_tests::embedded::draft;
 
 use crate::clients::NatsClient;
@@ -9,6 +10,8 @@ use crate::peak_of;
 use crate::server::{Server, owner};
 
 const MESSAGES: usize = 100_000;
+/// A request to the stream with few subjects takes less memory. The check of a stream's files takes 400 KiB and more.
+const UNDISTURBED_BYTES: usize = 128 * 1024;
 
 /// The median memory of some repetitions of a request, and the answer. The first repetition may search, and another may seem
 /// to take nothing because a buffer was freed meanwhile.
@@ -72,14 +75,19 @@ async fn requests_cost_no_more_with_100_000_subjects_than_with_100() {
             "Nats-Num-Pending: 49999",
         ),
     ] {
-        let few = cost(&mut client, &request.replace('@', "FEW")).await;
-        let many = cost(&mut client, &request.replace('@', "MANY")).await;
-        println!("{request}: {} and {} bytes", few.0, many.0);
-        assert!(
-            few.1.contains(expected) && many.1.contains(expected),
-            "{request}: {few:?}, {many:?}"
-        );
-        assert!(many.0 <= 5 * few.0, "{request}: {few:?}, {many:?}");
+        // Ten seconds after its start, the node checks the files of its streams, and that memory counts for any request
+        // meanwhile. A request that searches still costs too much afterwards.
+        patiently(&format!("{request} costs no more with many subjects"), async || {
+            let few = cost(&mut client, &request.replace('@', "FEW")).await;
+            let many = cost(&mut client, &request.replace('@', "MANY")).await;
+            println!("{request}: {} and {} bytes", few.0, many.0);
+            assert!(
+                few.1.contains(expected) && many.1.contains(expected),
+                "{request}: {few:?}, {many:?}"
+            );
+            few.0 < UNDISTURBED_BYTES && many.0 <= 5 * few.0
+        })
+        .await;
     }
 }
 
