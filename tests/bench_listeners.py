@@ -27,11 +27,15 @@ class Row:
     subject: str
     clients: int = 1
     size: int = 128
-    # The server of the subscribers, or of the service. The publisher is at the first.
+    # The server of the subscribers, or of the service. The publisher is at the first, or at its stream's leader.
     other: int | None = None
     # Whether another client floods the first server with logs.
     is_flooded: bool = False
 
+
+# The server that leads a stream, by system and subject. Its clients connect there: NATS chooses any server, and is slower when
+# appends have to travel.
+LEADERS: dict[tuple[str, str], int] = {}
 
 ROWS = {
     "128B": Row("stream", "orders.new", other=2),
@@ -77,29 +81,19 @@ def server_command(system: str, number: int, program: str, folder: str) -> list[
     return [program, "start", "--name", name, "--data-dir", data, "--seed", f"{network}.1:7400", *listeners]
 
 
-def ask(system: str, request: str, payload: str = "") -> bytes:
-    """What the first server sends soon after a request to JetStream."""
-    with socket.create_connection((f"{NETWORKS[system]}.1", 4222)) as connection:
-        connection.sendall(f"CONNECT {{}}\r\nSUB in 1\r\nPUB $JS.API.{request} in {len(payload)}\r\n{payload}\r\n".encode())
-        time.sleep(0.3)
-        return connection.recv(1 << 16)
-
-
 def create_stream(system: str, replicas: int) -> None:
-    """Tries until the servers have found each other, and the stream's leader is the server of the clients.
-
-    NATS chooses a leader by chance, and is slower when appends have to travel to another server.
-    """
+    """Tries until the servers have found each other, and notes the stream's leader."""
     config = json.dumps({"name": f"R{replicas}", "subjects": [f"r{replicas}.*"], "num_replicas": replicas})
+    request = f"CONNECT {{}}\r\nSUB in 1\r\nPUB $JS.API.STREAM.CREATE.R{replicas} in {len(config)}\r\n{config}\r\n"
     for _ in range(60):
         time.sleep(0.5)
-        answer = ask(system, f"STREAM.CREATE.R{replicas}", config)
-        server, leader = (re.search(b'"%s":"(.+?)"' % field, answer) for field in (b"server_name", b"leader"))
-        if server and leader:
-            if server[1] == leader[1]:
+        with socket.create_connection((f"{NETWORKS[system]}.1", 4222)) as connection:
+            connection.sendall(request.encode())
+            time.sleep(0.3)
+            if leader := re.search(rb'"leader":"n(\d)"', connection.recv(1 << 16)):
+                LEADERS[system, f"r{replicas}.a"] = int(leader[1])
                 return
-            ask(system, f"STREAM.DELETE.R{replicas}")
-    raise SystemExit(f"{system} does not create a stream with {replicas} replicas at its first server")
+    raise SystemExit(f"{system} does not create a stream with {replicas} replicas")
 
 
 def processor_seconds(servers: list[int]) -> float:
@@ -110,7 +104,8 @@ def processor_seconds(servers: list[int]) -> float:
 def measure(load: str, system: str, servers: list[int], row: Row, seconds: float) -> Figures:
     network = NETWORKS[system]
     port = 7480 if row.mode in ("http", "websocket") else 4222
-    addresses = [f"{network}.{number}:{port}" for number in (1, row.other) if number]
+    first = LEADERS.get((system, row.subject), 1)
+    addresses = [f"{network}.{number}:{port}" for number in (first, row.other) if number]
     with ExitStack() as stack:
         if row.is_flooded:
             stack.enter_context(running([load, "flood", "600", "256", "1", "logging.logs.shop", f"{network}.1:4222"]))
