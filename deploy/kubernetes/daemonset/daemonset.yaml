@@ -34,7 +34,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bellwether
-          image: bellwether:0.4.0
+          image: bellwether:0.5.0
           args: [start, --config, /etc/bellwether/config/bellwether.toml, --data-dir, /var/lib/bellwether]
           env:
             - name: POD_IP
