@@ -10,7 +10,7 @@ fn every_link_leads_to_a_file_and_a_heading_and_none_leaves_the_manual() {
     let manual = root().join("crates/manual").canonicalize().unwrap();
     let of_developers = [
         "tests/README.md",
-        "tests/BENCHMARKS.md",
+        "tests/benchmarks/README.md",
         "tests/PROMISES.md",
         ".github/CONTRIBUTING.md",
     ];

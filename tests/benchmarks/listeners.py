@@ -1,6 +1,6 @@
 """What programs get from three running nodes, beside three NATS servers, in turns.
 
-Run by `scripts/bench listeners`, in a network namespace of its own. Both get the same client, `tests/load`.
+Run by `scripts/bench listeners`, in a network namespace of its own. Both get the same client, `tests/benchmarks/load`.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Runs the benchmarks that tests/BENCHMARKS.md names, and writes their results into that page.
+"""Runs the benchmarks that tests/benchmarks/README.md names, and writes their results into that page.
 
 Run by `scripts/bench all`. A result stands between `<!-- COMMAND -->` and `<!-- end -->`. The page is written only after all
 commands have succeeded, so its figures are always those of one run.
@@ -12,7 +12,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-PAGE = Path(__file__).with_name("BENCHMARKS.md")
+PAGE = Path(__file__).with_name("README.md")
 RESULT = re.compile(r"<!-- (machine|[^\n]*scripts/bench [^\n]*) -->\n.*?<!-- end -->", re.DOTALL)
 
 
