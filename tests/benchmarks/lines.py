@@ -24,7 +24,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from zones import alert_p99, command, connect, host, inside, read, run, start
+from sites import alert_p99, command, connect, host, inside, read, run, start
 
 BITS_PER_SECOND = 10e6
 PAYLOAD = b"x" * 1024

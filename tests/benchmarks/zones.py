@@ -10,24 +10,21 @@ import ctypes
 import json
 import multiprocessing
 import os
-import re
-import select
 import shutil
 import socket
 import statistics
-import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
-SITES, SERVERS = range(3), range(7)
+from sites import SITES, alert_p99, command, connect, host, inside, read, run, start
+
+SERVERS = range(7)
 PAYLOAD = b"x" * 128
 MESSAGE = b"PUB events.t %d\r\n%s\r\n" % (len(PAYLOAD), PAYLOAD)
 # Messages per second of each client.
 RATE = 10
-ALERTS_PER_SECOND = 100
 # The narrow uplink with the buffer of a router, and a flood of twice its rate.
 UPLINK = "tbf rate 10mbit burst 4kb latency 50ms"
 LOG = b"PUB logging.t 1000\r\n%s\r\n" % (b"x" * 1000)
@@ -53,31 +50,6 @@ GOALS = [
 ]
 
 
-def run(line: str) -> None:
-    subprocess.run(line.split(), check=True)
-
-
-def start(stack: ExitStack, command: list[str]) -> int:
-    """Starts a process that ends with the stack, and returns its id."""
-    environment = {**os.environ, "SECRET_KEY_BASE": "the secret of the benchmark, which is long enough"}
-    process = stack.enter_context(subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL))
-    stack.callback(process.kill)
-    return process.pid
-
-
-@contextmanager
-def inside(site: int) -> Iterator[None]:
-    """Sockets and processes that are created meanwhile belong to the namespace of this process."""
-    with open("/proc/self/ns/net") as own, open(f"/proc/{site}/ns/net") as other:
-        setns = ctypes.CDLL(None).setns
-        if setns(other.fileno(), 0) != 0:
-            raise OSError("cannot enter the namespace of a site")
-        try:
-            yield
-        finally:
-            setns(own.fileno(), 0)
-
-
 def create_sites(stack: ExitStack) -> list[int]:
     run("ip link add name between up type bridge")
     sites = [start(stack, ["unshare", "--net", "sleep", "infinity"]) for _ in SITES]
@@ -92,27 +64,6 @@ def create_sites(stack: ExitStack) -> list[int]:
     return sites
 
 
-def host(site: int) -> str:
-    return f"10.0.0.{site + 1}"
-
-
-def command(system: str, program: str, folder: Path, site: int, server: int) -> list[str]:
-    name, clients, peers = f"s{site}n{server}", f"127.0.0.1:{4200 + server}", f"{host(site)}:{7400 + server}"
-    if system == "nats":
-        gateways = [{"name": f"s{other}", "url": f"nats://{host(other)}:7500"} for other in SITES]
-        settings = {
-            "server_name": name,
-            "listen": clients,
-            "cluster": {"name": f"s{site}", "listen": peers, "routes": [f"nats://{host(site)}:7400"]},
-            "gateway": {"name": f"s{site}", "listen": f"{host(site)}:{7500 + server}", "gateways": gateways},
-        }
-        (folder / name).write_text(json.dumps(settings, indent=1))
-        return ["nats-server", "--config", str(folder / name)]
-    line = f"start --name {name} --listen {peers} --nats {clients} --http off --seed {host(0)}:7400"
-    zone = ["--zone", f"s{site}"] if system == "zones" else []
-    return [program, *line.split(), "--data-dir", str(folder / name), *zone]
-
-
 def counters(processes: list[int]) -> tuple[int, float]:
     """Bytes that have left a site, and CPU seconds of the processes."""
     rows = [line.split(":") for line in Path("/proc/self/net/dev").read_text().splitlines()[2:]]
@@ -125,52 +76,11 @@ def counters(processes: list[int]) -> tuple[int, float]:
     return sent, seconds
 
 
-def connect(stack: ExitStack, site: int, server: int, subject: str | None) -> socket.socket:
-    with inside(site):
-        client = stack.enter_context(socket.create_connection(("127.0.0.1", 4200 + server)))
-    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    client.sendall(b'CONNECT {"verbose":false}\r\n' + (f"SUB {subject} 1\r\n".encode() if subject else b""))
-    return client
-
-
-def read(clients: list[socket.socket], until: float) -> int:
-    """Reads until that time, and returns the number of bytes of payloads."""
-    received = 0
-    while (left := until - time.monotonic()) > 0:
-        for client in select.select(clients, [], [], left)[0]:
-            data = client.recv(1 << 20)
-            received += data.count(b"x")
-            if b"PING\r\n" in data:
-                client.sendall(b"PONG\r\n")
-    return received
-
-
 def flood(publisher: socket.socket, subscriber: socket.socket) -> None:
     begin = time.monotonic()
     for step in range(1 << 30):
         publisher.sendall(LOG * (LOGS_PER_SECOND // 100))
         read([subscriber], begin + step / 100)
-
-
-def alert_p99(publisher: socket.socket, subscriber: socket.socket, seconds: int) -> float:
-    """In milliseconds. An alert that is 30 s overdue at the end counts with the time that it has had."""
-    count, begin, unread = seconds * ALERTS_PER_SECOND, time.monotonic(), b""
-    sent: list[float] = []
-    arrived: dict[int, float] = {}
-    tag = b"%d" % time.monotonic_ns()
-    while len(arrived) < count and (now := time.monotonic()) < begin + seconds + 30:
-        due = begin + len(sent) / ALERTS_PER_SECOND if len(sent) < count else now + 1
-        if now >= due:
-            text = b"%s-%d." % (tag, len(sent))
-            sent.append(now)
-            publisher.sendall(b"PUB alerts.t %d\r\n%s\r\n" % (len(text), text))
-        elif select.select([subscriber], [], [], due - now)[0]:
-            lines, _, unread = (unread + subscriber.recv(1 << 20)).rpartition(b"\n")
-            arrived.update((int(number), time.monotonic()) for number in re.findall(tag + rb"-(\d+)\.", lines))
-            if b"PING" in lines:
-                subscriber.sendall(b"PONG\r\n")
-    took = [arrived.get(number, time.monotonic()) - at for number, at in enumerate(sent)]
-    return statistics.quantiles(took, n=100)[-1] * 1000
 
 
 def measure_alerts(stack: ExitStack, sites: list[int], seconds: int) -> list[float]:
