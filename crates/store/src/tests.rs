@@ -65,8 +65,11 @@ fn all_stored(broker: &Broker) -> Poll<Result<(), NotStored>> {
 
 /// Different for each seq, of 10 to 700 bytes.
 fn payload(seq: u64) -> Vec<u8> {
-    let bytes = seq.to_le_bytes();
-    bytes.into_iter().cycle().take(10 + (seq * 97 % 690) as usize).collect()
+    let len = 10 + (seq * 97 % 690) as usize;
+    // Without optimisation, an iterator over the bytes would take most of the time of some tests.
+    let mut bytes = seq.to_le_bytes().repeat(len.div_ceil(8));
+    bytes.truncate(len);
+    bytes
 }
 
 pub(crate) fn time(seq: u64) -> Timestamp {

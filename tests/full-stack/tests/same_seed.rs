@@ -31,15 +31,16 @@ fn run(seed: u64, directory: &Path, name: &str) -> [Vec<u8>; 2] {
 fn two_processes_with_one_seed_write_the_same_events_and_send_the_same_packets() {
     let directory = tempfile::tempdir().unwrap();
     let with_copies = (1..).find(|seed| Plan::of(*seed).copies > 0);
+    let mut histories = Vec::new();
     for seed in SEEDS.into_iter().chain(with_copies) {
         let [one, other] = ["one", "other"].map(|name| run(seed, directory.path(), name));
         assert!(one[0].len() > 100_000, "seed {seed}: the history is unexpectedly short");
         assert!(one[0] == other[0], "seed {seed}: the histories differ");
         assert!(one[1] == other[1], "seed {seed}: the packets differ");
+        let [history, _] = one;
+        histories.push(history);
     }
-    let [other_seed, _] = run(SEEDS[0] + 1, directory.path(), "next");
-    let [first, _] = run(SEEDS[0], directory.path(), "first");
-    assert!(first != other_seed, "another seed must give another run");
+    assert!(histories[0] != histories[1], "another seed must give another run");
 }
 
 #[test]

@@ -28,8 +28,8 @@ const MESSAGES: usize = 10_000;
 /// subscription buffers.
 const WINDOW: usize = 8_000;
 /// Number of connections that publish on each node at the same time. Each has its own instances, so that the order of
-/// publishing is that of the feed.
-const PUBLISHERS: usize = 2;
+/// publishing is that of the feed. With many, the nodes pass on several messages at once, which takes less processor time.
+const PUBLISHERS: usize = 10;
 
 /// The topic of message number n is `TOPICS[n % 5]`.
 const TOPICS: [&str; 5] = ["orders:eu:new", "orders:eu:paid", "orders:us:new", "orders", "stock:eu"];

@@ -309,11 +309,13 @@ fn a_crash_while_a_folder_is_tried_leaves_no_unknown_file() {
 fn planted_bugs_are_found() {
     for bug in Planted::STORAGE {
         plant(Some(bug));
-        let found = check_every_power_failure()
-            .and_then(|()| check_failing_disks())
-            .and_then(|()| check_unknown_files())
-            .and_then(|()| check_every_damaged_byte())
-            .and_then(|()| crate::journal::tests::check_every_flipped_bit());
+        let found = match bug {
+            Planted::SyncErrorIgnored | Planted::AppendedBehindPartial => check_failing_disks(),
+            Planted::UnknownFileDeleted => check_unknown_files(),
+            Planted::RecordTrusted => check_every_damaged_byte(),
+            Planted::DamageTakesFile => crate::journal::tests::check_every_flipped_bit(),
+            _ => check_every_power_failure(),
+        };
         plant(None);
         assert!(found.is_err(), "{bug:?} was not found");
     }

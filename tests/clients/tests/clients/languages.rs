@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use crate::nats_nodes::start_three;
-use crate::program::{installed, is_installed_from_conda, target};
+use crate::program::{installed, is_installed_from_conda};
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/manual/languages");
 const WITHIN: Duration = Duration::from_secs(60);
@@ -44,10 +44,11 @@ async fn the_program_in_go_loses_nothing_over_a_killed_node() {
     let lab = Lab::default();
     let nodes = start_three(&lab).await;
     let mut go = Command::new(installed().join("go/bin/go"));
-    go.arg("build")
+    // Without optimisation: most of the time goes into building the standard library.
+    go.args(["build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-w"])
         .arg(program(&lab, &nodes, "go", "shop.go"))
         .current_dir(lab.folder());
-    go.env("GOCACHE", target().join("go"))
+    go.env("GOCACHE", installed().join("go-builds"))
         .env("GOTOOLCHAIN", "local")
         .env("CGO_ENABLED", "0");
     assert!(go.status().await.unwrap().success());

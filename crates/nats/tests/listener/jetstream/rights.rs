@@ -187,16 +187,20 @@ async fn a_principal_has_half_of_the_streams_and_consumers() {
         |nth: usize| json!({"name": format!("{nth:V>100}"), "subjects": [format!("a.{nth}")], "storage": "memory"});
     let consumer = json!({"config": {"ack_policy": "explicit", "inactive_threshold": 600_000_000_000_u64}});
     greedy.create_stream("A", "a.home").await;
-    for nth in 0..500 {
-        let created = greedy.ask(&format!("CONSUMER.CREATE.A.c{nth}"), &consumer).await;
-        assert!(created["error"].is_null(), "{created}");
-        let created = greedy.ask(&format!("STREAM.CREATE.{nth:V>100}"), &view(nth)).await;
-        assert_eq!(
-            created["error"]["err_code"].as_u64(),
-            (nth == 499).then_some(10027),
-            "{created}"
-        );
+    // Many at once, so that the node does not go through all its definitions after each.
+    let consumers = (0..500).map(|nth| (format!("CONSUMER.CREATE.A.c{nth}"), consumer.clone()));
+    let create_view = |nth: usize| (format!("STREAM.CREATE.{nth:V>100}"), view(nth));
+    for requests in Vec::from_iter(consumers.chain((0..499).map(create_view))).chunks(50) {
+        for (subject, body) in requests {
+            greedy.request(&format!("$JS.API.{subject}"), &body.to_string()).await;
+        }
+        for _ in requests {
+            let created = greedy.json().await;
+            assert!(created["error"].is_null(), "{created}");
+        }
     }
+    let (subject, body) = create_view(499);
+    greedy.expect_error(&subject, &body, 10027).await;
     greedy.expect_error("CONSUMER.CREATE.A.more", &consumer, 10026).await;
     greedy
         .expect_error("STREAM.CREATE.B", &json!({"name": "B", "subjects": ["a.b"]}), 10027)
