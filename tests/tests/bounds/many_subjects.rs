@@ -1,17 +1,21 @@
 //! A request costs no more because there are many subjects or subscriptions. A search through them copies their names, so the
 //! memory of a request stands for its cost, and no time is measured.
 
+use std::time::Duration;
+
 use bellwether::streams::{Append, Expect, StreamName};
-use bellwether_tests::deadline::patiently;
 use bellwether_tests::embedded::draft;
+use tokio::time::{self, sleep, timeout};
 
 use crate::clients::NatsClient;
 use crate::peak_of;
 use crate::server::{Server, owner};
 
 const MESSAGES: usize = 100_000;
-/// A request to the stream with few subjects takes less memory. The check of a stream's files takes 400 KiB and more.
+/// A request to the stream with few subjects takes less memory.
 const UNDISTURBED_BYTES: usize = 128 * 1024;
+/// The check of files reads this much at once, many times a second, for some seconds.
+const CHECK_BYTES: usize = 256 * 1024;
 
 /// The median memory of some repetitions of a request, and the answer. The first repetition may search, and another may seem
 /// to take nothing because a buffer was freed meanwhile.
@@ -29,6 +33,21 @@ async fn cost(client: &mut NatsClient, request: &str) -> (usize, String) {
     }
     all.sort();
     all.swap_remove(4)
+}
+
+/// Lets time pass until the node has ended a check of its files, whose memory would count for any request meanwhile. The next
+/// check is then about a minute away or more.
+async fn wait_for_check_of_files() {
+    let is_busy = async || peak_of(sleep(Duration::from_secs(1))).await.0 >= CHECK_BYTES;
+    time::pause();
+    // A paused clock stands still until the writes of the index are done, so these are not taken for the check.
+    sleep(Duration::from_secs(1)).await;
+    let checked = timeout(Duration::from_secs(500), async {
+        while !(is_busy().await && is_busy().await) {}
+        while is_busy().await || is_busy().await || is_busy().await {}
+    });
+    checked.await.expect("a check of files begins and ends");
+    time::resume();
 }
 
 #[tokio::test]
@@ -55,6 +74,7 @@ async fn requests_cost_no_more_with_100_000_subjects_than_with_100() {
                 .await;
         }
     }
+    wait_for_check_of_files().await;
     let mut client = NatsClient::connect(server.nats, &owner()).await;
     for (request, expected) in [
         ("CONSUMER.INFO.@.explicit", r#""num_pending":50000"#),
@@ -75,19 +95,19 @@ async fn requests_cost_no_more_with_100_000_subjects_than_with_100() {
             "Nats-Num-Pending: 49999",
         ),
     ] {
-        // Ten seconds after its start, the node checks the files of its streams, and that memory counts for any request
-        // meanwhile. A request that searches still costs too much afterwards.
-        patiently(&format!("{request} costs no more with many subjects"), async || {
-            let few = cost(&mut client, &request.replace('@', "FEW")).await;
-            let many = cost(&mut client, &request.replace('@', "MANY")).await;
-            println!("{request}: {} and {} bytes", few.0, many.0);
-            assert!(
-                few.1.contains(expected) && many.1.contains(expected),
-                "{request}: {few:?}, {many:?}"
-            );
-            few.0 < UNDISTURBED_BYTES && many.0 <= 5 * few.0
-        })
-        .await;
+        let few = cost(&mut client, &request.replace('@', "FEW")).await;
+        let many = cost(&mut client, &request.replace('@', "MANY")).await;
+        println!("{request}: {} and {} bytes", few.0, many.0);
+        assert!(
+            few.1.contains(expected) && many.1.contains(expected),
+            "{request}: {few:?}, {many:?}"
+        );
+        assert!(
+            few.0 < UNDISTURBED_BYTES && many.0 <= 5 * few.0,
+            "{request}: {} and {} bytes",
+            few.0,
+            many.0
+        );
     }
 }
 
