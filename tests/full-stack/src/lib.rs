@@ -9,6 +9,7 @@ pub mod elections;
 pub mod fault;
 pub mod marker;
 pub mod net;
+pub mod noted;
 pub mod outage;
 pub mod outcome;
 pub mod plan;

@@ -1,5 +1,6 @@
 //! Runs seeds of the full-stack simulation, or replays one.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,7 +15,7 @@ use bellwether_full_stack::plan::{
 };
 use bellwether_full_stack::scenes::Scene;
 use bellwether_full_stack::simulation::simulate;
-use bellwether_full_stack::{clock, marker, seeds};
+use bellwether_full_stack::{clock, marker, noted, seeds};
 use bellwether_message::planted::{Planted, plant};
 use clap::Parser;
 use tracing_subscriber::fmt::format::Writer;
@@ -46,6 +47,9 @@ struct Arguments {
     /// Plant one bug after the other, and fail if one is not found
     #[arg(long, conflicts_with = "seed")]
     planted: bool,
+    /// Run the seeds in seeds.txt and each scene, and then other seeds until each rare situation has been reached
+    #[arg(long, conflicts_with_all = ["seed", "seeds", "from", "planted"])]
+    noted: bool,
     /// Replay only this seed
     #[arg(long)]
     seed: Option<u64>,
@@ -71,6 +75,7 @@ fn main() -> Result<ExitCode> {
     match arguments.seed {
         Some(seed) => replay(seed, &arguments),
         None if arguments.planted => find_planted(arguments.from),
+        None if arguments.noted => run_noted(arguments.threads),
         None => run_many(&arguments),
     }
 }
@@ -127,15 +132,7 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
     let took = began.elapsed();
     println!("{outcome}");
     let mut is_good = outcome.violations.is_empty();
-    let (markers, reaches_all) = match arguments.from {
-        ..FIRST_WITH_ZONES => (&marker::OF_ONE_MESH[..], REACHES_ALL),
-        // Runs with zones do not have all kinds of faults.
-        FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => (&marker::OF_ONE_MESH[..], u64::MAX),
-        FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => (&marker::OF_WORKLOADS[..], REACHES_ALL_OF_WORKLOADS),
-        FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES => (&marker::OF_ELECTIONS[..], REACHES_ALL_OF_ELECTIONS),
-        // A scene fails by itself if it does not reach its situation.
-        FIRST_WITH_SCENES.. => (&[][..], 0),
-    };
+    let (markers, reaches_all) = markers_from(arguments.from);
     for marker in markers {
         let count = outcome.markers.count(marker);
         println!("  sometimes {count:>7}  {marker}");
@@ -147,6 +144,61 @@ fn run_many(arguments: &Arguments) -> Result<ExitCode> {
     let per_second = outcome.seeds as f64 / took.as_secs_f64();
     println!("{:.1} s, {per_second:.2} seeds a second", took.as_secs_f64());
     Ok(exit_code(is_good))
+}
+
+fn run_noted(threads: usize) -> Result<ExitCode> {
+    let program = std::env::current_exe().context("cannot find the path of this program")?;
+    let scenes = (FIRST_WITH_SCENES..).take(Scene::ALL.len());
+    let chosen: BTreeSet<u64> = noted::seeds().chain(scenes).collect();
+    let mut is_good = true;
+    for range in [
+        1..FIRST_WITH_ZONES,
+        FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS,
+        FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS,
+        FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES,
+        FIRST_WITH_SCENES..u64::MAX,
+    ] {
+        let first = range.start;
+        let mut outcome = seeds::run(&program, chosen.range(range).copied(), threads, print_violations);
+        if first != FIRST_WITH_ZONES {
+            let (markers, reaches_all) = markers_from(first);
+            let others = (first..first + reaches_all).filter(|seed| !chosen.contains(seed));
+            is_good &= reach(&program, markers, others, &mut outcome);
+        }
+        println!("from {first}: {outcome}");
+        is_good &= outcome.violations.is_empty();
+    }
+    Ok(exit_code(is_good))
+}
+
+/// Adds other seeds to `outcome` until it has all markers. Returns false if the seeds run out before.
+fn reach(program: &Path, markers: &[&str], mut others: impl Iterator<Item = u64>, outcome: &mut Outcome) -> bool {
+    let mut missing = markers.to_vec();
+    missing.retain(|marker| outcome.markers.count(marker) == 0);
+    while !missing.is_empty() {
+        let Some(seed) = others.next() else {
+            println!("never reached in {} seeds: {}", outcome.seeds, missing.join("; "));
+            return false;
+        };
+        outcome.add(seeds::run(program, seed..=seed, 1, print_violations));
+        for marker in missing.extract_if(.., |marker| outcome.markers.count(marker) > 0) {
+            println!("to save this search, add {seed} to seeds.txt: it reaches `{marker}`");
+        }
+    }
+    true
+}
+
+/// The markers of the seeds from `first` on, and the number of seeds that must reach all of them.
+fn markers_from(first: u64) -> (&'static [&'static str], u64) {
+    match first {
+        ..FIRST_WITH_ZONES => (&marker::OF_ONE_MESH, REACHES_ALL),
+        // Runs with zones do not have all kinds of faults.
+        FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => (&marker::OF_ONE_MESH, u64::MAX),
+        FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => (&marker::OF_WORKLOADS, REACHES_ALL_OF_WORKLOADS),
+        FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES => (&marker::OF_ELECTIONS, REACHES_ALL_OF_ELECTIONS),
+        // A scene fails by itself if it does not reach its situation.
+        FIRST_WITH_SCENES.. => (&[], 0),
+    }
 }
 
 /// Whether a plan has what can show a bug.
@@ -203,8 +255,8 @@ fn can_show(bug: Planted, plan: &Plan) -> bool {
     }
 }
 
-/// Plants one bug after the other, and runs seeds that can show it until one of them fails. Leaves out the bugs whose
-/// seeds are all before `from`.
+/// Plants one bug after the other, and runs seeds that can show it until one of them fails, the noted seed first.
+/// Leaves out the bugs whose seeds are all before `from`.
 fn find_planted(from: u64) -> Result<ExitCode> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     let mut is_good = true;
@@ -224,9 +276,19 @@ fn find_planted(from: u64) -> Result<ExitCode> {
     ];
     let ranges = ranges.iter().filter(|(_, seeds)| !seeds.is_empty());
     for (bug, seeds) in ranges.flat_map(|(bugs, seeds)| bugs.iter().map(|bug| (*bug, seeds.clone()))) {
+        let noted = noted::seed_for(bug).filter(|seed| seeds.contains(seed));
         let seeds = seeds.filter(|seed| can_show(bug, &Plan::of(*seed)));
-        match seeds::first_failure(&program, seeds.take(FIND_WITHIN), bug) {
-            Some((seed, violation)) => println!("{bug:?} is found by seed {seed}: {violation}"),
+        let others = seeds.take(FIND_WITHIN).filter(|seed| Some(*seed) != noted);
+        match seeds::first_failure(&program, noted.into_iter().chain(others), bug) {
+            Some((seed, violation)) => {
+                println!("{bug:?} is found by seed {seed}: {violation}");
+                if Some(seed) != noted {
+                    println!("to save this search, move {bug:?} to a line for {seed} in seeds.txt");
+                    // A seed that also fails without the bug shows nothing. `--noted` checks that for the noted seeds.
+                    let without_bug = seeds::run(&program, seed..=seed, 1, print_violations);
+                    is_good &= without_bug.violations.is_empty();
+                }
+            }
             None => {
                 println!("{bug:?} is not found by {FIND_WITHIN} seeds");
                 is_good = false;

@@ -4,11 +4,9 @@
 //! seeds when it panics, and can be killed when it hangs.
 
 use std::io::{self, Read};
-use std::ops::Range;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -28,14 +26,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Runs all seeds, `at_once` at a time, with the executable `program`. Calls `failed` for each failed seed as soon as
 /// it ends.
-pub fn run(program: &Path, seeds: Range<u64>, at_once: usize, failed: impl Fn(u64, &[String]) + Sync) -> Outcome {
-    let (next, sum) = (AtomicU64::new(seeds.start), Mutex::new(Outcome::default()));
+pub fn run(
+    program: &Path,
+    seeds: impl Iterator<Item = u64> + Send,
+    at_once: usize,
+    failed: impl Fn(u64, &[String]) + Sync,
+) -> Outcome {
+    let (seeds, sum) = (Mutex::new(seeds), Mutex::new(Outcome::default()));
     let work = || {
         loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                return;
-            }
+            let Some(seed) = seeds.lock().next() else { return };
             let outcome = run_seed(program, seed, None).unwrap_or_else(|text| Outcome {
                 seeds: 1,
                 violations: vec![text],
