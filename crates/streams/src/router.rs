@@ -6,6 +6,8 @@ mod forwarding;
 mod managing;
 mod news;
 mod place;
+mod queueing;
+mod space;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -14,14 +16,14 @@ use std::time::Duration;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, Feature, NoAnswer, Raw};
 use bellwether_message::{Envelope, Instance, NodeId};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::appending::WAITING_KIB;
-use self::forwarding::Forwarding;
 pub(crate) use self::managing::{Former, NewHome};
 use self::news::Followed;
 pub(crate) use self::place::Place;
+use self::queueing::Queues;
+use self::space::AppendSpace;
 use crate::context::{NodeContext, random};
 use crate::directory::Directory;
 use crate::questions::{AWAY_WITHIN, Asks, PageHead, Question, RETRY_AFTER, Read, STREAM, frame, outdated, unframe};
@@ -38,10 +40,9 @@ pub(crate) struct Router {
     node: Arc<NodeContext>,
     pub(crate) directory: Arc<Directory>,
     serving: Arc<Serving>,
-    /// Space for appends that wait, in KiB.
-    waiting: Arc<Semaphore>,
-    /// Appends to streams of other nodes.
-    forwarding: Mutex<Forwarding>,
+    space: AppendSpace,
+    /// Appends to streams that are not open here.
+    queues: Mutex<Queues>,
     /// The idempotency keys of this node: their random beginning, and the next number.
     keys: (u64, AtomicU64),
     /// Streams of other nodes that are followed here.
@@ -55,8 +56,8 @@ impl Router {
             node: serving.node.clone(),
             directory: serving.directory.clone(),
             serving: serving.clone(),
-            waiting: Arc::new(Semaphore::new(WAITING_KIB as usize)),
-            forwarding: Mutex::default(),
+            space: AppendSpace::default(),
+            queues: Mutex::default(),
             keys: (random(&serving.node.cluster), AtomicU64::new(1)),
             followed: Mutex::default(),
             newly_followed: Notify::new(),

@@ -67,7 +67,7 @@ pub(crate) struct Serving {
     has_keeper: AtomicBool,
     pub(crate) groups: Arc<GroupProgress>,
     /// The runtime that has started the node. A request may come from another runtime.
-    runtime: Handle,
+    pub(crate) runtime: Handle,
 }
 
 impl Serving {

@@ -10,6 +10,8 @@ mod hosts;
 mod ledger;
 #[path = "fleet/lives.rs"]
 mod lives;
+#[path = "fleet/order.rs"]
+mod order;
 #[path = "fleet/pages.rs"]
 mod pages;
 #[path = "fleet/replacing.rs"]

@@ -228,7 +228,7 @@ impl Writer {
         let now = stream.node.broker.timestamp();
         let markers = std::mem::take(&mut self.markers).into_iter().map(|(topic, marker)| {
             let (append, bytes) = marker_append(marker, topic, Expect::Number(0), now);
-            Waiting::new(append, bytes, None).0
+            Waiting::new(append, bytes).0
         });
         self.append(stream, markers.collect());
     }

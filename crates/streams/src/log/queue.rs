@@ -1,5 +1,5 @@
 //! The requests that wait for a stream. While there are any, one thread serves them, so an idle stream has none. The senders
-//! limit their size (`space_for` in the router).
+//! limit their size (`router/space.rs`).
 //!
 //! While something is written that too few copies have, the queue is held. If that takes too long, it is served again, and
 //! appends and purges are refused.
@@ -85,7 +85,7 @@ pub(crate) struct Waiting {
     pub(crate) bytes: usize,
     pub(crate) answer: oneshot::Sender<Result<Appended, AppendError>>,
     /// Its space in the queues of all streams. `None` if its sender limits what waits.
-    pub(super) _space: Option<OwnedSemaphorePermit>,
+    pub(crate) space: Option<OwnedSemaphorePermit>,
     /// Set once one of several captured messages is refused. `None` for appends.
     pub(crate) is_refused: Option<Arc<AtomicBool>>,
     /// The runtime of its sender, if that has a single thread. Another thread needs a system call to wake each task there,
@@ -97,13 +97,13 @@ pub(crate) struct Waiting {
 pub(crate) type Answered = oneshot::Receiver<Result<Appended, AppendError>>;
 
 impl Waiting {
-    pub(crate) fn new(append: Append, bytes: usize, space: Option<OwnedSemaphorePermit>) -> (Self, Answered) {
+    pub(crate) fn new(append: Append, bytes: usize) -> (Self, Answered) {
         let (answer, answered) = oneshot::channel();
         let waiting = Self {
             append,
             bytes,
             answer,
-            _space: space,
+            space: None,
             is_refused: None,
             runtime: None,
         };
@@ -138,12 +138,13 @@ impl Stream {
         drop(self.try_ask(request));
     }
 
-    /// Adds appends to the queue at once: the first one alone would take a sync of its own. They are dropped if the
-    /// stream is ending.
-    pub(crate) fn ask_together(self: &Arc<Self>, mut appends: Vec<Waiting>) {
+    /// Adds appends to the queue at once: the first one alone would take a sync of its own. If the stream is ending, none is
+    /// taken from the iterator.
+    pub(crate) fn ask_together(self: &Arc<Self>, appends: impl IntoIterator<Item = Waiting>) {
+        let mut appends = appends.into_iter();
         self.change_queue(|queue| {
             if !queue.is_ending {
-                queue.waiting.extend(appends.drain(..).map(Request::Append));
+                queue.waiting.extend(appends.by_ref().map(Request::Append));
             }
         });
     }

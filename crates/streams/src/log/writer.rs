@@ -385,7 +385,7 @@ impl Writer {
                 outcome,
                 is_refused: waiting.is_refused,
                 runtime: waiting.runtime,
-                _space: waiting._space,
+                _space: waiting.space,
             }
         };
         let answers = appends.into_iter().map(answer).collect();

@@ -238,7 +238,7 @@ impl Router {
                 Ok(bytes) => {
                     // The append already counts against the limit of waiting appends at the node that has sent it. If
                     // it waited for space here too, two nodes that forward to each other could deadlock.
-                    let (waiting, answered) = Waiting::new(append, bytes, None);
+                    let (waiting, answered) = Waiting::new(append, bytes);
                     requests.push(waiting);
                     Ok(answered)
                 }

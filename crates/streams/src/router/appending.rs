@@ -9,19 +9,16 @@ use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_mesh::Feature;
 use bellwether_message::{EXPIRES_AT, HeaderError, IDEMPOTENCY_KEY, Instance, MAX_HEADERS_BYTES, MAX_PAYLOAD_BYTES};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::Router;
-use crate::log::{Answered, Request, Waiting};
+use super::queueing::Destination;
+use crate::log::{Answered, Waiting};
 use crate::questions::{AllowAges, outdated};
 use crate::requests::{APPENDED_AS, Append, AppendError, MAX_APPENDED, RESERVED_HEADERS, STREAM_VERSION, StreamError};
-use crate::rules::{Appended, Bucket, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamId, StreamName, StreamSettings};
+use crate::rules::{Appended, Bucket, MAX_STREAM_NAME_BYTES, MIN_AGE, StreamName, StreamSettings};
 
 /// Size in bytes of the longest headers that are added to a message: a number, and the name of the stream with one.
 const ADDED_HEADER_BYTES: usize = STREAM_VERSION.len() + APPENDED_AS.len() + MAX_STREAM_NAME_BYTES + 60;
-/// Size in KiB of the appends that wait to be stored, in all streams together. When it is reached, further ones wait for
-/// space, in their order.
-pub(super) const WAITING_KIB: u32 = 64 * 1024;
 /// Longest age of a key. Its end has to be a time with four digits for the year.
 const MAX_KEY_AGE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
@@ -36,6 +33,10 @@ struct Admitted {
 
 impl Router {
     /// Appends messages at this node, or at the home of their stream.
+    ///
+    /// The first poll gives the append its place in the order, so nothing may be awaited before it is queued. The exceptions
+    /// are a stream that this node does not know yet, and the first key of a bucket with an age of its own. NATS clients,
+    /// which alone send appends without waiting, meet neither.
     pub(crate) async fn append(
         self: &Arc<Self>,
         name: &StreamName,
@@ -49,25 +50,22 @@ impl Router {
         if let Some(age) = append.max_age {
             Box::pin(self.allow_age(name, age)).await?;
         }
-        let (id, answered, Admitted { invalid, spans }) = match self.serving.opened_by_name(name) {
+        let (to, (bytes, Admitted { invalid, spans })) = match self.serving.opened_by_name(name) {
             Some(stream) => {
-                let (bytes, admitted) = self.admit(name, &stream.settings(), &mut append)?;
-                let space = self.space_for(bytes).await;
-                let (waiting, answered) = self.waiting(append, bytes, space);
-                let refused = match self.would_overtake(stream.id, &waiting) {
-                    true => Some(Request::Append(waiting)),
-                    false => stream.try_ask(Request::Append(waiting)),
-                };
-                if let Some(Request::Append(waiting)) = refused {
-                    let definition = stream.copying.definition.borrow().clone();
-                    self.forward(definition, waiting);
-                }
-                (stream.id, answered, admitted)
+                let admitted = self.admit(name, &stream.settings(), &mut append)?;
+                (Destination::OpenHere(stream), admitted)
             }
-            // Boxed, because this large future would otherwise be a part of each append.
-            None => Box::pin(self.find_and_queue(name, append)).await?,
+            None => {
+                // Boxed, because this large future would otherwise be a part of each append.
+                let stream = Box::pin(self.directory.find(name)).await?;
+                let unknown = || StreamError::Unknown { name: name.clone() };
+                let admitted = self.admit(name, stream.settings.as_ref().ok_or_else(unknown)?, &mut append)?;
+                (Destination::NotOpenHere(Box::new(stream)), admitted)
+            }
         };
-        // Without an answer, the stream was deleted or its thread has panicked.
+        let (id, (waiting, answered)) = (to.id(), self.waiting(append, bytes));
+        let _held_back = self.queue_with_space(to, waiting);
+        // Without an answer, the node stops, the stream was deleted, or its thread has panicked.
         let appended = answered
             .await
             .unwrap_or_else(|_| Err(self.directory.gone(id, name).into()));
@@ -106,51 +104,15 @@ impl Router {
         Ok(())
     }
 
-    /// Queues an append for a stream that is not open at this node.
-    async fn find_and_queue(
-        self: &Arc<Self>,
-        name: &StreamName,
-        mut append: Append,
-    ) -> Result<(StreamId, Answered, Admitted), AppendError> {
-        let stream = self.directory.find(name).await?;
-        let unknown = || StreamError::Unknown { name: name.clone() };
-        let settings = stream.settings.as_ref().ok_or_else(unknown)?;
-        let (bytes, admitted) = self.admit(name, settings, &mut append)?;
-        let space = self.space_for(bytes).await;
-        let (waiting, answered) = self.waiting(append, bytes, space);
-        let id = stream.id;
-        let here = match stream.home == *self.node.own() && self.would_overtake(id, &waiting) {
-            true => None,
-            false => self.serving.here(&stream).await?,
-        };
-        let refused = match here {
-            Some(open) => open.try_ask(Request::Append(waiting)),
-            None => Some(Request::Append(waiting)),
-        };
-        // The append is forwarded if the home is another node, and also if the stream is ending here, because it may be
-        // moving to another node.
-        if let Some(Request::Append(waiting)) = refused {
-            self.forward(stream, waiting);
-        }
-        Ok((id, answered, admitted))
-    }
-
     /// The request for an append of this task.
-    fn waiting(&self, append: Append, bytes: usize, space: OwnedSemaphorePermit) -> (Waiting, Answered) {
-        let (mut waiting, answered) = Waiting::new(append, bytes, Some(space));
+    fn waiting(&self, append: Append, bytes: usize) -> (Waiting, Answered) {
+        let (mut waiting, answered) = Waiting::new(append, bytes);
         // With a disk that never blocks, no other thread serves the queue, so answers need not be passed between
         // threads.
         if self.node.disk.may_block() {
             waiting.runtime = runtime_with_one_thread();
         }
         (waiting, answered)
-    }
-
-    /// Waits until there is space for an append of this size.
-    async fn space_for(&self, bytes: usize) -> OwnedSemaphorePermit {
-        let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(WAITING_KIB).min(WAITING_KIB);
-        let space = self.waiting.clone().acquire_many_owned(kib).await;
-        space.expect("the semaphore is never closed")
     }
 
     /// [Checks](Self::check) messages that this node accepts, also against their event types, and begins their spans. Also

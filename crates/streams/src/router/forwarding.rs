@@ -1,7 +1,7 @@
 //! A node that is not the home passes appends on in their order, all that wait together. If the link breaks, it sends them
 //! again: each request has an idempotency key, so nothing is appended twice.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,18 +11,14 @@ use bellwether_message::{Absorbed, Batch, BatchBuilder, Envelope, Sealer};
 use tokio::time::Instant;
 
 use super::Router;
-use crate::log::{Request, Waiting};
+use crate::log::Waiting;
 use crate::questions::{self, AppendHead, Outcomes, Question, Refused, frame, unframe};
 use crate::requests::{Append, AppendError};
 use crate::rules::rewriting::{MAX_FORWARDED, forwarded_key};
-use crate::rules::{Definition, Expect, StreamId};
+use crate::rules::{Definition, Expect};
 
 /// Appends are passed on together up to this size in bytes. One that is larger is sent alone.
 const TOGETHER_BYTES: usize = 4 * 1024 * 1024;
-
-/// The appends that wait to be passed on to the home of a stream, while some are on their way.
-#[derive(Debug, Default)]
-pub(super) struct Forwarding(BTreeMap<StreamId, VecDeque<Waiting>>);
 
 /// What is known of appends that their home has not answered.
 #[derive(Debug, Clone, Copy)]
@@ -31,77 +27,29 @@ enum Unanswered {
     MayHaveArrived,
 }
 
+/// Takes the first appends of a queue, as many as are forwarded together.
+pub(super) fn take_together(queue: &mut VecDeque<Waiting>) -> Vec<Waiting> {
+    let (mut taken, mut bytes, mut messages) = (Vec::new(), 0, 0);
+    while let Some(next) = queue.front()
+        && (taken.is_empty() || bytes + next.bytes <= TOGETHER_BYTES)
+        && messages + next.append.messages.len() <= MAX_FORWARDED
+    {
+        bytes += next.bytes;
+        messages += next.append.messages.len();
+        taken.extend(queue.pop_front());
+    }
+    taken
+}
+
 impl Router {
-    /// Queues an append for the home of its stream. The first one starts the task that sends the queue.
-    pub(super) fn forward(self: &Arc<Self>, stream: Definition, mut waiting: Waiting) {
+    /// Sends appends to the home until it has answered, and answers their senders.
+    pub(super) async fn forward(self: &Arc<Self>, stream: &Definition, mut appends: Vec<Waiting>) {
+        let Some(settings) = &stream.settings else { return };
         // A request that was sent before without an idempotency key gets none now. The home would not know the new key,
         // and would append the messages a second time.
-        if waiting.append.first_sent.is_none() {
+        for waiting in appends.iter_mut().filter(|waiting| waiting.append.first_sent.is_none()) {
             waiting.append.key.get_or_insert_with(|| self.next_key());
         }
-        let is_first = {
-            let mut forwarding = self.forwarding.lock();
-            let is_first = !forwarding.0.contains_key(&stream.id);
-            forwarding.0.entry(stream.id).or_default().push_back(waiting);
-            is_first
-        };
-        if is_first {
-            let this = self.clone();
-            self.node.supervisor.spawn("appends to other nodes", async move {
-                while let Some(appends) = this.next_to_forward(&stream) {
-                    this.forward_together(&stream, appends).await;
-                }
-            });
-        }
-    }
-
-    /// Whether an append has to be forwarded although this node is the home: the stream has just moved here, and earlier
-    /// appends are still being forwarded. The records of a process cannot be forwarded, and their conditions order them.
-    pub(super) fn would_overtake(&self, stream: StreamId, waiting: &Waiting) -> bool {
-        !waiting.append.is_of_process && self.forwarding.lock().0.contains_key(&stream)
-    }
-
-    /// An idempotency key for an append without one.
-    fn next_key(&self) -> String {
-        let (random, next) = &self.keys;
-        forwarded_key(*random, next.fetch_add(1, Ordering::Relaxed))
-    }
-
-    fn next_to_forward(&self, stream: &Definition) -> Option<Vec<Waiting>> {
-        let here = self
-            .serving
-            .opened_by_name(&stream.name)
-            .filter(|open| open.id == stream.id);
-        let mut forwarding = self.forwarding.lock();
-        let waiting = forwarding.0.get_mut(&stream.id)?;
-        // A stream that has moved here takes the whole queue, which under load would never become empty otherwise.
-        while let Some(open) = &here
-            && let Some(next) = waiting.pop_front()
-        {
-            if let Some(Request::Append(refused)) = open.try_ask(Request::Append(next)) {
-                waiting.push_front(refused);
-                break;
-            }
-        }
-        let (mut taken, mut bytes, mut messages) = (Vec::new(), 0, 0);
-        while let Some(next) = waiting.front()
-            && (taken.is_empty() || bytes + next.bytes <= TOGETHER_BYTES)
-            && messages + next.append.messages.len() <= MAX_FORWARDED
-        {
-            bytes += next.bytes;
-            messages += next.append.messages.len();
-            taken.extend(waiting.pop_front());
-        }
-        if taken.is_empty() {
-            forwarding.0.remove(&stream.id);
-            return None;
-        }
-        Some(taken)
-    }
-
-    /// Sends appends to the home until it has answered, and answers their senders.
-    async fn forward_together(self: &Arc<Self>, stream: &Definition, appends: Vec<Waiting>) {
-        let Some(settings) = &stream.settings else { return };
         // Messages need no signature on a link.
         let sealer = Sealer::new("", None, self.node.broker.source().clone(), settings.instance);
         let (time, mut batch) = (self.node.broker.timestamp(), BatchBuilder::new(sealer.source().clone()));
@@ -137,6 +85,12 @@ impl Router {
                 }
             }
         }
+    }
+
+    /// An idempotency key for an append without one.
+    fn next_key(&self) -> String {
+        let (random, next) = &self.keys;
+        forwarded_key(*random, next.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Returns the outcomes. While the home is away, tries again for some seconds.

@@ -299,7 +299,7 @@ fn note_position(stream: &Stream, subscription: &CompleteSubscription) {
 fn waiting(append: &Append, is_refused: &Arc<AtomicBool>) -> (Waiting, Answered) {
     let drafts = append.messages.iter().map(|(draft, _)| draft);
     let bytes = drafts.map(|draft| draft.payload.len() + draft.headers.view().as_str().len() + 256);
-    let (mut waiting, answered) = Waiting::new(append.clone(), bytes.sum(), None);
+    let (mut waiting, answered) = Waiting::new(append.clone(), bytes.sum());
     waiting.is_refused = Some(is_refused.clone());
     (waiting, answered)
 }

@@ -78,7 +78,7 @@ impl Client {
         };
         self.jetstream().call_with_weight(reply, weight, async move {
             let _counted = counted;
-            // An append that tokio interrupts before it is queued would be overtaken by later ones of this client.
+            // Calls are first polled in their order, and that poll queues the append. Tokio must not interrupt it.
             let outcome = tokio::task::unconstrained(target.append(&streams, messages)).await;
             let batch = batch.as_ref().map(|(id, count)| (id.as_str(), *count));
             Some((String::new(), target.answer(outcome, batch)))
