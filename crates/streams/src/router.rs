@@ -92,11 +92,6 @@ impl Router {
         home: &NodeId,
         read: &ReadStream,
     ) -> Result<Page, StreamError> {
-        // The lineage is also checked here, because a home of an earlier release ignores it.
-        if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
-            let name = name.clone();
-            return Err(StreamError::OtherLineage { name, agreed: 0 });
-        }
         let (head, messages) = self.ask_with_messages(home, Read(id, read.clone())).await?;
         let PageHead {
             through,
@@ -106,6 +101,12 @@ impl Router {
             lineage,
             removed,
         } = head.map_err(|refused| refused.of_stream(name, home))?;
+        // A home of an earlier release ignores the lineage. Only its answer shows that the stream which this node knows is
+        // the present one, and not that of the reader.
+        if read.after > 0 && read.lineage.is_some_and(|lineage| lineage.stream != id) {
+            let name = name.clone();
+            return Err(StreamError::OtherLineage { name, agreed: 0 });
+        }
         Ok(Page {
             messages: messages.into_iter().map(StreamMessage::new).collect(),
             through,

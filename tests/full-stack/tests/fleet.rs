@@ -8,6 +8,8 @@ mod crowd;
 mod hosts;
 #[path = "fleet/ledger.rs"]
 mod ledger;
+#[path = "fleet/lineage.rs"]
+mod lineage;
 #[path = "fleet/lives.rs"]
 mod lives;
 #[path = "fleet/order.rs"]

@@ -93,7 +93,10 @@ impl Stream {
         mut found: Found,
         topics: usize,
     ) -> Result<(Page, Found), StreamError> {
-        self.moment().check_position(read)?;
+        let checked = self.moment().check_position(read);
+        if let Err(reused) = checked {
+            return Err(reused.present(self).await?);
+        }
         let (this, own) = (self.clone(), read.clone());
         let reading = move || {
             let moment = moment_for(&this, &own);
@@ -185,7 +188,9 @@ async fn may_be_returned(
 
 async fn page_as_it_is(stream: &Arc<Stream>, read: &ReadStream) -> Result<Page, StreamError> {
     let moment = moment_for(stream, read);
-    moment.check_position(read)?;
+    if let Err(reused) = moment.check_position(read) {
+        return Err(reused.present(stream).await?);
+    }
     let is_bug = is_planted(Planted::ReadAcrossWrite) && read.last_per_topic;
     let quick = moment.page_in_memory(read).or_else(|| moment.page_in_cache(read));
     if let Some(page) = quick.filter(|page| (page.is_end || !read.counts) && !is_bug) {
@@ -272,8 +277,9 @@ impl Moment<'_> {
         read.has_only_topics() && !(read.is_watching && self.ages.is_bucket && self.ages.has_limit())
     }
 
-    /// Fails if the reader has got its position from other messages than the stream has.
-    fn check_position(&self, read: &ReadStream) -> Result<(), StreamError> {
+    /// Fails if the reader has got its position from other messages than the stream has. To a home that was replaced,
+    /// the readers of its successor look the same. So the error has to be confirmed, even for a read that may be stale.
+    fn check_position(&self, read: &ReadStream) -> Result<(), Unconfirmed<StreamError>> {
         let Some(lineage) = read.lineage else { return Ok(()) };
         let agreed = match lineage.stream == self.stream.id {
             true => lineage.agreed_with(&self.stream.epochs, self.last),
@@ -283,7 +289,7 @@ impl Moment<'_> {
             return Ok(());
         }
         let name = self.stream.name();
-        Err(StreamError::OtherLineage { name, agreed })
+        Err(Unconfirmed::new(StreamError::OtherLineage { name, agreed }))
     }
 
     /// The number up to which files were deleted that a read at this moment may have needed.
