@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 const CHECKS_PER_TURN: usize = 16;
 
 /// Appends messages for a client, all or none. They are checked like messages that it publishes, and count against the
-/// same limits. If they name no originating node, it is this one.
+/// same limits.
 ///
 /// # Errors
 /// [`Refusal`]; nothing was appended, unless its reason states otherwise.
@@ -23,7 +23,6 @@ pub async fn append(
 ) -> Result<Appended, Refusal> {
     for (draft, _) in &mut append.messages {
         check_message(stream.settings.instance, draft, node, session)?;
-        draft.originating_node.get_or_insert_with(|| node.id().clone());
     }
     let sizes = append.messages.iter().map(|(draft, _)| draft.payload.len());
     let exceeded = session.spend_all(sizes, node.uptime()).err();

@@ -137,7 +137,9 @@ impl Envelope {
         if *event != head.event {
             *event = head.event.to_owned().into();
         }
-        *originating_node = head.originating_node.and_then(|node| NodeId::new(node).ok());
+        if originating_node.as_ref().map(NodeId::as_str) != head.originating_node {
+            *originating_node = head.originating_node.and_then(|node| NodeId::new(node).ok());
+        }
         copy(head.correlation_id, correlation_id);
         copy(head.causation_id, causation_id);
         copy(head.reply_to(), reply_to);

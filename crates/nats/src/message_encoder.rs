@@ -10,7 +10,7 @@
 use std::io::Write;
 
 use bellwether::messages::{EXPIRES_AT, IDEMPOTENCY_KEY};
-use bellwether::streams::{APPENDED_AS, ORIGIN, STREAM_VERSION, UNCHECKED, is_of_stream};
+use bellwether::streams::{APPENDED_AS, ORIGIN, ORIGIN_STATED, STREAM_VERSION, UNCHECKED, is_of_stream};
 use bellwether::{ContentType, DEFAULT_EVENT, Envelope, Head, Instance, Timestamp};
 use bellwether_message::LONG_SUBJECT;
 use bellwether_message::copy::COPIED_FROM;
@@ -74,8 +74,11 @@ fn has_headers(head: &Head<'_>, choice: HeaderChoice, needs_origin: bool) -> boo
 
 /// Whether a message has only a payload, and perhaps a reply subject.
 fn has_only_payload(head: &Head<'_>) -> bool {
-    // The node that has published a message before it was added to a stream.
-    let originating_node = head.originating_node.filter(|_| head.headers().get(ORIGIN).is_none());
+    // A stream gives each message an originating node. That counts only if the publisher has stated it.
+    let has_header = |name| head.headers().get(name).is_some();
+    let originating_node = head
+        .originating_node
+        .filter(|_| !has_header(STREAM_VERSION) || has_header(ORIGIN_STATED));
     head.event == DEFAULT_EVENT
         && head.schema_version <= 1
         && visible_headers(head, HeaderChoice::WithOrigin).next().is_none()
@@ -90,7 +93,7 @@ fn visible_headers<'a>(head: &Head<'a>, choice: HeaderChoice) -> impl Iterator<I
     let is_stored = !headers.is_empty() && headers.get(STREAM_VERSION).is_some();
     let is_added = move |name: &str| match name {
         STREAM_VERSION | ORIGIN | IDEMPOTENCY_KEY => is_stored,
-        APPENDED_AS | COPIED_FROM | LONG_SUBJECT => true,
+        APPENDED_AS | COPIED_FROM | LONG_SUBJECT | ORIGIN_STATED => true,
         UNCHECKED => choice == HeaderChoice::OfPublisher,
         EXPIRES_AT => choice == HeaderChoice::OfPublisher && headers.values(TTL).next().is_some(),
         _ => false,

@@ -42,7 +42,7 @@ pub use bellwether_streams::{
 };
 #[doc(hidden)]
 pub use bellwether_streams::{
-    Additions, Examination, KeyOutcome, Level, Protected, Protections, Republish, Views, overlap,
+    Additions, Examination, KeyOutcome, Level, ORIGIN_STATED, Protected, Protections, Republish, Views, overlap,
 };
 #[doc(inline)]
 pub use bellwether_streams::{Failover, ProblemKind, ProblemLevel, StreamProblem, VoterInfo, VoterState};

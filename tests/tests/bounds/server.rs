@@ -8,6 +8,7 @@ use bellwether_access::{Access, Claims, Grant, Permission, Policy, TokenId, Toke
 use bellwether_gateway::Gateway;
 use bellwether_message::KeyRing;
 use bellwether_nats::{Nats, NatsSettings};
+use bellwether_outside::Endpoints;
 use bellwether_tests::rights::all_rights;
 use bellwether_tests::{Answer, Client, Lab};
 use tokio_util::sync::CancellationToken;
@@ -29,8 +30,13 @@ impl Server {
             (reports.enabled, reports.report_health, reports.report_metrics) = (true, false, false);
         });
         let node = builder.start().await.unwrap();
-        let gateway = Gateway::bind(lab.any_port()).unwrap();
-        let gateway = gateway.with_endpoints(nowhere::endpoints(&node));
+        let endpoints = nowhere::endpoints(&node);
+        Self::serve(lab, node, endpoints)
+    }
+
+    /// Starts the listeners of a running node.
+    pub(crate) fn serve(lab: Lab, node: Node, endpoints: Endpoints) -> Self {
+        let gateway = Gateway::bind(lab.any_port()).unwrap().with_endpoints(endpoints);
         let mut settings = NatsSettings::new(lab.any_port());
         // The tests read nothing on purpose.
         settings.write_deadline = Duration::from_secs(600);

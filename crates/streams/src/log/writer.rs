@@ -389,7 +389,15 @@ impl Writer {
             }
         };
         let answers = appends.into_iter().map(answer).collect();
-        let Admitted { messages, keys, ids } = admission.finish();
+        let Admitted {
+            mut messages,
+            keys,
+            ids,
+        } = admission.finish();
+        // Messages that the stream has made itself, such as markers, arise at the home.
+        for Numbered { draft, .. } in &mut messages {
+            draft.originating_node.get_or_insert_with(|| node.own().clone());
+        }
         let mut batch = WriteBatch {
             last: moment.last + messages.len() as u64,
             time,

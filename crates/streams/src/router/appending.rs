@@ -123,6 +123,8 @@ impl Router {
         settings: &StreamSettings,
         append: &mut Append,
     ) -> Result<(usize, Admitted), AppendError> {
+        append.mark_stated_origins();
+        append.name_originating_node(self.node.own());
         let (bytes, mut admitted) = (self.check(name, settings, append)?, Admitted::default());
         // The records of a process are not checked. An event type for all topics may happen to have the name of a step,
         // and must not halt the process.

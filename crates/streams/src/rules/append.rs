@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use bellwether_message::{Draft, Envelope, HeadersView, NATS_MESSAGE_ID, Pattern, Timestamp};
+use bellwether_message::{
+    ContentType, DEFAULT_EVENT, Draft, Envelope, HeadersView, IDEMPOTENCY_KEY, NATS_MESSAGE_ID, NodeId, Pattern,
+    Timestamp,
+};
 
 use crate::rules::Expect;
 
@@ -19,6 +22,9 @@ pub const APPENDED_AS: &str = "appended-as";
 /// Header of a published message with a condition that nobody has checked, because its node knew no stream for it. No
 /// stream captures such a message.
 pub const UNCHECKED: &str = "unchecked-condition";
+/// Header of an appended message of plain bytes whose publisher has stated the originating node. Every appended message has
+/// such a node, so the NATS listener would otherwise take it for a bare payload, which it delivers without headers.
+pub const ORIGIN_STATED: &str = "origin-stated";
 /// Headers that a stream sets itself.
 pub(crate) const RESERVED_HEADERS: [&str; 3] = [STREAM_VERSION, ORIGIN, APPENDED_AS];
 
@@ -89,6 +95,28 @@ impl Append {
     #[doc(hidden)]
     pub fn only_if_repeated(&mut self) {
         self.is_only_repetition = true;
+    }
+
+    /// Makes the node that has accepted the request the originating node of the messages that state none. Readers could not
+    /// tell it later: the stream writes the messages, and its home publishes them.
+    pub(crate) fn name_originating_node(&mut self, accepted_by: &NodeId) {
+        for (draft, _) in &mut self.messages {
+            draft.originating_node.get_or_insert_with(|| accepted_by.clone());
+        }
+    }
+
+    /// Adds [`ORIGIN_STATED`] to the messages that need it.
+    pub(crate) fn mark_stated_origins(&mut self) {
+        for (draft, _) in &mut self.messages {
+            if draft.originating_node.is_some()
+                && draft.event == DEFAULT_EVENT
+                && draft.content_type == ContentType::Bytes
+                && draft.headers.view().iter().all(|(name, _)| name == IDEMPOTENCY_KEY)
+            {
+                // Cannot fail: the header is valid, and at most a key is beside it.
+                let _ = draft.headers.push(ORIGIN_STATED, "true");
+            }
+        }
     }
 
     /// Its key, if that is the `Nats-Msg-Id` of its first message.

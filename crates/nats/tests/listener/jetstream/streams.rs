@@ -427,3 +427,17 @@ async fn a_configuration_without_replicas_keeps_the_copies() {
         .await;
     assert_eq!(alone["config"]["num_replicas"], 1, "{alone}");
 }
+
+#[tokio::test]
+async fn subscribers_get_an_appended_payload_without_headers_unless_its_publisher_states_a_node() {
+    let server = TestServer::single().await;
+    let (mut wire, mut subscriber) = (with_orders(&server, 0).await, server.client().await);
+    subscriber.carry_out("SUB orders.* 1\r\n").await;
+    wire.request("orders.1", "x").await;
+    assert_eq!(subscriber.message().await.header("Bellwether-Originating-Node"), None);
+    wire.send("HPUB orders.1 r 47 48\r\nNATS/1.0\r\nBellwether-Originating-Node: till\r\n\r\nx\r\n")
+        .await;
+    let message = subscriber.message().await;
+    assert_eq!(message.header("Bellwether-Originating-Node"), Some("till"));
+    assert_eq!(message.header("origin-stated"), None);
+}
