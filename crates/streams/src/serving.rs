@@ -210,7 +210,7 @@ impl Serving {
             *stream.claim.lock() = Some(claim);
             stream.copying.on(Event::OwnCopy(own_copy));
             if self.copies.has_received(&definition) {
-                stream.copying.on(Event::Received);
+                stream.copying.on(Event::HomeComplete);
             }
             self.directory.add_follower(id, &stream.copying);
             if definition.has_elections() {

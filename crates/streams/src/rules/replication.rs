@@ -62,7 +62,7 @@ pub enum Event {
     /// The id of the home's own copy, from [`FIRST_TERM`] on.
     OwnCopy(u64),
     /// The home has received its files for this term since its node has started: by a hand-over, or from the copies.
-    Received,
+    HomeComplete,
     /// The stream is to move to this node. Ignored while it has another successor.
     Successor(NodeId),
     /// The move is given up.
@@ -282,7 +282,7 @@ impl Replication {
                 }
             }
             Event::OwnCopy(copy) => self.own_copy = copy,
-            Event::Received => self.holders.on_home_complete(),
+            Event::HomeComplete => self.holders.on_home_complete(),
             Event::Successor(node) => _ = self.successor.get_or_insert(node),
             Event::NoSuccessor => self.successor = None,
             Event::Ending => self.is_ending = true,
