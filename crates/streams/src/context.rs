@@ -300,6 +300,11 @@ impl NodeContext {
         placement
     }
 
+    /// Why a member makes way for others, if it does.
+    pub(crate) fn going(&self, node: &NodeId) -> Option<Going> {
+        going(self.mesh.as_ref()?.lives().iter().find(|member| member.node == *node)?)
+    }
+
     /// Fails if this node is ephemeral, so that it must not become the home of a stream.
     pub(crate) fn check_lasting(&self) -> Result<(), StreamError> {
         if !self.mesh.as_ref().is_some_and(|mesh| mesh.is_ephemeral(self.own())) {

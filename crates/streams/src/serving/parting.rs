@@ -134,22 +134,17 @@ impl Departure {
     /// What the home would say, as far as this node can tell.
     fn guess(&self, stream: &Definition) -> Leave {
         let node = &self.serving.node;
-        let placement = node.placement(stream.id);
         if !stream.has_elections() {
+            if stream.home == *node.own() {
+                return Leave::Needed;
+            }
             // A home that runs may be handing the stream over, or opening it. Without this holder, appends would then pause.
             let may_answer = node.has(&stream.home, Feature::Notices)
-                && !matches!(
-                    placement.going.get(&stream.home),
-                    Some(Going::Absent | Going::Unreliable)
-                )
+                && !matches!(node.going(&stream.home), Some(Going::Absent | Going::Unreliable))
                 && node.running().contains(&stream.home);
-            return match (stream.home == *node.own(), may_answer) {
-                (true, _) => Leave::Needed,
-                (false, true) => Leave::Soon,
-                (false, false) => Leave::Granted,
-            };
+            return if may_answer { Leave::Soon } else { Leave::Granted };
         }
-        let staying = placement.outlook(stream).candidates;
+        let staying = node.placement(stream.id).outlook(stream).candidates;
         // The home may be between two elections. It can replace voters only while most of them run.
         let may_answer = node.check_voters(stream).is_ok() && !node.lacks(&stream.home, Feature::Notices);
         if is_majority(stream, |voter| staying.contains(&voter.node)) {
