@@ -9,6 +9,7 @@ use bellwether_tests::deadline::soon;
 use bellwether_tests::embedded::{draft, wait_until_linked};
 use bellwether_tests::json::{AssertHas, with};
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::{ONE, asking, with_orders};
 use crate::test_server::TestServer;
@@ -440,4 +441,24 @@ async fn subscribers_get_an_appended_payload_without_headers_unless_its_publishe
     let message = subscriber.message().await;
     assert_eq!(message.header("Bellwether-Originating-Node"), Some("till"));
     assert_eq!(message.header("origin-stated"), None);
+}
+
+/// The test occupies the only thread on which the stream could write, so no append is answered before the `PONG`.
+#[test]
+fn a_connection_is_read_on_while_1024_appends_are_unanswered() {
+    const APPENDS: usize = 1024;
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.max_blocking_threads(1).enable_all();
+    runtime.build().unwrap().block_on(async {
+        let server = TestServer::single().await;
+        let mut wire = with_orders(&server, 0).await;
+        let ((occupied, is_occupied), (release, released)) = (oneshot::channel(), oneshot::channel::<()>());
+        tokio::task::spawn_blocking(move || (occupied.send(()), released.blocking_recv()));
+        soon("the thread is occupied", is_occupied).await.unwrap();
+        wire.carry_out(&"PUB orders.1 r 1\r\nx\r\n".repeat(APPENDS)).await;
+        drop(release);
+        for _ in 0..APPENDS {
+            assert_eq!(wire.json().await.get("error"), None);
+        }
+    });
 }
