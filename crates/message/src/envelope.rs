@@ -105,6 +105,8 @@ impl Envelope {
     /// A draft equal to the published draft.
     pub fn to_draft(&self) -> Draft {
         let mut draft = Draft::new(Topic::new(self.topic()).expect(HAS_TOPIC), DEFAULT_EVENT);
+        // Stays only if the head names this node, as in a forwarded append. The name is then not parsed again.
+        draft.originating_node = Some(self.source().node.clone());
         self.copy_head_to(&mut draft);
         draft.payload = self.payload().to_vec();
         draft

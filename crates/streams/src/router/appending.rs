@@ -56,8 +56,11 @@ impl Router {
                 (Destination::OpenHere(stream), admitted)
             }
             None => {
-                // Boxed, because this large future would otherwise be a part of each append.
-                let stream = Box::pin(self.directory.find(name)).await?;
+                let stream = match self.directory.known(name)? {
+                    Some(stream) => stream,
+                    // Boxed, because this large future would otherwise be a part of each append.
+                    None => Box::pin(self.directory.find(name)).await?,
+                };
                 let unknown = || StreamError::Unknown { name: name.clone() };
                 let admitted = self.admit(name, stream.settings.as_ref().ok_or_else(unknown)?, &mut append)?;
                 (Destination::NotOpenHere(Box::new(stream)), admitted)
