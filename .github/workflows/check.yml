@@ -33,6 +33,13 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add clippy rustfmt
+      - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          path: |
+            ~/.cache/bellwether-tests
+            /usr/local/cargo/bin/cargo-nextest
+            /usr/local/cargo/registry/cache
+          key: check-${{ matrix.part }}-${{ hashFiles('Cargo.*', '.github/workflows/*', 'scripts/cache', 'scripts/install-*', 'tests/clients/*.txt', 'tests/clients/*.json', 'deploy/checks/*.txt') }}
       - run: scripts/test ${{ matrix.part }}
 
   macos:
