@@ -1,0 +1,57 @@
+# Searches for new faults, with other seeds each night, and compares the Rust packages with the last release.
+name: nightly
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - check-api
+          - soak protocol
+          - soak nodes
+          - soak crowd
+          - soak scenarios
+          - soak jobs
+          - soak storage
+          - soak streams
+          - soak properties
+          - soak fuzz
+    runs-on: ubuntu-24.04
+    # As root, the scenarios can cut links between nodes.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    timeout-minutes: 350
+    env:
+      SOAK_ROUND: ${{ github.run_number }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+          # The last release comes from the history.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          path: |
+            ~/.cache/bellwether-tests
+            /usr/local/cargo/bin/cargo-nextest
+            /usr/local/cargo/bin/cargo-fuzz
+            /usr/local/cargo/registry/cache
+          key: nightly-${{ matrix.command }}-${{ hashFiles('Cargo.*', '.github/workflows/*', 'scripts/cache', 'scripts/check-api') }}
+      - run: apt-get update -qq && apt-get install -y -qq iproute2 nftables python3
+      - if: startsWith(matrix.command, 'soak')
+        run: cargo nextest --version || cargo install cargo-nextest --locked
+      - if: matrix.command == 'soak fuzz'
+        run: cargo fuzz --version || cargo install cargo-fuzz --locked
+      - run: scripts/cache restore
+      - run: scripts/${{ matrix.command }}
+      - run: scripts/cache save
