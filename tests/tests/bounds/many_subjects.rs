@@ -35,13 +35,18 @@ async fn cost(client: &mut NatsClient, request: &str) -> (usize, String) {
     all.swap_remove(4)
 }
 
+/// Waits until the node has done its work on the disk. A paused clock stands still until then.
+async fn settle() {
+    time::pause();
+    sleep(Duration::from_secs(2)).await;
+    time::resume();
+}
+
 /// Lets time pass until the node has ended a check of its files, whose memory would count for any request meanwhile. The next
 /// check is then about a minute away or more.
 async fn wait_for_check_of_files() {
     let is_busy = async || peak_of(sleep(Duration::from_secs(1))).await.0 >= CHECK_BYTES;
     time::pause();
-    // A paused clock stands still until the writes of the index are done, so these are not taken for the check.
-    sleep(Duration::from_secs(1)).await;
     let checked = timeout(Duration::from_secs(500), async {
         while !(is_busy().await && is_busy().await) {}
         while is_busy().await || is_busy().await || is_busy().await {}
@@ -65,6 +70,10 @@ async fn requests_cost_no_more_with_100_000_subjects_than_with_100() {
             let name = StreamName::new(stream).unwrap();
             server.node.streams().append(&name, append).await.unwrap();
         }
+    }
+    settle().await;
+    wait_for_check_of_files().await;
+    for stream in ["FEW", "MANY"] {
         for (name, policy) in [("durable_name", "explicit"), ("name", "none")] {
             let config = format!(
                 r#"{{"{name}":"{policy}","ack_policy":"{policy}","filter_subject":"{stream}.*.paid","inactive_threshold":600000000000}}"#
@@ -74,7 +83,7 @@ async fn requests_cost_no_more_with_100_000_subjects_than_with_100() {
                 .await;
         }
     }
-    wait_for_check_of_files().await;
+    settle().await;
     let mut client = NatsClient::connect(server.nats, &owner()).await;
     for (request, expected) in [
         ("CONSUMER.INFO.@.explicit", r#""num_pending":50000"#),
