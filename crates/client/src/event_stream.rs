@@ -48,6 +48,11 @@ impl EventStream {
         self.events.next()
     }
 
+    /// Takes the id of a heartbeat that has followed the last event.
+    pub(crate) fn take_lone_id(&mut self) -> Option<bytes::Bytes> {
+        self.events.take_lone_id()
+    }
+
     /// Waits until more data is received.
     pub(crate) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Loss>> {
         loop {

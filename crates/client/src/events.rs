@@ -21,6 +21,8 @@ pub(crate) struct EventParser {
     /// The data lines of the current event, joined.
     data: Option<Bytes>,
     id: Option<Bytes>,
+    /// The id at the end of the last event, if that had no data.
+    lone_id: Option<Bytes>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -50,14 +52,21 @@ impl EventParser {
         while let Some(line) = self.line() {
             if line.is_empty() {
                 if let Some(data) = self.data.take() {
+                    self.lone_id = None;
                     let id = self.id.clone();
                     return Some(Event { id, data });
                 }
+                self.lone_id.clone_from(&self.id);
                 continue;
             }
             self.field(line);
         }
         None
+    }
+
+    /// Takes the id of a heartbeat that has followed the last event.
+    pub(crate) fn take_lone_id(&mut self) -> Option<Bytes> {
+        self.lone_id.take()
     }
 
     /// The size of the incomplete event that is held.
@@ -117,6 +126,18 @@ impl EventParser {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_without_data_counts_once_it_is_complete_and_until_the_next_event() {
+        let mut events = EventParser::default();
+        let mut lone_id_after = |text: &'static str| {
+            events.push(text.into());
+            while events.next().is_some() {}
+            events.take_lone_id()
+        };
+        assert_eq!(lone_id_after(":\nid: 1\n\nid: 2\n"), Some("1".into()));
+        assert_eq!(lone_id_after("\nid: 3\ndata: x\n\n"), None);
+    }
 
     /// Id and data of each event, if the text arrives in pieces of this size.
     fn events_of(text: &str, piece: usize) -> Vec<(Option<String>, String)> {

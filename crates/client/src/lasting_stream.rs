@@ -57,6 +57,14 @@ impl LastingStream {
         }
     }
 
+    /// Takes the id of a heartbeat that has followed the last event.
+    pub(crate) fn take_lone_id(&mut self) -> Option<bytes::Bytes> {
+        match &mut self.state {
+            State::Open(stream) => stream.take_lone_id(),
+            _ => None,
+        }
+    }
+
     /// The node does its work: if it is lost again, the pauses begin with the shortest.
     pub(crate) fn on_progress(&mut self) {
         self.backoff = Backoff::default();

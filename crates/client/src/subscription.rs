@@ -195,6 +195,7 @@ impl Subscription {
                 return Some(Item::Json(json));
             }
         }
+        self.position.on_heartbeat(self.stream.take_lone_id());
         None
     }
 
@@ -202,7 +203,8 @@ impl Subscription {
     /// [`Beginning::Cursor`] goes on from there, on this node or another one of the mesh.
     ///
     /// Store it once that item is processed. `None` until the node has sent one: it does so with the first item, but in
-    /// a replay of the last messages, or of those since a time or a message, only at its end.
+    /// a replay of the last messages, or of those since a time or a message, only at its end. While you wait for
+    /// the next item, it moves past the messages that do not match, so store it once more before you stop.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.position.cursor()
     }

@@ -54,6 +54,13 @@ impl Position {
         }
     }
 
+    /// Moves to the resume token of a heartbeat, if there was one.
+    pub(super) fn on_heartbeat(&mut self, id: Option<Bytes>) {
+        if let Some(cursor) = id.and_then(Cursor::new) {
+            self.cursor = Some(cursor);
+        }
+    }
+
     /// The point from which a subscription continues after the connection was lost.
     pub(super) fn continuation(&self) -> Continuation {
         match (&self.cursor, self.began_live) {

@@ -92,6 +92,8 @@ export class EventStream {
         if (done) return;
         for (const event of lines.events(value)) {
           if (event.id !== null) this.#lastEventId = event.id;
+          // A heartbeat has no data.
+          if (event.data === null) continue;
           this.#onEvent(event.name, JSON.parse(event.data), event.data);
           if (performance.now() - turn > TURN_MS) {
             await sleep(0);
@@ -127,7 +129,7 @@ class Lines {
     const event = this.#event;
     if (line === '') {
       this.#event = { name: 'message', data: null, id: null };
-      return event.data === null ? null : event;
+      return event;
     }
     const colon = line.indexOf(':');
     const field = colon < 0 ? line : line.slice(0, colon);
