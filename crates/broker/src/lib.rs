@@ -51,6 +51,6 @@ pub use self::queue_group::{Dropped, Presence};
 pub use self::routes::TopicCount;
 pub use self::schedule::{LaterMessage, MAX_LATER_BYTES, MAX_LATER_MESSAGES, MAX_LATER_TIME, Schedule, Share};
 pub use self::settings::{InstanceSettings, Overflow, Storage};
-pub use self::subscription::{Answering, Position, Subscription};
+pub use self::subscription::{Answering, Position, Progress, Subscription};
 pub use self::tap_buffer::Tapped;
 pub use self::timeline::{Located, Timeline};

@@ -232,7 +232,7 @@ impl Ring {
         read.min(self.items.len())
     }
 
-    fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.start + self.items.len() as u64
     }
 

@@ -63,6 +63,16 @@ pub struct Position {
     pub live_from: Option<u64>,
 }
 
+/// How far the feeds had come at one moment, also by messages that do not match a subscription.
+#[derive(Debug, Clone)]
+pub struct Progress {
+    /// The feeds that have not ended, this node's first. Each has the seq up to which all deliveries were in the buffer of
+    /// the subscription, or `None` while its source has not confirmed, or earlier messages may follow.
+    pub feeds: Vec<(Arc<Source>, Option<u64>)>,
+    /// The end of the ring at that moment.
+    pub(crate) end: u64,
+}
+
 impl Subscription {
     pub(crate) fn new(exchange: Arc<Exchange>, group: Arc<PatternGroup>, cursor: CursorId, since: Since) -> Self {
         Self {
@@ -142,6 +152,19 @@ impl Subscription {
     /// replay.
     pub fn positions(&self) -> Vec<Position> {
         self.exchange.positions(&self.group, &self.since.last_seqs)
+    }
+
+    /// How far the feeds have come now.
+    pub fn progress(&self) -> Progress {
+        self.exchange.progress(&self.group)
+    }
+
+    /// Whether it has returned all deliveries from before a moment, or gaps in their place.
+    pub fn has_returned(&self, progress: &Progress) -> bool {
+        // The reports of an overflow come first, and have no place in the ring.
+        let may_be_report = !matches!(self.ready.front(), None | Some(Delivery::Message(_)));
+        let read = self.group.lock().ring.read_up_to(self.cursor);
+        !may_be_report && read.is_some_and(|read| read >= progress.end + self.ready.len() as u64)
     }
 
     /// The sources of which it may also receive messages before their [positions](Self::positions), and of earlier epochs,

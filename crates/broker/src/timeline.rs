@@ -69,6 +69,14 @@ impl Timeline {
         }
     }
 
+    /// Moves the newest sample on by the time for which the timeline has been kept since it was taken.
+    pub fn extend(&mut self, by: Duration) {
+        if let Some(newest) = self.0.last().copied() {
+            let now = Duration::from_millis(newest.at).saturating_add(by);
+            self.record(now, Timestamp::from_millis(newest.wall).after(by), newest.head);
+        }
+    }
+
     /// The inner sample whose neighbours are closest to each other, compared with their age.
     fn least_needed(&self, now: u64) -> usize {
         let distance = |three: &[Sample]| (three[2].at - three[0].at) as f64 / (now - three[2].at + 1000) as f64;

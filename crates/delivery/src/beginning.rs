@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use bellwether::subscriptions::{ResumeToken, ResumeTokenError};
-use bellwether::{FeedPosition, Instance, MessageId, MessageIdError, ReplayFrom, Timestamp, TimestampError};
+use bellwether::subscriptions::ResumeTokenError;
+use bellwether::{Instance, MessageId, MessageIdError, ReplayFrom, Timestamp, TimestampError};
 use bellwether_text::excerpt;
 
 /// Where a stream starts: `live`, `earliest`, `last:N`, `id:ID` or `time:RFC3339`. Applies to every instance of the
@@ -30,19 +30,16 @@ impl Beginning {
             let id: MessageId = id.parse().map_err(BeginningError::MessageId)?;
             return Ok(Self(ReplayFrom::After(id)));
         }
-        let positions = ResumeToken::parse(id).map_err(BeginningError::Token)?;
-        Ok(Self(ReplayFrom::Resume(positions)))
+        ReplayFrom::after_token(id).map(Self).map_err(BeginningError::Token)
     }
 
     /// Where the subscription to `instance` starts.
     pub fn for_instance(&self, instance: Instance) -> ReplayFrom {
-        let is_in_instance = |position: &&FeedPosition| position.instance == instance;
-        match &self.0 {
-            ReplayFrom::Resume(positions) => {
-                ReplayFrom::Resume(positions.iter().filter(is_in_instance).cloned().collect())
-            }
-            from => from.clone(),
+        let mut from = self.0.clone();
+        if let ReplayFrom::Resume(positions) | ReplayFrom::Token(positions, _) = &mut from {
+            positions.retain(|position| position.instance == instance);
         }
+        from
     }
 }
 
@@ -108,7 +105,7 @@ pub enum BeginningError {
 mod tests {
     use std::sync::Arc;
 
-    use bellwether::{Epoch, NodeId, Source};
+    use bellwether::{Epoch, FeedPosition, NodeId, Source};
 
     use super::*;
 

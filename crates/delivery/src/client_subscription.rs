@@ -1,5 +1,6 @@
 //! A subscription as a client asks for it: to patterns in one or more instances, read as one.
 
+mod cursor;
 mod open_subscription;
 
 use std::collections::BTreeMap;
@@ -62,6 +63,8 @@ pub enum SubscriptionEvent {
     /// The nodes on which it is live. Comes when it has begun, again when nodes are back or have confirmed it, and
     /// when this node is cut off.
     Live(Subscribed),
+    /// The [resume token](ClientSubscription::token) has moved without a delivery. Has the nodes on which it is live.
+    Heartbeat(Subscribed),
     /// A message, a gap, or another delivery.
     Delivery(Delivery),
     /// The subscription was refused. The last event.
@@ -129,11 +132,12 @@ impl ClientSubscription {
         }
     }
 
-    /// The nodes on which it is live now; `None` before its first event.
-    pub fn report(&mut self) -> Option<Subscribed> {
+    /// Brings the resume token up to date for a heartbeat that the listener sends by itself. Returns the nodes on which the
+    /// subscription is live now; `None` before its first event.
+    pub fn heartbeat(&mut self) -> Option<Subscribed> {
         match &mut self.0 {
             State::Opening(_) => None,
-            State::Open(open) => Some(open.report()),
+            State::Open(open) => Some(open.heartbeat()),
         }
     }
 

@@ -47,9 +47,15 @@ impl Items for Deliveries {
     const TURN_ITEMS: usize = 256;
 
     fn begin(&mut self, out: &mut Output) {
-        if let Some(report) = self.answer.take().or_else(|| self.subscription.report()) {
+        if let Some(report) = self.answer.take() {
             out.format
                 .notice("subscribed", &report, self.subscription.token(), &mut out.chunk);
+        }
+    }
+
+    fn heartbeat(&mut self, out: &mut Output) {
+        if let Some(report) = self.subscription.heartbeat() {
+            out.format.heartbeat(&report, self.subscription.token(), &mut out.chunk);
         }
     }
 
@@ -67,6 +73,7 @@ impl Items for Deliveries {
             let token = self.subscription.token();
             match event {
                 SubscriptionEvent::Live(report) => out.format.notice("subscribed", &report, token, &mut out.chunk),
+                SubscriptionEvent::Heartbeat(report) => out.format.heartbeat(&report, token, &mut out.chunk),
                 SubscriptionEvent::Delivery(delivery) if out.watch.may_receive(&delivery) => {
                     if let Some(session) = &mut self.session {
                         session.on_delivery(&delivery);

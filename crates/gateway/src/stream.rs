@@ -32,9 +32,17 @@ pub(crate) trait Items: Send + Unpin + 'static {
     /// Items that are rendered before other clients have their turn.
     const TURN_ITEMS: usize;
 
-    /// Writes the first item, if there is one. In formats without comments it is repeated while the stream is idle: an
-    /// empty line would do for many parsers of JSON lines, but not for all.
+    /// Writes the first item, if there is one.
     fn begin(&mut self, _: &mut Output) {}
+
+    /// Writes something while the stream is idle. Formats without comments repeat the first item: an empty line would do
+    /// for many parsers of JSON lines, but not for all.
+    fn heartbeat(&mut self, out: &mut Output) {
+        match out.format {
+            StreamFormat::Sse => out.chunk.extend_from_slice(b":\n\n"),
+            _ => self.begin(out),
+        }
+    }
 
     /// Writes items until the chunk is large enough, nothing more is ready, or the client's turn is over.
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>);
@@ -122,10 +130,7 @@ impl<I: Items> Stream for ItemStream<I> {
             heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
         }
         while heartbeat.as_mut().poll(context).is_ready() {
-            match out.format {
-                StreamFormat::Sse => out.chunk.extend_from_slice(b":\n\n"),
-                _ => items.begin(out),
-            }
+            items.heartbeat(out);
             heartbeat.as_mut().reset(Instant::now() + HEARTBEAT);
         }
         if out.chunk.is_empty() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bellwether::{Delivery, Epoch, MessageJson, NodeId, Timestamp};
-use bellwether_delivery::{Refusal, ResumeToken, notice};
+use bellwether_delivery::{Refusal, ResumeToken, Subscribed, notice};
 use bellwether_message::cloud_event::{CloudEvent, SPEC_VERSION};
 use bellwether_message::json::add_cursor;
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub(crate) enum StreamFormat {
     /// idle stream repeats where it is live.
     Ndjson,
     /// Server-sent events. `event:` is the kind of delivery, `id:` the resume token, `data:` the JSON without it. An
-    /// idle stream sends comments.
+    /// idle stream sends comments, and its resume token without data.
     Sse,
     /// One CloudEvent per line, without resume tokens. Messages keep the attributes of their publisher. The source of all
     /// other events is this node. An idle stream repeats where it is live.
@@ -55,6 +55,18 @@ impl StreamFormat {
                     self.notice(kind, json, token, out);
                 }
             }
+        }
+    }
+
+    /// Writes the heartbeat of a subscription.
+    pub(crate) fn heartbeat(&self, report: &Subscribed, token: Option<&mut ResumeToken>, out: &mut Vec<u8>) {
+        let Self::Sse = self else {
+            return self.notice("subscribed", report, token, out);
+        };
+        out.extend_from_slice(b":\n\n");
+        if token.is_some() {
+            write_id(token, out);
+            out.push(b'\n');
         }
     }
 
@@ -105,11 +117,7 @@ impl StreamFormat {
         let start = out.len();
         let mut end: &[u8] = b"\n";
         if let Self::Sse = self {
-            if let Some(token) = token.take() {
-                out.extend_from_slice(b"id: ");
-                token.write(out);
-                out.push(b'\n');
-            }
+            write_id(token.take(), out);
             out.extend_from_slice(b"event: ");
             out.extend_from_slice(name.as_bytes());
             out.extend_from_slice(b"\ndata: ");
@@ -128,6 +136,15 @@ impl StreamFormat {
             });
         }
         out.extend_from_slice(end);
+    }
+}
+
+/// Writes the line of a server-sent event that has its resume token.
+fn write_id(token: Option<&mut ResumeToken>, out: &mut Vec<u8>) {
+    if let Some(token) = token {
+        out.extend_from_slice(b"id: ");
+        token.write(out);
+        out.push(b'\n');
     }
 }
 

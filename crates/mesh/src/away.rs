@@ -91,6 +91,7 @@ impl Mesh {
             ticks.tick().await;
             let absent = self.absent_lives().into_iter().map(|gone| (gone.node, gone.epoch));
             self.shared.absences.note(absent, self.uptime());
+            self.tick_clocks();
         }
     }
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Moment, Scope, Waiting};
-use bellwether_message::{Epoch, Instance, NodeId, Source};
+use bellwether_broker::{Scope, Waiting};
+use bellwether_message::{Instance, NodeId, Source};
 use bellwether_protocol::catch_up::{CatchUp, Fetched, History, Question};
 use bellwether_protocol::lane::Lane;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::mesh::Mesh;
-use crate::questions::{NoAnswer, Subject};
+use crate::questions::{Missing, NoAnswer, Subject};
 use crate::reader::{MAX_HOLD, wait_for_capacity};
 
 /// The history of a node in an instance.
@@ -24,8 +24,9 @@ const AWAITED_FOR: Duration = Duration::from_secs(5 * 60);
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 impl Mesh {
-    /// Answers the questions for this node's history, and runs catch-ups from now on. `earlier` are its earlier epochs.
-    pub(crate) fn start_catch_ups(&self, earlier: Vec<Epoch>) {
+    /// Answers the questions for this node's history, and runs catch-ups from now on.
+    pub(crate) fn start_catch_ups(&self) {
+        let earlier = self.shared.earlier_epochs.clone();
         let (broker, started) = (self.shared.broker.clone(), self.shared.started);
         self.answer(&HISTORY, move |question| {
             std::future::ready(Some(History::of(&broker, &question, &earlier, started.elapsed())))
@@ -48,22 +49,34 @@ impl Mesh {
         });
     }
 
-    /// The earlier epochs of these nodes, as far as they tell them at once.
-    pub(crate) async fn earlier_epochs(&self, instance: Instance, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Vec<Epoch>> {
-        let (answers, _) = self.ask_all(&HISTORY, nodes, &Question::new(instance, &[])).all().await;
-        let answers = answers.into_iter();
-        answers.map(|(node, history)| (node, history.earlier)).collect()
+    /// The histories of these nodes, which may include this one, as far as they tell them at once.
+    pub(crate) async fn histories(
+        &self,
+        instance: Instance,
+        nodes: Vec<NodeId>,
+    ) -> (BTreeMap<NodeId, History>, Missing) {
+        let (shared, question) = (&self.shared, Question::new(instance, &[]));
+        let (own, others): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| *node == shared.own.node);
+        let (mut asked, mut answers) = (self.ask_all(&HISTORY, others, &question), Vec::new());
+        while let Some((node, history)) = asked.next().await {
+            answers.push((node, history, Instant::now()));
+        }
+        let mut histories = BTreeMap::new();
+        for (node, mut history, arrived_at) in answers {
+            // Ages count from now, also for an answer that has waited for a slower one.
+            history.timeline.extend(arrived_at.elapsed());
+            histories.insert(node, history);
+        }
+        let own_history = || History::of(&shared.broker, &question, &shared.earlier_epochs, self.uptime());
+        histories.extend(own.into_iter().map(|own| (own, own_history())));
+        (histories, asked.all().await.1)
     }
 
     async fn catch_up(self, (source, instance): (Arc<Source>, Instance), waiting: Vec<Waiting>) {
         let Some(history) = self.history_of(&source.node, instance, &waiting).await else {
             return;
         };
-        let now = Moment {
-            uptime: self.uptime(),
-            time: self.shared.broker.timestamp(),
-        };
-        for catch_up in CatchUp::plan(waiting, history.as_ref(), now) {
+        for catch_up in CatchUp::plan(waiting, history.as_ref(), self.own_now()) {
             let fetching = self.clone().fetch(source.clone(), instance, catch_up);
             self.shared.supervisor.spawn("catch-up", fetching);
         }

@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 mod away;
+mod clocks;
 mod known_members;
 mod lives;
 mod membership;

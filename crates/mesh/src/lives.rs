@@ -1,5 +1,6 @@
 //! Shares and stores the notices about members, and acts on them. The rules are in [`bellwether_protocol::life`].
 
+mod absent;
 mod parting;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use quinn::Connection;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::absent::{Absentee, Fate};
 pub use self::parting::ForgetError;
 use crate::blocking::on_disk;
 use crate::identity::{certified_domain, certified_features};

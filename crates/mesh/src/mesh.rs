@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_broker::Scope;
-use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source, SubscriptionScope};
+use bellwether_message::{Epoch, Instance, NodeId, Pattern, Place, Source, SubscriptionScope, Timestamp};
 use bellwether_protocol::control;
 use bellwether_protocol::copies::holders;
 use bellwether_protocol::feature::{Feature, Features};
@@ -38,7 +38,7 @@ use crate::unauthenticated::UnauthenticatedPeers;
 pub struct Mesh {
     pub(crate) shared: Arc<Shared>,
     /// Whether this handle sees only the nodes of this node's zone.
-    is_limited_to_zone: bool,
+    pub(crate) is_limited_to_zone: bool,
 }
 
 impl std::fmt::Debug for Mesh {
@@ -61,7 +61,7 @@ impl Mesh {
     }
 
     /// Whether a member is in the scope of this handle. One whose link has not arrived yet may be.
-    fn sees(&self, node: &NodeId) -> bool {
+    pub(crate) fn sees(&self, node: &NodeId) -> bool {
         let is_in_zone = || {
             let upstream = self.shared.sources.of(node);
             upstream.is_none_or(|upstream| upstream.scope == Scope::Zone) && self.shared.in_other_zone(node).is_none()
@@ -99,6 +99,14 @@ impl Mesh {
     pub(crate) fn sources(&self) -> Vec<Arc<Source>> {
         let all = self.shared.sources.all();
         all.iter().map(|upstream| upstream.source.clone()).collect()
+    }
+
+    /// Since when this node knows an epoch that runs, its own included, by its own clock.
+    pub(crate) fn linked_at(&self, source: &Source) -> Option<Timestamp> {
+        match *source == self.shared.own {
+            true => Some(self.shared.broker.timestamp().before(self.uptime())),
+            false => Some(self.shared.sources.find(source)?.linked_at),
+        }
     }
 
     /// Epochs of other nodes that are over, the last one of each node, with how far their feeds came. Sorted by node

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bellwether_broker::EpochEnded;
-use bellwether_message::{Epoch, Instance, NodeId, Source};
+use bellwether_message::{Epoch, Instance, NodeId, Source, Timestamp};
 
 use crate::subscription::FeedPosition;
 
-/// Longest text in the plain layout, in characters: twelve feeds of nodes with short names.
+/// Longest text in the plain layout without its time, in characters: twelve feeds of nodes with short names.
 const MAX_PLAIN_CHARS: usize = 400;
 /// Longest token in bytes. Its text has 4,000 characters: many proxies and clients refuse headers of more than 4 KiB.
 const MAX_BYTES: usize = 3_000;
@@ -28,15 +28,21 @@ const MAX_BYTES: usize = 3_000;
 /// later than it was, so a stream that continues there repeats messages, but misses none.
 ///
 /// A feed whose position is unknown, but which is read live, has the seq [`FeedPosition::LIVE`]. A feed that is missing
-/// is read from its first message, so the token names every feed that the stream knows, but for those of nodes that are
-/// long gone. Where feeds are kept on disk,
-/// it also names feeds of which nothing was delivered, so that older feeds of their nodes are not read from the disk.
-/// There, a feed that was read to its end is named together with seq 0 of the epoch that is one higher. A resume continues
+/// is read from its first message, so the token names every feed that has messages, but for those of nodes that are long
+/// gone. Where feeds are kept on disk, it also names empty feeds, so that older feeds of their nodes are not read.
+///
+/// A feed that was read to its end is named together with seq 0 of the epoch that is one higher. A resume continues
 /// after its last seq, but does not report its end again.
+///
+/// The tokens that listeners write also have a time, at a place that earlier releases ignore. Of the nodes that such a token
+/// does not name, a resume reads or reports each epoch that has ended since.
 #[derive(Debug, Default)]
 pub struct ResumeToken {
     /// Sorted by epoch and node.
     sources: Vec<SourcePosition>,
+    time: Option<Timestamp>,
+    /// An instance that the stream does not read. The plain layout needs one for the time.
+    unused: Option<Instance>,
     /// How exactly the last text has named the positions.
     precision: compact::Precision,
     /// Number of sources for which there is space, if the last text had to leave some out. So the next is not first
@@ -60,6 +66,11 @@ impl ResumeToken {
     /// # Errors
     /// [`ResumeTokenError`]
     pub fn parse(text: &str) -> Result<Vec<FeedPosition>, ResumeTokenError> {
+        Ok(Self::read(text)?.feeds().collect())
+    }
+
+    /// Decodes a token, with its time.
+    pub(crate) fn read(text: &str) -> Result<Self, ResumeTokenError> {
         if text.is_empty() {
             return Err(ResumeTokenError::Empty);
         }
@@ -71,7 +82,32 @@ impl ResumeToken {
             _ => None,
         };
         read.ok_or(ResumeTokenError::Foreign)?;
-        Ok(token.feeds().collect())
+        Ok(token)
+    }
+
+    pub(crate) fn time(&self) -> Option<Timestamp> {
+        self.time
+    }
+
+    /// `unused` is an instance that the stream does not read.
+    pub(crate) fn set_time(&mut self, time: Option<Timestamp>, unused: Option<Instance>) {
+        (self.time, self.unused) = (time, unused);
+    }
+
+    /// The time as the layouts have it: milliseconds since 1970, at least 1.
+    fn time_ms(&self) -> Option<u64> {
+        Some(
+            self.time?
+                .as_millis()
+                .clamp(1, (1 << compact::TIME_BITS) - 1)
+                .unsigned_abs(),
+        )
+    }
+
+    /// `None` if no token has such a time.
+    fn set_time_ms(&mut self, ms: u64) -> Option<()> {
+        self.time = Some(Timestamp::from_millis(i64::try_from(ms).ok()?));
+        Some(())
     }
 
     /// Sets the position of a feed, in whatever direction.
@@ -129,23 +165,35 @@ impl ResumeToken {
             .any(Option::is_some)
     }
 
+    /// Whether the token names a later epoch of the source's node.
+    pub(crate) fn names_later(&self, instance: Instance, source: &Source) -> bool {
+        self.later_feeds(instance, source).next().is_some()
+    }
+
     /// Whether the token has left a feed behind: it names a later one of its node instead. The start of the very next
     /// epoch does not count, since that also names a node that is away, and may return in the same epoch.
     pub(crate) fn has_passed(&self, instance: Instance, source: &Source) -> bool {
-        if self.seq(instance, source).is_some() {
-            return false;
-        }
+        self.seq(instance, source).is_none()
+            && self
+                .later_feeds(instance, source)
+                .any(|feed| !feed.is_start_after(source))
+    }
+
+    fn later_feeds(&self, instance: Instance, source: &Source) -> impl Iterator<Item = FeedPosition> {
         let newest_first = self.sources.iter().rev();
         let later = newest_first.take_while(|known| known.source.epoch > source.epoch);
         later
             .filter(|known| known.source.node == source.node)
             .flat_map(SourcePosition::feeds)
-            .any(|feed| feed.instance == instance && !feed.is_start_after(source))
+            .filter(move |feed| feed.instance == instance)
     }
 
-    /// Records that a feed on disk was read to its end, and that the next epoch of its node follows.
+    /// Records that a feed was read to its end, and that the next epoch of its node follows.
     pub(crate) fn complete(&mut self, instance: Instance, source: &Arc<Source>, last: u64) {
-        self.advance(instance, source, last);
+        match last {
+            0 => self.remove(instance, source),
+            _ => self.advance(instance, source, last),
+        }
         self.set(instance, &Arc::new(next_epoch(source)), 0);
     }
 
@@ -197,8 +245,8 @@ impl ResumeToken {
     pub fn write(&mut self, out: &mut Vec<u8>) {
         self.bytes.clear();
         let is_short = plain::length(&self.sources) * 4 <= MAX_PLAIN_CHARS * 3;
-        if is_short {
-            plain::write(&self.sources, &mut self.bytes);
+        if is_short && (self.time.is_none() || self.unused.is_some()) {
+            plain::write(&self.sources, self.unused.zip(self.time_ms()), &mut self.bytes);
         } else {
             self.write_compact();
         }
@@ -214,12 +262,15 @@ impl ResumeToken {
     /// Writes up to [`MAX_BYTES`], as exactly as possible. If not even all sources fit, the sources that began last are
     /// left out: their messages are repeated from the beginning.
     fn write_compact(&mut self) {
-        let most = self.sources.len().min(compact::MAX_SOURCES);
+        let most = self
+            .sources
+            .len()
+            .min(compact::MAX_SOURCES - usize::from(self.time.is_some()));
         let mut named = most.min(self.space.unwrap_or(most));
         loop {
             self.bytes.clear();
             let sources = self.sources.get(..named).unwrap_or_default();
-            compact::write(sources, self.precision, &mut self.bytes);
+            compact::write(sources, self.time_ms(), self.precision, &mut self.bytes);
             if self.bytes.len() <= MAX_BYTES {
                 break;
             }
@@ -283,7 +334,7 @@ impl SourcePosition {
 }
 
 /// The same node in the earliest epoch that can follow.
-fn next_epoch(source: &Source) -> Source {
+pub(crate) fn next_epoch(source: &Source) -> Source {
     Source {
         node: source.node.clone(),
         epoch: source.epoch.next(),

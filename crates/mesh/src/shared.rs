@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use self::member_log::MemberLog;
 use crate::away::Absences;
+use crate::clocks::Clocks;
 use crate::close::is_for_good;
 use crate::copies::{self, Copies};
 use crate::dial_limits::DialLimits;
@@ -106,6 +107,9 @@ pub(crate) struct Shared {
     pub(crate) known_members: Mutex<KnownMembers>,
     pub(crate) lives: Lives,
     pub(crate) absences: Absences,
+    pub(crate) clocks: Mutex<Clocks>,
+    /// The epochs of this node before the present one, the oldest first.
+    pub(crate) earlier_epochs: Vec<Epoch>,
     /// Notified when the known members may have changed.
     pub(crate) known_changed: watch::Sender<()>,
     /// Whether the coming stop is for good, so that this node and its members forget each other.

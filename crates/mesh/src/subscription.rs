@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bellwether_broker::{Answering, Broker, Delivery, Gap, Live, Position, SubscribeError};
+use bellwether_broker::{Answering, Broker, Delivery, Gap, Live, Position, Progress, SubscribeError};
 use bellwether_message::{Envelope, Instance, Pattern, Source, SubscriptionScope};
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 pub use self::complete::{CompleteSubscription, Received};
 use self::delivered::Delivered;
-use self::live_on_some::{LiveOnSome, Next};
+use self::live_on_some::{LeftOut, LiveOnSome, Next};
 pub use self::position::StreamPosition;
 use self::replay::{Handover, Item, Paused};
 pub use self::replay_from::{FeedPosition, ReplayFrom};
@@ -64,6 +64,7 @@ pub fn subscribe<'a>(
             let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
         }
         drop(answering);
+        let token_time = from.take_time();
         let reported_ends = from.take_reported_ends(instance);
         let from = from.in_present_epoch(broker);
         if from == ReplayFrom::Live {
@@ -84,7 +85,7 @@ pub fn subscribe<'a>(
             broker.clone(),
             mesh,
             anchor,
-            (from, absent.clone()),
+            (from, token_time, absent.clone()),
             reported_ends,
             items,
         );
@@ -217,12 +218,7 @@ impl Subscription {
     /// Number of deliveries that are ready; some of them may be left out by a [selection](MessageSelection). 0 during a
     /// replay.
     pub fn unread(&self) -> usize {
-        let next = usize::from(self.next.is_some());
-        match &self.state {
-            State::Live(subscription) => next + subscription.unread(),
-            State::LiveOnSome(some) => next + some.live.unread(),
-            State::Replaying(_) | State::Ended => next,
-        }
+        usize::from(self.next.is_some()) + self.live().map_or(0, bellwether_broker::Subscription::unread)
     }
 
     /// Takes the subscription out of its queue group; does nothing if it has none. It still receives messages for which
@@ -280,6 +276,32 @@ impl Subscription {
             State::Live(subscription) => subscription.positions(),
             State::LiveOnSome(some) => some.positions(),
             State::Replaying(_) | State::Ended => Vec::new(),
+        }
+    }
+
+    /// How far the feeds have come now; `None` during a replay.
+    fn progress(&self) -> Option<Progress> {
+        Some(self.live()?.progress())
+    }
+
+    /// Whether all live deliveries from before a moment were returned.
+    fn has_returned(&self, progress: &Progress) -> bool {
+        self.next.is_none() && self.live().is_some_and(|live| live.has_returned(progress))
+    }
+
+    fn live(&self) -> Option<&bellwether_broker::Subscription> {
+        match &self.state {
+            State::Live(subscription) => Some(subscription),
+            State::LiveOnSome(some) => Some(&some.live),
+            State::Replaying(_) | State::Ended => None,
+        }
+    }
+
+    /// The nodes that are replayed once they are back.
+    fn left_out(&self) -> &[LeftOut] {
+        match &self.state {
+            State::LiveOnSome(some) => &some.left_out,
+            _ => &[],
         }
     }
 

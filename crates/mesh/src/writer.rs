@@ -25,6 +25,16 @@ const SKIP_AFTER: Duration = Duration::from_secs(1);
 /// which the backlog keeps them. A quiet node publishes reports that no peer wants, and need not write to every peer
 /// after each.
 const SKIP_AFTER_FRACTION: u32 = 4;
+/// The instances in which a quiet node publishes nothing.
+const WITHOUT_REPORTS: [Instance; 5] = [
+    Instance::Events,
+    Instance::Logging,
+    Instance::Alerts,
+    Instance::Security,
+    Instance::Audit,
+];
+/// Time after which unwanted messages of these instances are reported. The resume tokens of the peer lag by as much.
+const SKIP_FOR_CURSORS_AFTER: Duration = Duration::from_secs(5);
 /// Parts of a feed, of up to 16 KiB or one message, that are read from disk at once.
 const READ_PARTS: usize = 4;
 
@@ -191,9 +201,11 @@ impl FeedWriter {
         let settings = broker.settings(self.instance);
         let (messages, bytes) = broker.backlog_size(self.instance);
         let is_half_full = messages >= settings.backlog_messages / 2 || bytes >= settings.backlog_bytes / 2;
+        let at_most = settings.backlog_age / SKIP_AFTER_FRACTION;
         Some(match is_half_full {
             true => since + SKIP_AFTER,
-            false => since + settings.backlog_age / SKIP_AFTER_FRACTION,
+            false if WITHOUT_REPORTS.contains(&self.instance) => since + at_most.min(SKIP_FOR_CURSORS_AFTER),
+            false => since + at_most,
         })
     }
 }
@@ -256,22 +268,34 @@ mod tests {
     use super::*;
     use crate::testing::source;
 
-    const INSTANCE: Instance = Instance::Events;
-
     #[tokio::test(start_paused = true)]
     async fn unwanted_messages_are_reported_before_the_backlog_loses_them() {
+        assert_eq!(
+            published_until_reported(Instance::Health).await,
+            20,
+            "half of the backlog"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn where_quiet_nodes_publish_nothing_they_are_reported_after_five_seconds() {
+        assert_eq!(published_until_reported(Instance::Events).await, 11);
+    }
+
+    /// Publishes two unwanted messages a second into a backlog of 40.
+    async fn published_until_reported(instance: Instance) -> usize {
         let source = source("a", 1);
         let keyring = KeyRing::new("c", ["0123456789abcdef0123456789abcdef"]).unwrap();
         let mut settings = Instance::ALL.map(InstanceSettings::default_for);
-        settings[INSTANCE.index()].backlog_messages = 40;
+        settings[instance.index()].backlog_messages = 40;
         let broker = Broker::new("c", Source::clone(&source), Some(&keyring), &settings);
-        let writer = FeedWriter::new(&broker, INSTANCE, 1, source);
+        let writer = FeedWriter::new(&broker, instance, 1, source);
         let wanted = Pattern::new("wanted").unwrap();
         writer.change(&broker, |feed, head| feed.replace_patterns(vec![(wanted, 1, 0)], head));
         let (draft, mut since) = (Draft::new(Topic::new("other").unwrap(), "e").text("x"), None);
         let mut published = 0;
         loop {
-            broker.publish(INSTANCE, &draft).unwrap();
+            broker.publish(instance, &draft).unwrap();
             published += 1;
             writer.lock().fill(&broker, &mut FrameBuffer::default()).unwrap();
             if writer.report_skips_at(&broker, &mut since).unwrap() <= Instant::now() {
@@ -280,6 +304,6 @@ mod tests {
             // A single message would be reported later than the next one arrives.
             tokio::time::advance(SKIP_AFTER / 2).await;
         }
-        assert_eq!(published, 20, "half of the backlog");
+        published
     }
 }

@@ -180,6 +180,12 @@ planted! {
     FullDiskKeepsStreams,
     /// A home whose disk hangs keeps its streams.
     HangingDiskKeepsStreams,
+    /// A replay knows only the present members.
+    AbsentMemberSkipped,
+    /// A resume ignores the earlier epochs of nodes that its token does not name.
+    UnnamedNodeSkipped,
+    /// A resume token moves only with deliveries.
+    CursorStaysAtDelivery,
 }
 
 impl Planted {
@@ -219,6 +225,13 @@ impl Planted {
         Self::LateNodeBeginsAnew,
         Self::MissedEpochForgotten,
         Self::AbsentSeatDropped,
+    ];
+
+    /// The bugs of replays and resumes, which the simulation of whole nodes must find.
+    pub const READERS: [Self; 3] = [
+        Self::AbsentMemberSkipped,
+        Self::UnnamedNodeSkipped,
+        Self::CursorStaysAtDelivery,
     ];
 
     /// The bugs of work groups.

@@ -54,6 +54,9 @@ pub struct History {
     pub continued: Vec<Epoch>,
     /// Whether it may have messages of earlier epochs on disk.
     pub is_stored: bool,
+    /// Whether these are only the messages that a clean stop has kept of an instance in memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_kept: bool,
     /// The timeline of its present feed, up to the moment of the answer.
     pub timeline: Timeline,
     /// For each queue group of the question: the last seq that may have matched while the group had no member.
@@ -73,6 +76,7 @@ impl History {
             earlier,
             continued,
             is_stored: broker.store(instance).or_else(|| broker.kept(instance)).is_some(),
+            is_kept: broker.store(instance).is_none() && broker.kept(instance).is_some(),
             timeline: broker.timeline(instance, now),
             unchosen: unchosen.collect(),
         }
@@ -238,7 +242,7 @@ impl CatchUp {
 }
 
 /// The lowest epoch that a node can take at a time of its clock.
-fn begun_at(time: Timestamp) -> Epoch {
+pub fn begun_at(time: Timestamp) -> Epoch {
     Epoch(u64::try_from(time.as_millis()).unwrap_or(0))
 }
 

@@ -64,6 +64,9 @@ pub struct Notice {
     pub parting: Parting,
     /// When it was written, by the clock of its writer.
     pub since: Timestamp,
+    /// Milliseconds by which that clock was behind the clocks of other nodes, if it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind_ms: Option<u64>,
     /// When the member has promised to be back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_by: Option<Timestamp>,

@@ -56,6 +56,8 @@ pub struct Gossiped {
 pub struct Unlinked {
     /// Its name.
     pub node: NodeId,
+    /// Its epoch.
+    pub epoch: Epoch,
     /// Address that it advertises for dialing.
     pub address: SocketAddr,
     /// Whether its link to this node is up.
@@ -289,6 +291,7 @@ impl Roster {
             let is_leaving = row.is_some_and(|row| row.leaving);
             (!(is_leaving || inbound && outbound)).then_some(Unlinked {
                 node,
+                epoch: gossiped.source.epoch,
                 address,
                 inbound,
                 outbound,

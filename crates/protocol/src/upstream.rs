@@ -1,13 +1,13 @@
 //! The sources whose feeds arrive here, and how far each feed has come, whichever link carries it.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use bellwether_broker::{Broker, EpochEnded, Scope, SourceSlot};
 use bellwether_lock::Mutex;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{Epoch, Instance, NodeId, Source};
+use bellwether_message::{Epoch, Instance, NodeId, Source, Timestamp};
 
 use crate::floods::FloodCounts;
 use crate::incoming_feed::IncomingFeed;
@@ -46,12 +46,14 @@ pub struct Upstream<C> {
     pub is_relayed: bool,
     /// The sockets and tasks that carry its feeds.
     pub carrier: C,
+    /// When its first link was accepted, by this node's clock.
+    pub linked_at: Timestamp,
     feeds: [Mutex<IncomingFeed>; Instance::COUNT],
     /// Number of the link that may deliver. Frames of older links are ignored.
     link: AtomicU64,
-    /// Whether subscriptions were notified that it is gone. It may still come back, after a long partition; its feeds
+    /// When subscriptions were notified that it is gone. It may still come back, after a long partition; its feeds
     /// then continue where they stopped.
-    gone_reported: AtomicBool,
+    gone_at: Mutex<Option<Timestamp>>,
 }
 
 /// All sources other than this node.
@@ -79,6 +81,8 @@ pub struct PastEpoch {
     pub last: [u64; Instance::COUNT],
     /// Per instance, whether the source itself has confirmed that this was the last seq.
     pub is_whole: [bool; Instance::COUNT],
+    /// When this node learned of its end, by this node's clock.
+    pub ended_at: Timestamp,
 }
 
 /// Why a link may not deliver.
@@ -163,7 +167,7 @@ impl<C: Carrier> Upstreams<C> {
     }
 
     fn on_running(&self, upstream: &Upstream<C>) {
-        if upstream.gone_reported.swap(false, Ordering::AcqRel) {
+        if upstream.gone_at.lock().take().is_some() {
             self.present
                 .fetch_add(usize::from(!upstream.is_relayed), Ordering::Relaxed);
             self.broker.on_back(upstream.slot);
@@ -223,7 +227,8 @@ impl<C: Carrier> Upstreams<C> {
             carrier: C::default(),
             feeds: std::array::from_fn(|_| Mutex::new(feed.clone())),
             link: AtomicU64::new(RELAYED),
-            gone_reported: AtomicBool::new(false),
+            linked_at: self.broker.timestamp(),
+            gone_at: Mutex::default(),
         }
     }
 
@@ -291,6 +296,11 @@ impl<C: Carrier> Upstreams<C> {
         past
     }
 
+    /// The last epoch of a node that is over.
+    pub fn past_epoch(&self, node: &NodeId) -> Option<PastEpoch> {
+        self.past.lock().get(node).cloned()
+    }
+
     /// The upstream of a source, unless its node is known in another epoch.
     pub fn find(&self, source: &Source) -> Option<Arc<Upstream<C>>> {
         self.of(&source.node).filter(|known| *known.source == *source)
@@ -309,6 +319,7 @@ impl<C: Carrier> Upstreams<C> {
             scope: upstream.scope,
             last: Instance::ALL.map(|instance| upstream.feed(instance).seen()),
             is_whole: Instance::ALL.map(|instance| upstream.feed(instance).has_ended()),
+            ended_at: self.broker.timestamp(),
         };
         let mut past = self.past.lock();
         if past.len() >= self.max_sources && !past.contains_key(&ended.source.node) {
@@ -319,7 +330,7 @@ impl<C: Carrier> Upstreams<C> {
     }
 
     fn report_gone(&self, upstream: &Upstream<C>) {
-        if is_planted(Planted::EndNotReported) || upstream.gone_reported.swap(true, Ordering::AcqRel) {
+        if is_planted(Planted::EndNotReported) || upstream.gone_at.lock().replace(self.broker.timestamp()).is_some() {
             return;
         }
         self.present
@@ -340,10 +351,7 @@ impl<C: Carrier> Upstreams<C> {
     }
 
     fn evict_one(&self, table: &mut HashMap<NodeId, Arc<Upstream<C>>>) {
-        let gone = table
-            .values()
-            .find(|upstream| upstream.gone_reported.load(Ordering::Acquire))
-            .cloned();
+        let gone = table.values().find(|upstream| upstream.gone_at().is_some()).cloned();
         if let Some(gone) = gone {
             table.remove(&gone.source.node);
             self.finish(&gone);
@@ -352,6 +360,11 @@ impl<C: Carrier> Upstreams<C> {
 }
 
 impl<C> Upstream<C> {
+    /// When it was reported as gone, by this node's clock; `None` while it counts as running.
+    pub fn gone_at(&self) -> Option<Timestamp> {
+        *self.gone_at.lock()
+    }
+
     /// Whether frames of this link still count. Check it while holding the lock of the feed that they are for.
     pub fn is_current(&self, link: u64) -> bool {
         self.link.load(Ordering::Acquire) == link

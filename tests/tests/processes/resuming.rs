@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bellwether::Instance;
 use bellwether_tests::deadline::{SOON, eventually, soon};
+use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::program::spawn;
-use bellwether_tests::{Client, Item, Lab, Message, Stream, Traffic};
+use bellwether_tests::{Client, Item, Lab, Message, Stream, Traffic, wait_until_linked};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{ChildStderr, ChildStdout};
@@ -217,6 +219,43 @@ impl Output {
             } else {
                 assert!(item.get("live").is_some(), "{line}");
             }
+        }
+    }
+}
+
+/// The token for all instances has the compact layout, which the first release cannot read. So only the newest gets it.
+#[tokio::test]
+async fn a_client_resumes_at_a_node_of_each_release_and_back() {
+    let every_instance = Instance::ALL.map(|instance| format!("{instance}/new"));
+    let every_instance: Vec<&str> = every_instance.iter().map(String::as_str).collect();
+    let releases = earlier_releases(|_| true);
+    let compact = releases.last().map(|newest| (newest, &every_instance[..]));
+    for (program, patterns) in releases.iter().map(|program| (program, ALL)).chain(compact) {
+        let lab = Lab::default();
+        let new = lab.node("new").listen(lab.free_address()).start().await;
+        let old = lab.node("old").program(program).seed(new.mesh()).start().await;
+        wait_until_linked(&[&new, &old]).await;
+        let (mut received, mut stream) = (
+            Received::default(),
+            new.client().await.subscribe_from(patterns, "live").await,
+        );
+        publish(&mut new.client().await, "new", 1).await;
+        received.take(&stream.message().await);
+        for (node, count) in [(&old, 2), (&new, 3)] {
+            let token = stream.resume_token().to_owned();
+            drop(stream);
+            publish(&mut new.client().await, "new", 1).await;
+            stream = node.client().await.resume(patterns, &token).await;
+            let mut replaying = patterns.len();
+            while replaying > 0 {
+                match stream.next().await {
+                    Some(Item::Message(message)) => received.take(&message),
+                    Some(Item::Live(live)) if live["incomplete"] == json!([]) => replaying -= 1,
+                    Some(Item::Subscribed { .. }) => {}
+                    other => panic!("{}: {other:?}", program.display()),
+                }
+            }
+            assert_eq!(received.of("new"), count, "{}", program.display());
         }
     }
 }

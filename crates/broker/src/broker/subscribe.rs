@@ -12,7 +12,7 @@ use crate::interest::Interest;
 use crate::pattern_group::PatternGroup;
 use crate::queue_group::QueueGroup;
 use crate::ring::CursorId;
-use crate::subscription::{Position, Since, Subscription};
+use crate::subscription::{Position, Progress, Since, Subscription};
 
 /// Beginning of the topics on which nodes exchange messages among themselves.
 const RESERVED: &str = "$bw:";
@@ -192,6 +192,28 @@ impl Exchange {
             })
         });
         std::iter::once(own).chain(others).collect()
+    }
+
+    /// See [`Subscription::progress`].
+    pub(crate) fn progress(&self, group: &PatternGroup) -> Progress {
+        let state = self.lock();
+        let inner = group.lock();
+        let own = (self.source.clone(), Some(state.backlog.head()));
+        let others = state.last_seqs.iter().zip(&state.slots).enumerate();
+        let others = others.filter_map(|(slot, (last, known))| {
+            let is_open = group.receives(known.scope) && known.gone_after.is_none() && !known.has_ended;
+            let (last, slot) = (last.as_ref().filter(|_| is_open)?, SourceSlot(slot));
+            let gate = inner.live_from(slot);
+            let is_whole = gate != CLOSED && !inner.running().iter().any(|running| running.slot == slot);
+            Some((
+                last.source.clone(),
+                is_whole.then(|| state.passed(slot).max(gate.saturating_sub(1))),
+            ))
+        });
+        Progress {
+            feeds: std::iter::once(own).chain(others).collect(),
+            end: inner.ring.end(),
+        }
     }
 
     /// Removes a cursor, and the group if it was the last one.

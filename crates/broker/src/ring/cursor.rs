@@ -115,6 +115,11 @@ impl Ring {
             .map(|(id, _)| CursorId(id))
     }
 
+    /// The position of the next item that the cursor reads; `None` if it has missed items, or has ended.
+    pub(crate) fn read_up_to(&self, id: CursorId) -> Option<u64> {
+        Some(self.cursor(id).filter(|cursor| cursor.keeps_up())?.position)
+    }
+
     /// Number of items that the cursor has not read.
     pub(crate) fn unread_count(&self, id: CursorId) -> usize {
         let cursor = self.cursor(id);

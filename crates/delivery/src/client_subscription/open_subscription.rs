@@ -10,6 +10,7 @@ use bellwether_access::{Caller, Denied, Permit, Session};
 use futures_core::Stream;
 use tokio::task::JoinSet;
 
+use super::cursor::Cursor;
 use super::{Subscribed, SubscriptionEvent, SubscriptionFilter};
 use crate::beginning::Beginning;
 use crate::reach_watch::ReachWatch;
@@ -39,7 +40,8 @@ pub(super) struct OpenSubscription {
     /// The nodes that the last report has named as unreached.
     unreached: Vec<NodeId>,
     /// `None` if no resume tokens are needed.
-    position: Option<StreamPosition>,
+    cursor: Option<Cursor>,
+    last_report: Option<Subscribed>,
     /// A subscription was disconnected for reading too slowly. To continue without it would hide a loss.
     is_disconnected: bool,
     _permits: Vec<Permit>,
@@ -65,7 +67,7 @@ impl OpenSubscription {
         for (instance, patterns) in patterns {
             let from = match from.for_instance(instance) {
                 // Other members of a queue group have received the messages that this member missed, so it starts live.
-                ReplayFrom::Resume(_) | ReplayFrom::After(_)
+                ReplayFrom::Resume(_) | ReplayFrom::Token(..) | ReplayFrom::After(_)
                     if patterns.iter().any(|pattern| pattern.queue().is_some()) =>
                 {
                     ReplayFrom::Live
@@ -94,7 +96,8 @@ impl OpenSubscription {
             subscriptions,
             turn: 0,
             taken_in_turn: 0,
-            position: None,
+            cursor: None,
+            last_report: None,
             is_disconnected: false,
             _permits: permits,
         };
@@ -103,8 +106,26 @@ impl OpenSubscription {
         Ok((this, subscribed))
     }
 
+    /// See [`ClientSubscription::heartbeat`](super::ClientSubscription::heartbeat).
+    pub(super) fn heartbeat(&mut self) -> Subscribed {
+        if let Some(cursor) = &mut self.cursor {
+            cursor.follow(&self.subscriptions, &self.node);
+        }
+        self.repeated_report()
+    }
+
+    /// The report for a heartbeat. Not every client reads these, so a change is still reported by itself.
+    fn repeated_report(&mut self) -> Subscribed {
+        let told = (self.is_cut_off, self.unreached.clone());
+        let report = self.report();
+        self.is_cut_off = told.0;
+        self.unreached
+            .extend(told.1.into_iter().filter(|node| !report.unreached.contains(node)));
+        report
+    }
+
     /// The nodes on which it is live now.
-    pub(super) fn report(&mut self) -> Subscribed {
+    fn report(&mut self) -> Subscribed {
         let known = self.node.known_nodes(self.scope);
         let reports = self.subscriptions.iter();
         let reports = reports.map(|each| known.report(each.instance(), each.patterns()));
@@ -117,14 +138,15 @@ impl OpenSubscription {
             _ => self.node.other_zones(),
         };
         zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
-        Subscribed {
+        let subscribed = Subscribed {
             report,
             warning: None,
             known: (!unreached.is_empty()).then(|| known.count()),
             unreached,
             cut_off: self.is_cut_off,
             unreached_zones: zones.into_iter().map(|zone| zone.zone).collect(),
-        }
+        };
+        self.last_report.insert(subscribed).clone()
     }
 
     /// Whether this node is cut off. That ends only when messages of another node arrive again, not with its first link.
@@ -136,7 +158,7 @@ impl OpenSubscription {
 
     /// Tracks the position of the stream from now on, for [resume tokens](Self::token).
     pub(super) fn track_position(&mut self, node: &Node, from: &Beginning) {
-        let position = self.position.insert(StreamPosition::default());
+        let position = &mut self.cursor.insert(Cursor::new(StreamPosition::default())).position;
         for subscription in &self.subscriptions {
             let instance = subscription.instance();
             let from = from.for_instance(instance);
@@ -144,7 +166,7 @@ impl OpenSubscription {
                 SubscriptionScope::Zone => node.zone_members(),
                 _ => node.members(),
             };
-            position.add_subscription(subscription, &from, node.is_on_disk(instance), members);
+            position.add_subscription(subscription, &from, (node.mesh(), node.is_on_disk(instance)), members);
         }
     }
 
@@ -157,7 +179,7 @@ impl OpenSubscription {
 
     /// The resume token after the last delivery, if the position is tracked and has one.
     pub(super) fn token(&mut self) -> Option<&mut ResumeToken> {
-        self.position.as_mut()?.token()
+        self.cursor.as_mut()?.position.token()
     }
 
     /// The next event. Deliveries are only taken if `may_deliver`.
@@ -166,7 +188,7 @@ impl OpenSubscription {
             && live.as_mut().poll(context).is_ready()
         {
             self.live = None;
-            if let Some(position) = &mut self.position {
+            if let Some(Cursor { position, .. }) = &mut self.cursor {
                 for subscription in &self.subscriptions {
                     position.update(subscription.instance(), &subscription.positions());
                 }
@@ -182,11 +204,22 @@ impl OpenSubscription {
             false => Poll::Pending,
         };
         let Poll::Ready(delivery) = polled else {
-            return match self.has_new_reach(context) {
-                true => Poll::Ready(SubscriptionEvent::Live(self.report())),
+            if self.has_new_reach(context) {
+                return Poll::Ready(SubscriptionEvent::Live(self.report()));
+            }
+            let cursor = self.cursor.as_mut();
+            return match cursor.is_some_and(|cursor| cursor.has_moved(&self.subscriptions, &self.node, context)) {
+                true => Poll::Ready(SubscriptionEvent::Heartbeat(self.repeated_report())),
                 false => Poll::Pending,
             };
         };
+        // With the last report, since a node that stops reaches no other.
+        if delivery.is_none()
+            && self.cursor.as_ref().is_some_and(|cursor| cursor.is_last_due)
+            && let Some(report) = self.last_report.take()
+        {
+            return Poll::Ready(SubscriptionEvent::Heartbeat(report));
+        }
         Poll::Ready(match delivery {
             Some(delivery) => SubscriptionEvent::Delivery(delivery),
             None if self.is_disconnected => {
@@ -203,7 +236,8 @@ impl OpenSubscription {
         if !self.reach.has_changed(context) {
             return false;
         }
-        if let Some(position) = self.position.as_mut().filter(|position| position.has_unplaced()) {
+        let position = self.cursor.as_mut().map(|cursor| &mut cursor.position);
+        if let Some(position) = position.filter(|position| position.has_unplaced()) {
             self.subscriptions
                 .iter()
                 .for_each(|subscription| position.place(subscription));
@@ -231,11 +265,8 @@ impl OpenSubscription {
             };
             match Pin::new(&mut *subscription).poll_next(context) {
                 Poll::Ready(Some(delivery)) => {
-                    if let Some(position) = &mut self.position {
-                        if let Delivery::Live(live) = &delivery {
-                            position.on_live(live.instance, &subscription.positions());
-                        }
-                        position.record(&delivery);
+                    if let Some(cursor) = &mut self.cursor {
+                        cursor.record(&delivery, self.taken_in_turn == 0, &self.subscriptions, &self.node);
                     }
                     self.is_disconnected |=
                         matches!(&delivery, Delivery::Gap(gap) if gap.cause == GapCause::Disconnected);
@@ -248,7 +279,10 @@ impl OpenSubscription {
                 }
                 Poll::Ready(None) if self.is_disconnected => return Poll::Ready(None),
                 Poll::Ready(None) => {
-                    drop(self.subscriptions.remove(self.turn));
+                    let ended = self.subscriptions.remove(self.turn);
+                    if let Some(cursor) = &mut self.cursor {
+                        cursor.on_stop(&ended, &self.node);
+                    }
                     pending_in_a_row = 0;
                     self.taken_in_turn = 0;
                 }

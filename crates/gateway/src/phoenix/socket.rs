@@ -284,7 +284,7 @@ impl<C: Carrier> SocketTask<C> {
                     self.socket.push(self.channels.push(channel, &event));
                 }
             }
-            SubscriptionEvent::Live(report) => {
+            SubscriptionEvent::Live(report) | SubscriptionEvent::Heartbeat(report) => {
                 let cursor = subscription.cursor();
                 let response = join_response(&report, cursor.as_deref());
                 match self.channels.joined(channel, &response) {
@@ -292,7 +292,7 @@ impl<C: Carrier> SocketTask<C> {
                         self.socket.push(frame);
                         self.watch.force_recheck();
                     }
-                    // The channel has been joined before, and now reaches other nodes.
+                    // The channel has been joined before, and now reaches other nodes, or has another position.
                     None => {
                         let event = notice("subscribed", &report, cursor.as_deref());
                         self.socket.push(self.channels.push(channel, &event));

@@ -24,6 +24,8 @@ pub(crate) enum ServerFrame<'a> {
         id: &'a str,
         #[serde(flatten)]
         report: &'a Subscribed,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        cursor: Option<String>,
     },
     Unsubscribed {
         id: &'a str,

@@ -223,9 +223,10 @@ impl SocketTask {
             _ => 0,
         });
         let (text, has_ended) = match event {
-            SourceEvent::Subscription(SubscriptionEvent::Live(report)) => {
+            SourceEvent::Subscription(SubscriptionEvent::Live(report) | SubscriptionEvent::Heartbeat(report)) => {
                 self.watch.force_recheck();
-                (ServerFrame::Subscribed { id, report: &report }.text(), false)
+                let (report, cursor) = (&report, source.cursor());
+                (ServerFrame::Subscribed { id, report, cursor }.text(), false)
             }
             SourceEvent::Subscription(SubscriptionEvent::Delivery(delivery)) => {
                 if !self.watch.may_receive(&delivery) {

@@ -229,15 +229,21 @@ async fn a_message_is_flushed_at_once_when_the_stream_was_idle() {
 #[tokio::test(start_paused = true)]
 async fn every_idle_stream_has_heartbeats() {
     let server = TestServer::start().await;
-    let mut events = server.client().await.open("pattern=alerts/*&format=sse").await;
+    let mut events = server.client().await.open("pattern=alerts/quiet&format=sse").await;
     // Skips the `retry` line and the first event.
     for _ in 0..6 {
         events.next_without_deadline().await.unwrap();
     }
+    server.publish(Instance::Alerts, "other", "x");
     let started = tokio::time::Instant::now();
     assert_eq!(events.next_without_deadline().await.unwrap(), ":");
     assert_eq!(events.next_without_deadline().await.unwrap(), "");
     assert_eq!(started.elapsed().as_secs(), 15);
+    // The resume token has passed the message that does not match.
+    let id = events.next_without_deadline().await.unwrap();
+    let feeds = bellwether_delivery::ResumeToken::parse(id.strip_prefix("id: ").unwrap()).unwrap();
+    assert_eq!(feeds.iter().map(|feed| feed.seq).collect::<Vec<_>>(), [1]);
+    assert_eq!(events.next_without_deadline().await.unwrap(), "");
 
     // In formats without comments, the first item is repeated, except for the warning.
     for format in ["ndjson", "cloudevents"] {

@@ -202,6 +202,8 @@ impl Mesh {
                 work_streams: settings.work_streams,
                 answerers: Answerers::default(),
                 absences: Absences::default(),
+                clocks: Mutex::default(),
+                earlier_epochs: settings.earlier_epochs,
                 members: watch::Sender::new(vec![own_member.clone()]),
                 roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
                 member_log: MemberLog::default(),
@@ -247,7 +249,7 @@ impl Mesh {
                 is_limited_to_zone: false,
             };
             // Before the first link: a node that refuses the question counts as one of an earlier release.
-            this.start_catch_ups(settings.earlier_epochs);
+            this.start_catch_ups();
             this.start_lives();
             this.shared
                 .supervisor

@@ -14,6 +14,9 @@
 //! Lengths and seqs are written as the lowest, an order of 6 bits, and how much higher each is. A seq is written as its
 //! successor, and [`FeedPosition::LIVE`] as 0. In layout 3, the last bits of the seqs are left out. Numbers without a
 //! width are written by [`BitWriter::number`], with order 0 unless one is given.
+//!
+//! A token with a time has its first source twice. In place of its seqs, the first of the two has equal parts of the time, the
+//! lowest bits first. Earlier releases overwrite them with the seqs of the second. Without sources, the first epoch is the time.
 
 use std::sync::Arc;
 
@@ -32,6 +35,8 @@ const CHARACTERS: &[u8; 38] = b"abcdefghijklmnopqrstuvwxyz0123456789-.";
 const MAX_NAME_BYTES: usize = 128;
 /// Maximum number of sources; more do not fit into a token. Bounds the memory that a short text can take.
 pub(super) const MAX_SOURCES: usize = 1024;
+/// Bits of the time in milliseconds: enough until the year 2109.
+pub(super) const TIME_BITS: u32 = 42;
 
 /// How exactly seqs are written: the number of bits that are kept of the differences between them in one instance, on
 /// average. Differences in quiet instances have few bits, and stay exact.
@@ -55,18 +60,34 @@ impl Precision {
     }
 }
 
-pub(super) fn write(sources: &[SourcePosition], precision: Precision, out: &mut Vec<u8>) {
+pub(super) fn write(sources: &[SourcePosition], time_ms: Option<u64>, precision: Precision, out: &mut Vec<u8>) {
     out.push(match precision.0 {
         None => EXACT_VERSION,
         Some(_) => ROUNDED_VERSION,
     });
     let mut out = BitWriter::new(out);
-    out.number(sources.len() as u64, 0);
-    write_names(sources, &mut out);
-    write_epochs(sources, &mut out);
+    let repeated = sources.first().filter(|_| time_ms.is_some());
+    let mut time = time_ms.unwrap_or(0);
+    out.number(sources.len() as u64 + u64::from(repeated.is_some()), 0);
+    write_names(sources, repeated.is_some(), &mut out);
+    out.bits(sources.first().map_or(time, |first| first.source.epoch.0), 64);
+    write_later_epochs(sources, repeated.is_some(), &mut out);
+    let bits = part_bits(repeated.map_or(0, |first| first.seqs.iter().flatten().count()));
     for instance in 0..Instance::COUNT {
-        write_seqs(sources, instance, precision, &mut out);
+        let part = repeated.map(|first| {
+            first.seqs.get(instance)?.map(|_| {
+                let part = time & ((1 << bits) - 1);
+                time >>= bits;
+                part
+            })
+        });
+        write_seqs(sources, (instance, part), precision, &mut out);
     }
+}
+
+/// Bits of each part of the time.
+fn part_bits(parts: usize) -> u32 {
+    TIME_BITS.div_ceil(parts.max(1) as u32)
 }
 
 /// Adds the feeds to `token`. `None` if the bytes are not a token of this layout.
@@ -82,10 +103,18 @@ pub(super) fn read(version: u8, bytes: &[u8], token: &mut ResumeToken) -> Option
         .filter(|count| *count <= MAX_SOURCES)?;
     let nodes = read_names(count, &mut reader)?;
     let epochs = read_epochs(count, &mut reader)?;
+    if count == 0 {
+        token.set_time_ms(epochs.first()?.0)?;
+    }
     let sources = nodes.into_iter().zip(epochs);
     let sources: Vec<_> = sources.map(|(node, epoch)| Arc::new(Source { node, epoch })).collect();
+    let mut parts = Vec::new();
     for instance in Instance::ALL {
-        read_seqs(instance, &sources, is_rounded, &mut reader, token)?;
+        parts.extend(read_seqs(instance, &sources, is_rounded, &mut reader, token)?);
+    }
+    let bits = part_bits(parts.len());
+    if let Some(time) = parts.into_iter().rev().reduce(|high, low| (high << bits) | low) {
+        token.set_time_ms(time)?;
     }
     reader.is_at_end().then_some(())
 }
@@ -112,7 +141,7 @@ fn common_length<'a>(one: impl Iterator<Item = &'a u8>, other: impl Iterator<Ite
     one.zip(other).take_while(|(one, other)| one == other).count()
 }
 
-fn write_names(sources: &[SourcePosition], out: &mut BitWriter<'_>) {
+fn write_names(sources: &[SourcePosition], repeats_first: bool, out: &mut BitWriter<'_>) {
     let (beginning, end) = common_parts(sources);
     let first = sources.first().map(name).unwrap_or_default();
     let (start, rest) = first.split_at(beginning);
@@ -135,8 +164,10 @@ fn write_names(sources: &[SourcePosition], out: &mut BitWriter<'_>) {
     let is_used = CHARACTERS.map(|character| (present >> character) & 1 == 1);
     is_used.iter().for_each(|is_used| out.flag(*is_used));
     let used = used_characters(&is_used);
-    write_column(|| between.iter().map(|part| part.len() as u64), out);
-    for character in between.iter().copied().flatten() {
+    let lengths = || between.iter().map(|part| part.len() as u64);
+    let repeated = between.first().filter(|_| repeats_first);
+    write_column(|lowest| Some(repeated?.len() as u64 - lowest), lengths, out);
+    for character in repeated.into_iter().chain(&between).copied().flatten() {
         out.bits(index_in(&used, *character), width(used.len()));
     }
 }
@@ -169,13 +200,11 @@ fn read_names(count: usize, reader: &mut BitReader<'_>) -> Option<Vec<NodeId>> {
     Some(names)
 }
 
-fn write_epochs(sources: &[SourcePosition], out: &mut BitWriter<'_>) {
+fn write_later_epochs(sources: &[SourcePosition], repeats_first: bool, out: &mut BitWriter<'_>) {
     let epochs = || sources.iter().map(|known| known.source.epoch.0);
-    let first = epochs().next().unwrap_or_default();
-    out.bits(first, 64);
     // They are sorted.
     let more = || epochs().skip(1).zip(epochs()).map(|(epoch, before)| epoch - before);
-    write_numbers(more, out);
+    write_numbers(repeats_first.then_some(0), more, out);
 }
 
 fn read_epochs(count: usize, reader: &mut BitReader<'_>) -> Option<Vec<Epoch>> {
@@ -189,7 +218,13 @@ fn read_epochs(count: usize, reader: &mut BitReader<'_>) -> Option<Vec<Epoch>> {
     Some(epochs)
 }
 
-fn write_seqs(sources: &[SourcePosition], instance: usize, precision: Precision, out: &mut BitWriter<'_>) {
+/// `time_part` is given if the first source is repeated, and has a value if that source has a seq in the instance.
+fn write_seqs(
+    sources: &[SourcePosition],
+    (instance, time_part): (usize, Option<Option<u64>>),
+    precision: Precision,
+    out: &mut BitWriter<'_>,
+) {
     let seq = |known: &SourcePosition| known.seqs.get(instance).copied().flatten();
     // No feed gets near the highest number; a token that a client has made up may name it.
     let successor = |seq: u64| seq.wrapping_add(1).min(u64::MAX - 1);
@@ -202,6 +237,7 @@ fn write_seqs(sources: &[SourcePosition], instance: usize, precision: Precision,
     let is_complete = sources.iter().all(|known| seq(known).is_some());
     out.flag(is_complete);
     if !is_complete {
+        time_part.iter().for_each(|part| out.flag(part.is_some()));
         sources.iter().for_each(|known| out.flag(seq(known).is_some()));
     }
     let mut left_out = 0;
@@ -210,7 +246,9 @@ fn write_seqs(sources: &[SourcePosition], instance: usize, precision: Precision,
         left_out = order_of(|| numbers().map(move |number| number - lowest)).saturating_sub(bits);
         out.bits(u64::from(left_out), 6);
     }
-    write_column(|| numbers().map(move |number| round(number, left_out)), out);
+    // Readers take it for a seq first, which must not overflow. A smaller part only makes the time earlier.
+    let time_part = |lowest: u64| Some(time_part??.min((u64::MAX >> left_out).saturating_sub(lowest)));
+    write_column(time_part, || numbers().map(move |number| round(number, left_out)), out);
 }
 
 /// Leaves out the last bits of a seq, which is given and returned as its successor.
@@ -218,15 +256,16 @@ fn round(successor: u64, left_out: u32) -> u64 {
     successor.checked_sub(1).map_or(0, |seq| (seq >> left_out) + 1)
 }
 
+/// Returns the part of the time that this instance has, if any.
 fn read_seqs(
     instance: Instance,
     sources: &[Arc<Source>],
     is_rounded: bool,
     reader: &mut BitReader<'_>,
     token: &mut ResumeToken,
-) -> Option<()> {
+) -> Option<Option<u64>> {
     if !reader.flag()? {
-        return Some(());
+        return Some(None);
     }
     let is_complete = reader.flag()?;
     let mut named = Vec::new();
@@ -237,6 +276,10 @@ fn read_seqs(
     }
     let left_out = if is_rounded { reader.bits(6)? as u32 } else { 0 };
     let numbers = read_column(named.len(), reader)?;
+    let time_part = match (&named[..], &numbers[..]) {
+        ([first, second, ..], [number, seqs @ ..]) if first == second => number.checked_sub(*seqs.iter().min()?),
+        _ => None,
+    };
     for (source, number) in named.into_iter().zip(numbers) {
         let seq = match number.checked_sub(1) {
             Some(seq) => seq.checked_mul(1 << left_out)?,
@@ -244,14 +287,18 @@ fn read_seqs(
         };
         token.set(instance, source, seq);
     }
-    Some(())
+    Some(time_part)
 }
 
-/// Writes numbers that have much in common.
-fn write_column<I: Iterator<Item = u64>>(numbers: impl Fn() -> I, out: &mut BitWriter<'_>) {
+/// Writes numbers that have much in common. `repeated` gets the lowest, and returns how much higher a repeated source is.
+fn write_column<I: Iterator<Item = u64>>(
+    repeated: impl Fn(u64) -> Option<u64>,
+    numbers: impl Fn() -> I,
+    out: &mut BitWriter<'_>,
+) {
     let lowest = numbers().min().unwrap_or_default();
     out.number(lowest, 0);
-    write_numbers(|| numbers().map(move |number| number - lowest), out);
+    write_numbers(repeated(lowest), || numbers().map(move |number| number - lowest), out);
 }
 
 fn read_column(count: usize, reader: &mut BitReader<'_>) -> Option<Vec<u64>> {
@@ -267,11 +314,14 @@ fn order_of<I: Iterator<Item = u64>>(numbers: impl Fn() -> I) -> u32 {
     (sum / count.max(1)).min(63)
 }
 
-/// Writes numbers, after the order that suits most of them.
-fn write_numbers<I: Iterator<Item = u64>>(numbers: impl Fn() -> I, out: &mut BitWriter<'_>) {
+/// Writes numbers, after the order that suits most of them and the number of a repeated source.
+fn write_numbers<I: Iterator<Item = u64>>(repeated: Option<u64>, numbers: impl Fn() -> I, out: &mut BitWriter<'_>) {
     let order = order_of(&numbers);
     out.bits(u64::from(order), 6);
-    numbers().for_each(|number| out.number(number, order));
+    repeated
+        .into_iter()
+        .chain(numbers())
+        .for_each(|number| out.number(number, order));
 }
 
 /// Bits for an index below `count`.

@@ -217,3 +217,28 @@ fn a_live_feed_takes_the_first_known_position() {
     token.raise(Instance::Alerts, &source("a", 1), 3);
     assert_eq!(feeds(&token), [("a".to_owned(), 1, 3)]);
 }
+
+#[test]
+fn the_time_comes_back_changes_no_position_and_takes_at_most_32_characters() {
+    let time = Some(Timestamp::from_millis(1_767_229_200_123));
+    for (nodes, instances) in [0, 1, 5, 80, 256]
+        .into_iter()
+        .flat_map(|nodes| [1, 3, 10].map(|of| (nodes, of)))
+    {
+        let mut token = mesh(nodes, instances, |node| format!("web-{node}.example"));
+        // The second text has the precision that the first has found.
+        let without = [text(&mut token), text(&mut token)].map(|text| text.len())[1];
+        token.set_time(time, Instance::ALL.get(instances).copied());
+        let with = text(&mut token);
+        let read = ResumeToken::read(&with).unwrap();
+        assert_eq!(read.time(), time, "{nodes} nodes, {instances} instances");
+        if nodes <= 80 {
+            assert_eq!(feeds(&read), feeds(&token));
+            assert!(
+                with.len() <= without + 32,
+                "{nodes} nodes, {instances} instances: {without}, {}",
+                with.len()
+            );
+        }
+    }
+}

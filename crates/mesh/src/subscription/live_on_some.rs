@@ -16,6 +16,7 @@ use super::replay::{Item, Paused};
 #[derive(Debug)]
 pub(super) struct LiveOnSome {
     pub(super) live: Subscription,
+    /// Sorted by name.
     pub(super) left_out: Vec<LeftOut>,
     pub(super) replay: mpsc::Receiver<Item>,
     /// Whether the live messages come first in the next poll. They take turns with the replay.
@@ -26,6 +27,8 @@ pub(super) struct LiveOnSome {
 #[derive(Debug)]
 pub(super) struct LeftOut {
     pub(super) node: NodeId,
+    /// The position by which a resume token asks for its messages, if it may have any.
+    pub(super) resume_at: Option<(Arc<Source>, u64)>,
     /// The last message that was left out.
     last: Option<(Arc<Source>, u64)>,
 }
@@ -43,8 +46,12 @@ pub(super) enum Next {
 }
 
 impl LeftOut {
-    pub(super) fn new(node: NodeId) -> Self {
-        Self { node, last: None }
+    pub(super) fn new(node: NodeId, resume_at: Option<(Arc<Source>, u64)>) -> Self {
+        Self {
+            node,
+            resume_at,
+            last: None,
+        }
     }
 
     /// The last message of a source that was left out.
@@ -91,11 +98,16 @@ impl LiveOnSome {
                 // The subscription ends here.
                 return Poll::Ready(Next::Live(delivery));
             }
-            let last = last_of(&delivery).map(|(source, seq)| (source.clone(), seq));
-            let is_of = |left_out: &&mut LeftOut| last.as_ref().is_some_and(|(source, _)| source.node == left_out.node);
-            match self.left_out.iter_mut().find(is_of) {
+            let found = last_of(&delivery).and_then(|(source, seq)| {
+                let at = self
+                    .left_out
+                    .binary_search_by(|known| known.node.cmp(&source.node))
+                    .ok()?;
+                Some((self.left_out.get_mut(at)?, Some((source.clone(), seq))))
+            });
+            match found {
                 // The end of an earlier epoch may be reported late.
-                Some(left_out) => left_out.last = left_out.last.take().max(last),
+                Some((left_out, last)) => left_out.last = left_out.last.take().max(last),
                 None => return Poll::Ready(Next::Live(delivery)),
             }
         }

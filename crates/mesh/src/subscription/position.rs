@@ -1,5 +1,7 @@
 //! The position of a stream, from which its resume tokens are written.
 
+mod following;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -7,7 +9,9 @@ use bellwether_broker::{Delivery, EpochEnded, GapCause, Position};
 use bellwether_message::{Epoch, Instance, Source};
 use bellwether_protocol::member::Member;
 
+use self::following::Following;
 use super::{FeedPosition, ReplayFrom, Subscription};
+use crate::mesh::Mesh;
 use crate::resume_token::ResumeToken;
 
 /// Maximum number of nodes that a token names in an instance after their end was reported: nodes that have stopped cleanly,
@@ -15,7 +19,8 @@ use crate::resume_token::ResumeToken;
 /// resume may then repeat its messages, so there is more space for those.
 const MAX_GONE: (usize, usize) = (8, 32);
 
-/// How far one stream has come in every feed it knows: the last message delivered, or reported as lost.
+/// How far one stream has come in every feed it knows: the last message that was delivered, was reported as lost, or does
+/// not match.
 #[derive(Debug, Default)]
 pub struct StreamPosition {
     token: ResumeToken,
@@ -26,6 +31,7 @@ pub struct StreamPosition {
     on_disk: Vec<Instance>,
     /// The ends that were reported of feeds that the token names. Their nodes may have come back since.
     ends: Vec<EpochEnded>,
+    following: BTreeMap<Instance, Following>,
 }
 
 /// How the resume token names the feeds of one instance.
@@ -51,10 +57,18 @@ impl StreamPosition {
         &mut self,
         subscription: &Subscription,
         from: &ReplayFrom,
-        is_on_disk: bool,
+        (mesh, is_on_disk): (Option<&Mesh>, bool),
         members: impl FnOnce() -> Vec<Member>,
     ) {
-        let instance = subscription.instance();
+        let (instance, mut from) = (subscription.instance(), from.clone());
+        let following = self.following.entry(instance).or_default();
+        following.began = mesh.map(Mesh::earliest_now);
+        following.time = match from {
+            ReplayFrom::Resume(_) | ReplayFrom::Token(..) => from.take_time(),
+            _ => following.began.map(|began| began.time),
+        };
+        let absent = mesh.map(|mesh| mesh.in_scope(subscription.scope()).absentees([]));
+        let absent = absent.unwrap_or_default();
         let state = match from {
             ReplayFrom::Earliest | ReplayFrom::Resume(_) => InstanceState::FromFirst,
             ReplayFrom::Last(_) | ReplayFrom::Time(_) | ReplayFrom::After(_) => InstanceState::NotResumable,
@@ -64,8 +78,12 @@ impl StreamPosition {
         if is_on_disk {
             self.on_disk.push(instance);
         }
-        match from {
-            ReplayFrom::Live => self.update(instance, &subscription.positions()),
+        self.date_token();
+        match &from {
+            ReplayFrom::Live => {
+                self.update(instance, &subscription.positions());
+                self.name_absent(instance, &absent);
+            }
             ReplayFrom::Resume(positions) => {
                 for position in positions {
                     self.token.set(instance, &position.source, position.seq);
@@ -82,7 +100,13 @@ impl StreamPosition {
                 let newest = positions.iter().map(|position| position.source.epoch).max();
                 self.name_others(subscription, members, newest.map_or(Epoch(u64::MAX), Epoch::next));
             }
-            ReplayFrom::Earliest => self.name_others(subscription, members, Epoch(0)),
+            ReplayFrom::Earliest if is_on_disk => {
+                self.name_others(subscription, members, Epoch(0));
+                for absent in absent.into_iter().filter(|absent| absent.fate.is_member()) {
+                    let (node, epoch) = (absent.source.node, Epoch(0));
+                    self.token.set(instance, &Arc::new(Source { node, epoch }), 0);
+                }
+            }
             _ => {}
         }
     }
@@ -141,15 +165,37 @@ impl StreamPosition {
         }
     }
 
-    /// Marks the end of the subscription's replay: it now receives the feeds live from `positions`.
-    pub fn on_live(&mut self, instance: Instance, positions: &[Position]) {
+    /// Marks the end of the subscription's replay, or of the part that a silent node has sent later.
+    pub fn on_replayed(&mut self, subscription: &Subscription) {
+        let instance = subscription.instance();
+        for (source, seq) in subscription.left_out().iter().filter_map(|of| of.resume_at.as_ref()) {
+            if !self.token.names_node(instance, &source.node) {
+                self.token.set(instance, source, *seq);
+            }
+        }
+        let following = self.following.entry(instance).or_default();
+        let mut positions = subscription.positions();
+        match following
+            .awaited
+            .replace(subscription.left_out().iter().map(|of| of.node.clone()).collect())
+        {
+            // Deliveries of the other nodes may wait in the buffer.
+            Some(awaited) => positions.retain(|position| awaited.contains(&position.source.node)),
+            None => following.time = following.began.map(|began| began.time),
+        }
+        self.on_live(instance, &positions);
+        self.date_token();
+    }
+
+    /// Records that the subscription now receives these feeds live.
+    fn on_live(&mut self, instance: Instance, positions: &[Position]) {
         if self.states.get(&instance) == Some(&InstanceState::NotResumable) {
             self.states.insert(instance, InstanceState::Live);
         }
-        for position in positions {
-            // The replay has reported the ends of earlier epochs, or on disk has read them, if the node could be asked.
-            if position.live_from.is_some() || !self.on_disk.contains(&instance) {
-                self.token.remove_older_epochs(instance, &position.source);
+        for Position { source, live_from } in positions {
+            // The replay has read or reported the earlier epochs, if the node could be asked.
+            if let Some(first) = live_from {
+                self.move_to(instance, source, first - 1, false);
             }
         }
         self.update(instance, positions);
@@ -175,16 +221,20 @@ impl StreamPosition {
                 if seq.is_some_and(|seq| seq != FeedPosition::LIVE) {
                     self.token.advance(ended.instance, &ended.source, ended.last_seq);
                 }
-                if seq.is_some() {
+                // The time alone would have a resume report the end again.
+                let is_new = seq.is_none() && !self.on_disk.contains(&ended.instance);
+                if is_new {
+                    self.move_to(ended.instance, &ended.source, ended.last_seq, true);
+                }
+                if self.token.contains(ended.instance, &ended.source) {
                     self.on_end(ended);
                 }
             }
             // A resume reads the messages that the node has published since.
-            Delivery::EpochEnded(ended) if self.on_disk.contains(&ended.instance) => {
+            Delivery::EpochEnded(ended) => {
                 self.token.complete(ended.instance, &ended.source, ended.last_seq);
                 self.on_end(ended);
             }
-            Delivery::EpochEnded(ended) => self.token.remove(ended.instance, &ended.source),
             _ => {}
         }
     }
@@ -320,7 +370,7 @@ mod tests {
         live.update(INSTANCE, &[position("a", Some(8)), position("b", Some(8))]);
         live.record(&ended("a", 12, true));
         live.record(&ended("b", 12, false));
-        expect(&mut live, &[("a", 12)]);
+        assert_eq!(feeds(&mut live), "a/1/12 b/1/12 b/2/0");
     }
 
     fn live_on_disk() -> StreamPosition {

@@ -7,9 +7,11 @@
 //! is buffered here. Once a round brings few messages, the live subscription begins, and a last round asks for exactly
 //! the messages in between, so that none is lost or repeated. Nodes that do not answer are read later, in the same way.
 
+mod absent_nodes;
 mod after_message;
 mod earlier_epochs;
 mod feed;
+mod lost_epochs;
 mod positions;
 mod round;
 mod silent_nodes;
@@ -18,13 +20,15 @@ mod sources;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bellwether_broker::{Broker, Delivery, GapCause, Live, Position, Subscription};
+use bellwether_broker::{Broker, Delivery, Live, Position, Subscription};
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId, Pattern, Source, Timestamp};
 use bellwether_protocol::replay::ReplayStart;
 use tokio::sync::{mpsc, oneshot};
 
 use self::after_message::Undated;
 use self::feed::Feed;
+use self::lost_epochs::{Account, Owed};
 use self::positions::{Positions, Start};
 use self::round::Sink;
 use self::sources::Absent;
@@ -102,17 +106,22 @@ pub(super) async fn run(
     broker: Broker,
     mesh: Option<Mesh>,
     (anchor, selection): (Subscription, Option<Arc<dyn MessageSelection>>),
-    (from, absent): (ReplayFrom, Vec<Source>),
+    (from, token_time, absent): (ReplayFrom, Option<Timestamp>, Vec<Source>),
     reported_ends: Vec<(Arc<Source>, u64)>,
     items: mpsc::Sender<Item>,
 ) {
     let subscribed = (anchor.instance(), anchor.patterns().to_vec());
-    let task = ReplayTask {
+    let mut task = ReplayTask {
         selection,
         reported_ends,
         absent: absent.into_iter().map(Absent::from).collect(),
         ..ReplayTask::new(&broker, mesh.as_ref(), subscribed, &items)
     };
+    let dated = mesh
+        .as_ref()
+        .zip(token_time)
+        .filter(|_| !is_planted(Planted::UnnamedNodeSkipped));
+    task.account.default = dated.map(|(mesh, time)| Owed::Unnamed(mesh.by_own_clock(time)));
     // An error means that the subscriber is gone, and there is no one to report to.
     let _ = task.run(from, anchor).await;
 }
@@ -124,6 +133,7 @@ struct ReplayTask<'a> {
     patterns: Vec<Pattern>,
     selection: Option<Arc<dyn MessageSelection>>,
     positions: Positions,
+    account: Account,
     /// Feeds that were opened before the first round.
     opened: Vec<Feed>,
     /// Nodes that are gone. Others have copies of their feeds.
@@ -140,6 +150,12 @@ struct ReplayTask<'a> {
     replayed: u64,
     /// Nodes that have not answered completely.
     incomplete: BTreeSet<NodeId>,
+    /// Members that are read from copies, which have nothing of their last epoch.
+    uncopied: BTreeSet<NodeId>,
+    /// The nodes that the last end of the replay has named as incomplete.
+    named: Vec<NodeId>,
+    /// Named nodes that have not come back.
+    given_up: BTreeSet<NodeId>,
     /// Incomplete nodes that may answer later.
     silent: BTreeSet<NodeId>,
     /// Incomplete nodes that did not answer in time. They are asked again once the subscription is live.
@@ -167,6 +183,7 @@ impl<'a> ReplayTask<'a> {
             patterns,
             selection: None,
             positions: Positions::default(),
+            account: Account::default(),
             opened: Vec::new(),
             absent: Vec::new(),
             begun: Vec::new(),
@@ -175,6 +192,9 @@ impl<'a> ReplayTask<'a> {
             unplaced: BTreeMap::new(),
             replayed: 0,
             incomplete: BTreeSet::new(),
+            uncopied: BTreeSet::new(),
+            named: Vec::new(),
+            given_up: BTreeSet::new(),
             silent: BTreeSet::new(),
             unanswered: BTreeSet::new(),
             only: None,
@@ -186,6 +206,7 @@ impl<'a> ReplayTask<'a> {
 
     async fn run(mut self, from: ReplayFrom, anchor: Subscription) -> Result<(), Unsubscribed> {
         let sink = self.begin(from).await?;
+        self.report_absent().await?;
         self.catch_up(sink).await?;
         let Ok(live) = self.broker.subscribe(self.instance, self.patterns.clone()) else {
             return Ok(());
@@ -212,7 +233,7 @@ impl<'a> ReplayTask<'a> {
                 return Ok(Sink::KeepLast(count as usize, VecDeque::new()));
             }
             ReplayFrom::After(id) => self.begin_after(id).await?,
-            ReplayFrom::Resume(positions) => {
+            ReplayFrom::Resume(positions) | ReplayFrom::Token(positions, _) => {
                 let of_instance = positions
                     .into_iter()
                     .filter(|position| position.instance == self.instance);
@@ -264,8 +285,13 @@ impl<'a> ReplayTask<'a> {
 
     fn handover(&mut self, paused: Paused, replay_to: impl Fn(&Arc<Source>) -> Option<u64>) -> Handover {
         let Paused { live, mut left_out } = paused;
+        let incomplete = self.lacking();
+        let leave_out = |node: &NodeId| {
+            let resume_at = incomplete.contains(node).then(|| self.resume_position(node));
+            LeftOut::new(node.clone(), resume_at.flatten())
+        };
         match &self.only {
-            None => left_out = self.silent.iter().cloned().map(LeftOut::new).collect(),
+            None => left_out = self.silent.iter().map(leave_out).collect(),
             Some(node) => left_out.retain(|left_out| left_out.node != *node || self.silent.contains(node)),
         }
         let is_read = |node: &NodeId| self.reads(node) && !self.silent.contains(node);
@@ -287,15 +313,21 @@ impl<'a> ReplayTask<'a> {
             }
             _ => None,
         });
-        let end = Live {
-            instance: self.instance,
-            replayed: self.replayed,
-            incomplete: self.incomplete.iter().cloned().collect(),
-        };
+        let (ahead, read) = (ahead.collect(), read().map(|(source, _)| source.node.clone()).collect());
+        // The subscriber does not wait for a node that was not named.
+        let is_news = |node: &NodeId| is_read(node) && (self.named.contains(node) || incomplete.contains(node));
+        let end = self.only.as_ref().is_none_or(is_news).then(|| {
+            self.named.clone_from(&incomplete);
+            Live {
+                instance: self.instance,
+                replayed: self.replayed,
+                incomplete,
+            }
+        });
         Handover {
-            ahead: ahead.collect(),
-            read: read().map(|(source, _)| source.node.clone()).collect(),
-            live: Some(end).filter(|_| self.only.as_ref().is_none_or(is_read)),
+            ahead,
+            read,
+            live: end,
             subscription: live,
             left_out,
             cut: std::mem::take(&mut self.cut),
@@ -306,15 +338,16 @@ impl<'a> ReplayTask<'a> {
     /// they ended after `since`.
     async fn begin_at(&mut self, at: ReplayStart, since: Option<Timestamp>) -> Result<(), Unsubscribed> {
         self.positions.default = Some(Start::in_any_epoch(at));
-        self.open_earlier_epochs().await;
-        self.report_past_epochs(GapCause::Restarted, since, |_| Some(0)).await
+        self.account.default = Some(since.map_or(Owed::Retained, Owed::Since));
+        self.settle_epochs().await
     }
 
     async fn deliver(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
-        if let Delivery::EpochEnded(ended) = &delivery
-            && last_seq(&self.reported_ends, &ended.source).is_some_and(|last| ended.last_seq <= last)
-        {
-            return Ok(());
+        if let Delivery::EpochEnded(ended) = &delivery {
+            self.account.ended.insert(ended.source.clone());
+            if last_seq(&self.reported_ends, &ended.source).is_some_and(|last| ended.last_seq <= last) {
+                return Ok(());
+            }
         }
         if let Some(undated) = &mut self.undated {
             if undated.withholds(&delivery) {

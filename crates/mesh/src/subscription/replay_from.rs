@@ -6,6 +6,8 @@ use bellwether_broker::Broker;
 use bellwether_message::{Instance, MessageId, Source, Timestamp};
 use bellwether_protocol::replay;
 
+use crate::resume_token::{ResumeToken, ResumeTokenError};
+
 /// The point from which a subscription receives messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -23,13 +25,40 @@ pub enum ReplayFrom {
     /// unknown, because its node is away or has lost it in a restart, messages of other feeds that may be older are
     /// reported as gaps. If it has only left the backlog, a gap names it, and other feeds begin with their oldest message.
     After(MessageId),
-    /// The position of an earlier subscription, one entry for each feed.
+    /// The position of an earlier subscription, one entry for each feed. Also list the nodes that have published nothing yet,
+    /// with seq 0: only then is it reported if they publish and restart meanwhile.
     Resume(Vec<FeedPosition>),
+    /// The positions and the time of a [`ResumeToken`].
+    #[doc(hidden)]
+    Token(Vec<FeedPosition>, Timestamp),
 }
 
 impl ReplayFrom {
     /// Upper limit of [`Last`](Self::Last); higher numbers are reduced to it.
     pub const MAX_LAST: u32 = replay::MAX_LAST;
+
+    /// The point after a resume token.
+    ///
+    /// # Errors
+    /// [`ResumeTokenError`]
+    #[doc(hidden)]
+    pub fn after_token(text: &str) -> Result<Self, ResumeTokenError> {
+        let token = ResumeToken::read(text)?;
+        Ok(match token.time() {
+            Some(time) => Self::Token(token.feeds().collect(), time),
+            None => Self::Resume(token.feeds().collect()),
+        })
+    }
+
+    /// Takes the time out of a token, and leaves its positions.
+    pub(super) fn take_time(&mut self) -> Option<Timestamp> {
+        let Self::Token(positions, time) = self else {
+            return None;
+        };
+        let time = *time;
+        *self = Self::Resume(std::mem::take(positions));
+        Some(time)
+    }
 
     /// Replaces earlier epochs of this node whose feeds its present one continues.
     pub(super) fn in_present_epoch(mut self, broker: &Broker) -> Self {
@@ -43,7 +72,7 @@ impl ReplayFrom {
                     id.epoch = broker.source().epoch;
                 }
             }
-            Self::Resume(positions) => {
+            Self::Resume(positions) | Self::Token(positions, _) => {
                 let continued = positions
                     .iter_mut()
                     .filter(|position| broker.takes_over(position.instance, &position.source));

@@ -97,7 +97,7 @@ async fn messages_of_a_silent_node_are_left_out_until_the_earlier_ones_were_repl
         State::Replaying(inbox),
     );
     let live = broker.subscribe(INSTANCE, patterns).unwrap();
-    let left_out = vec![LeftOut::new(own.node.clone())];
+    let left_out = vec![LeftOut::new(own.node.clone(), None)];
     items.send(Item::Live(handover(live, left_out))).await.unwrap();
     (0..3).for_each(|_| publish());
     assert_eq!(read_all(&mut subscription), ["live"]);

@@ -112,7 +112,9 @@ async fn messages_are_read_from_copies_and_come_back_to_their_writer() {
     let [a, b, c] = nodes;
     b.shutdown().await;
     c.shutdown().await;
-    replays(std::slice::from_ref(&a), ReplayFrom::Earliest, &all).await;
+    // No copy shows that b and c have published nothing.
+    let alone = ["a1", "a2", "a3", "ended a6", "a1", "live 4 [b c]"];
+    replays(std::slice::from_ref(&a), ReplayFrom::Earliest, &alone).await;
     a.shutdown().await;
 
     // The key that has signed the messages is removed, and their writer does not come back.
@@ -199,7 +201,7 @@ async fn a_copy_that_was_begun_without_lost_messages_gets_them_too() {
     let [a, b, c] = nodes;
     a.shutdown().await;
     b.shutdown().await;
-    let all = ["a1", "ended a1", "a1", "ended a1", "live 2 []"];
+    let all = ["a1", "ended a1", "a1", "ended a1", "live 2 [b]"];
     replays(std::slice::from_ref(&c), ReplayFrom::Earliest, &all).await;
 }
 
@@ -235,6 +237,6 @@ async fn lost_messages_are_restored_only_once_a_node_is_back_that_was_down_befor
     until("its messages are restored", || stored() > 0).await;
     b.shutdown().await;
     c.shutdown().await;
-    let all = ["a1", "a2", "ended a2", "live 2 []"];
+    let all = ["a1", "a2", "ended a2", "live 2 [b c]"];
     replays(std::slice::from_ref(&a), ReplayFrom::Earliest, &all).await;
 }

@@ -216,7 +216,7 @@ async fn messages_lost_from_a_backlog_or_by_a_restart_are_reported_as_gaps() {
     Arc::make_mut(&mut unknown.source).epoch.0 -= 1;
     let deliveries = replayed(&b, "t", ReplayFrom::Resume(vec![unknown])).await;
     // Of the epoch between the two, every message is missing.
-    let expected = ["gap a1-5 restarted", "ended a5", "ended a9", "a1", "live 1 []"];
+    let expected = ["ended a9", "gap a1-5 restarted", "ended a5", "a1", "live 1 []"];
     assert_eq!(deliveries, expected);
 }
 
@@ -258,13 +258,15 @@ async fn a_replay_under_load_goes_live_without_loss_or_duplicates() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_left_is_not_part_of_a_replay() {
+async fn a_node_that_has_stopped_is_named_by_replays_until_it_is_forgotten() {
     let lab = Lab::default();
     let [a, b, c] = three_that_have_published(&lab, 2).await;
     c.shutdown().await;
-    drop(c);
+    let [a, b] = linked([a, b]).await;
     let deliveries = replayed(&b, "t:*", ReplayFrom::Earliest).await;
-    // c has left cleanly, so it is no longer a member, and b had not subscribed to its messages.
+    assert_eq!(deliveries, ["a1", "b1", "a2", "b2", "live 4 [c]"]);
+    b.forget(c.id()).await.unwrap();
+    let deliveries = replayed(&b, "t:*", ReplayFrom::Earliest).await;
     assert_eq!(deliveries, ["a1", "b1", "a2", "b2", "live 4 []"]);
     drop(a);
 }

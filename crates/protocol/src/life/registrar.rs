@@ -178,6 +178,7 @@ impl Registrar {
                     seen.down_since
                         .map_or(Duration::ZERO, |since| now.saturating_sub(since)),
                 ),
+                behind_ms: None,
                 back_by: None,
                 address: seen.address,
                 may_vote: seen.traits.may_vote,

@@ -25,6 +25,7 @@ fn notice(epoch: u64, parting: Parting) -> Notice {
         epoch: Epoch(epoch),
         parting,
         since: CLOCK,
+        behind_ms: None,
         back_by: None,
         address: ([10, 0, 0, 1], 7400).into(),
         may_vote: true,

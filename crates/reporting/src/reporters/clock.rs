@@ -1,11 +1,11 @@
 //! Compares the clock of this node with the clocks of others. The mesh does not depend on clocks, but people compare
-//! the times in messages, and tokens and certificates are valid by them.
+//! the times in messages, and tokens and certificates are valid by them. Resume tokens allow for the differences.
 
 use std::future::ready;
 use std::time::Duration;
 
 use bellwether_mesh::{Lane, MemberState, Raw, Subject};
-use bellwether_message::{NodeId, Severity};
+use bellwether_message::{NodeId, Severity, Timestamp};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -31,6 +31,16 @@ struct Offset {
     error_ms: u64,
 }
 
+impl Offset {
+    /// The part of `ahead_ms` that is beyond its uncertainty.
+    fn certain_ms(self) -> i64 {
+        match self.ahead_ms {
+            ..0 => self.ahead_ms.saturating_add_unsigned(self.error_ms).min(0),
+            _ => self.ahead_ms.saturating_sub_unsigned(self.error_ms).max(0),
+        }
+    }
+}
+
 /// Answers other nodes, and asks them in turn.
 pub(super) async fn run(node: ReportingNode) {
     let Some(mesh) = node.mesh() else {
@@ -44,14 +54,28 @@ pub(super) async fn run(node: ReportingNode) {
     mesh.joined().await;
     let mut ticks = node.interval(PERIOD);
     let (mut was_off, mut raised) = (false, Followed::new());
+    let (mut members, mut has_compared) = (mesh.watch_members(), false);
     loop {
-        ticks.tick().await;
-        let ahead = ahead_of_most(ask_others(&node).await);
+        tokio::select! {
+            _ = ticks.tick() => {}
+            // The first node of a mesh compares as soon as there is a second.
+            Ok(()) = members.changed(), if !has_compared => {}
+        }
+        let offsets = ask_others(&node).await;
+        let (now, certain) = (node.now().as_millis(), || {
+            offsets.iter().map(|offset| offset.certain_ms())
+        });
+        let shows = |ahead_ms| Timestamp::from_millis(now.saturating_add(ahead_ms));
+        if let Some((earliest, latest)) = certain().min().zip(certain().max()) {
+            mesh.on_clocks_compared(shows(earliest), shows(latest));
+            has_compared = true;
+        }
+        let ahead = ahead_of_most(offsets);
         *node.state.clock_ahead_ms.lock() = ahead.map(|ahead| ahead.ahead_ms);
-        let Some(Offset { ahead_ms, error_ms }) = ahead else {
+        let Some(offset @ Offset { ahead_ms, .. }) = ahead else {
             continue;
         };
-        let off_by = ahead_ms.unsigned_abs().saturating_sub(error_ms);
+        let off_by = offset.certain_ms().unsigned_abs();
         let is_off = off_by > WARNING_MS;
         // A single measurement may be wrong, such as after a host was suspended.
         if std::mem::replace(&mut was_off, is_off) == is_off {

@@ -11,6 +11,7 @@ use bellwether_message::{Epoch, MessageId, Pattern, Source, SubscriptionScope, T
 use bellwether_protocol::replay::ReplayStart;
 use tokio::time::{Instant, sleep};
 
+use super::lost_epochs::Owed;
 use super::positions::Start;
 use super::sources::Absent;
 use super::{ReplayTask, Unsubscribed};
@@ -94,10 +95,8 @@ impl ReplayTask<'_> {
         }
         self.positions.default = Some(Start::in_any_epoch(others));
         let MessageId { node, epoch, .. } = id;
-        let source = Arc::new(Source { node, epoch });
-        self.resume(vec![(source.clone(), seq)]).await?;
-        let is_other = |other: &Source| (other.node != source.node).then_some(0);
-        self.report_past_epochs(GapCause::Restarted, time, is_other).await
+        self.account.default = Some(time.map_or(Owed::Retained, Owed::Since));
+        self.resume(vec![(Arc::new(Source { node, epoch }), seq)]).await
     }
 
     /// Asks for the time of a message until its node, or a copy, answers. `None` if that takes too long, or the

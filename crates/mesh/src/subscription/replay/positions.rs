@@ -91,14 +91,6 @@ impl Positions {
         self.known.iter().any(|(known, _)| known == source)
     }
 
-    /// Whether feeds of earlier epochs of a node are still to be read.
-    pub(super) fn has_earlier_epochs(&self, node: &NodeId) -> bool {
-        let is_earlier = |(source, start): &(Arc<Source>, Option<Start>)| {
-            source.node == *node && start.is_some_and(|start| start.epoch < source.epoch)
-        };
-        self.known.iter().any(is_earlier)
-    }
-
     /// The sources that were read up to their present epoch, each with the place where that is read on.
     pub(super) fn in_present_epoch(&self) -> impl Iterator<Item = (&Arc<Source>, ReplayStart)> {
         self.known.iter().filter_map(|(source, start)| {

@@ -30,12 +30,17 @@ impl ReplayTask<'_> {
         sink: &mut Sink,
     ) -> Result<(), Unsubscribed> {
         self.follow_restarts().await?;
+        if !self.unsettled().is_empty() {
+            self.settle_epochs().await?;
+        }
+        self.await_absent_members();
         let mut feeds = Vec::new();
         for source in self.current_sources() {
             let Some(start) = self.positions.of(&source) else {
                 continue;
             };
             match through(&source) {
+                _ if self.awaits_history(&source.node) => self.on_silent(&source.node),
                 // Everything up to `through` was read already.
                 Some(through) if start.is_after(&source, through) => self.on_read(&source.node),
                 // A node that has not answered would hold up the others once more.

@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Delivery, Gap, GapCause};
+use bellwether_broker::GapCause;
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::replay::ReplayStart;
-use bellwether_protocol::upstream::PastEpoch;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
+use super::lost_epochs::Owed;
 use super::positions::Start;
 use super::round::Sink;
 use super::{Item, ReplayTask, Unsubscribed};
+use crate::lives::Fate;
 use crate::mesh::Availability;
 
-/// Time for which a node is awaited that is not a member of the mesh. Members that are down leave it after as long.
+/// Time for which a node is awaited that does not belong to the mesh. A member is awaited until it is forgotten.
 const AWAITED_FOR: Duration = Duration::from_secs(5 * 60);
 /// Time for which a node is asked whose new messages arrive, and are held back until the earlier ones are replayed. Then
 /// these count as missing.
@@ -86,9 +87,18 @@ impl ReplayTask<'_> {
             confirmations.borrow_and_update();
             let mut check_at: Option<Instant> = None;
             let mut next = None;
+            let absent = self
+                .mesh_for_programs()
+                .map(|mesh| mesh.absentees(silent.keys().cloned()));
+            let absent = absent.into_iter().flatten();
+            let fates: BTreeMap<NodeId, Fate> = absent.map(|absent| (absent.source.node, absent.fate)).collect();
             for (node, awaited) in &mut silent {
-                let availability = mesh.availability(node, self.instance, &self.patterns);
-                match awaited.next_step(availability, Instant::now()) {
+                let step = match (mesh.availability(node, self.instance, &self.patterns), fates.get(node)) {
+                    (Availability::Unknown, Some(Fate::Forgotten(_))) => Step::Ask { is_last: true },
+                    (_, Some(fate)) if fate.is_member() => awaited.next_step(Availability::Away, Instant::now()),
+                    (availability, _) => awaited.next_step(availability, Instant::now()),
+                };
+                match step {
                     Step::Ask { is_last } => {
                         next = Some((node.clone(), is_last));
                         break;
@@ -102,10 +112,12 @@ impl ReplayTask<'_> {
                 }
                 continue;
             }
+            // Every new subscription brings confirmations, and a member may be absent for weeks.
+            let is_any_back = silent.keys().any(|node| !fates.contains_key(node));
             tokio::select! {
                 () = self.items.closed() => return Err(Unsubscribed),
                 _ = members.changed() => {}
-                _ = confirmations.changed() => {}
+                _ = confirmations.changed(), if is_any_back => {}
                 () = sleep_until(check_at.unwrap_or_else(Instant::now)), if check_at.is_some() => {}
             }
         }
@@ -117,6 +129,7 @@ impl ReplayTask<'_> {
     async fn read_silent_node(&mut self, node: &NodeId, is_last: bool) -> Result<bool, Unsubscribed> {
         (self.only, self.replayed, self.gives_up) = (Some(node.clone()), 0, false);
         self.unanswered.clear();
+        self.account.untold.clear();
         self.catch_up(Sink::Deliver).await?;
         if self.silent.remove(node) && !is_last {
             return Ok(false);
@@ -134,50 +147,34 @@ impl ReplayTask<'_> {
     }
 
     /// Reports what is known to be missing of a node that has not come back.
-    pub(super) async fn report_lost(&mut self, node: &NodeId) -> Result<(), Unsubscribed> {
-        if let Some((node, epoch)) = self.unplaced.remove_entry(node) {
-            return self
-                .deliver(self.ended(Arc::new(Source { node, epoch }), 0, true))
-                .await;
-        }
-        let Some(Start {
+    async fn report_lost(&mut self, node: &NodeId) -> Result<(), Unsubscribed> {
+        match self.named.contains(node) {
+            true => self.given_up.insert(node.clone()),
+            false => self.incomplete.remove(node),
+        };
+        let mut owed = self.account.of(node).unwrap_or(Owed::Retained);
+        if let Some(Start {
             epoch,
             at: ReplayStart::Seq(next),
         }) = self.positions.of_node(node)
-        else {
-            return Ok(());
-        };
-        let seen = |past: &Source| match past.node == *node && past.epoch >= epoch {
-            true if past.epoch == epoch => Some(next - 1),
-            true => Some(0),
-            false => None,
-        };
-        // Of a feed without interest here, this node knows only that it has ended.
-        let index = self.instance.index();
-        let is_known = |past: &PastEpoch| past.last.get(index).is_some_and(|last| *last > 0);
-        let is_reported = self
-            .past()
-            .iter()
-            .any(|past| seen(&past.source).is_some() && is_known(past));
-        self.report_past_epochs(GapCause::Unreachable, None, seen).await?;
-        if is_reported {
-            return Ok(());
+        {
+            let node = node.clone();
+            let source = Arc::new(Source { node, epoch });
+            let last = self.mesh.map_or(0, |mesh| mesh.last_seen(&source, self.instance));
+            self.positions.set(&source, Start::after(&source, last.max(next - 1)));
+            self.account.seen.push((source, next - 1));
+            if owed == Owed::Retained || epoch < owed.epoch() {
+                owed = Owed::From(epoch);
+            }
         }
-        let source = Arc::new(Source {
-            node: node.clone(),
-            epoch,
-        });
-        let last = self.mesh.map_or(0, |mesh| mesh.last_seen(&source, self.instance));
-        if next <= last {
-            let gap = Gap::up_to(source.clone(), self.instance, next, last, GapCause::Unreachable);
-            self.deliver(Delivery::Gap(gap)).await?;
+        let mut absent = self.mesh.into_iter().flat_map(|mesh| mesh.absentees([node.clone()]));
+        match absent.find(|absent| absent.source.node == *node) {
+            Some(absent) => self.report_last_epochs(&absent, owed, GapCause::Unreachable).await,
+            None => {
+                let epochs = self.owed_as_known_here(node, owed);
+                self.report_epochs(node, epochs, GapCause::Unreachable).await
+            }
         }
-        let last = last.max(next - 1);
-        self.positions.set(&source, Start::after(&source, last));
-        if last > 0 {
-            self.deliver(self.ended(source, last, true)).await?;
-        }
-        Ok(())
     }
 }
 

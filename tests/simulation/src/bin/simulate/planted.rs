@@ -28,6 +28,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             &Planted::STREAMS,
             &Planted::ZONES,
             &Planted::SILENT,
+            &Planted::READERS,
             &Planted::ELECTIONS,
             &Planted::DAMAGED_VOTERS,
             &Planted::BROKEN_DISKS,

@@ -1,0 +1,148 @@
+//! The nodes that do not answer, and what has become of each. Whatever claims to cover all nodes asks here.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bellwether_broker::Scope;
+use bellwether_message::{Epoch, NodeId, Source, Timestamp};
+use bellwether_protocol::life::{Life, Notice};
+use bellwether_protocol::member::MemberState;
+
+use crate::mesh::Mesh;
+
+/// A node whose end this node has not seen may have published for this long after it announced its stop.
+const STOP_TAKES: Duration = Duration::from_secs(30);
+
+/// A node that does not run, or cannot be reached.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Absentee {
+    /// The node, in its last known epoch.
+    pub(crate) source: Source,
+    pub(crate) fate: Fate,
+}
+
+/// What has become of an [`Absentee`]. It has published nothing after the time, if one is given.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    /// It is down or has no link. It may still run and publish, behind a cut.
+    Unreached,
+    /// It has stopped cleanly, and is expected back.
+    Stopped(Timestamp),
+    /// It has retired, or an operator has given it up.
+    Forgotten(Timestamp),
+    /// It has gone without a notice, as ephemeral nodes do.
+    Left(Timestamp),
+}
+
+impl Fate {
+    /// Whether the node still belongs to the mesh.
+    pub(crate) fn is_member(self) -> bool {
+        matches!(self, Self::Unreached | Self::Stopped(_))
+    }
+
+    /// Whether the node has published nothing from this time on.
+    pub(crate) fn has_ended_before(self, time: Timestamp) -> bool {
+        matches!(self, Self::Stopped(end) | Self::Forgotten(end) | Self::Left(end) if end < time)
+    }
+}
+
+impl Mesh {
+    /// The nodes that belong to the mesh and do not answer, sorted: they have stopped, are down, or were never linked with
+    /// this node. Each is listed until it is back or forgotten, however long that takes.
+    pub fn absent_members(&self) -> Vec<NodeId> {
+        let absent = self.absentees([]).into_iter().filter(|absent| absent.fate.is_member());
+        absent.map(|absent| absent.source.node).collect()
+    }
+
+    /// The [absent members](Self::absent_members), and the `further` nodes as far as they have gone. Sorted by name.
+    pub(crate) fn absentees(&self, further: impl IntoIterator<Item = NodeId>) -> Vec<Absentee> {
+        let mut unreached: Vec<(NodeId, Epoch)> = Vec::new();
+        let mut lacks_zone = false;
+        for missing in self.shared.known_members.lock().missing() {
+            if missing.zone.is_none() || !self.is_limited_to_zone {
+                lacks_zone |= missing.zone.is_some();
+                unreached.push((missing.node.clone(), missing.epoch));
+            }
+        }
+        unreached.extend(self.unlinked().into_iter().map(|other| (other.node, other.epoch)));
+        if lacks_zone {
+            // No notices come from a zone that is cut off, and only two of its members are remembered.
+            let far = self.shared.sources.all().into_iter().filter(|far| far.is_relayed);
+            unreached.extend(far.map(|far| (far.source.node.clone(), far.source.epoch)));
+        }
+        let mut nodes = BTreeSet::from_iter(further);
+        nodes.extend(unreached.iter().map(|(node, _)| node.clone()));
+        nodes.extend(self.with_notice(|life| life != Life::Forgotten));
+        for member in self.shared.all_members().borrow().iter() {
+            match member.state {
+                MemberState::Down => nodes.insert(member.node.clone()),
+                _ => nodes.remove(&member.node),
+            };
+        }
+        let describe = |node: NodeId| {
+            let epochs = unreached.iter().filter(|(known, _)| *known == node);
+            let (epoch, fate) = self.fate_of(&node, epochs.map(|(_, epoch)| *epoch).max())?;
+            let source = Source { node, epoch };
+            Some(Absentee { source, fate })
+        };
+        nodes.into_iter().filter_map(describe).collect()
+    }
+
+    /// The [absentees](Self::absentees), with all former members that this node remembers.
+    pub(crate) fn all_absentees(&self) -> Vec<Absentee> {
+        let past = self.past_epochs().into_iter().map(|past| past.source);
+        let linked = past.chain(self.sources()).map(|source| source.node.clone());
+        self.absentees(linked.chain(self.with_notice(|life| life == Life::Forgotten)))
+    }
+
+    /// The nodes to which their notices alone give one of the wanted states.
+    fn with_notice(&self, is_wanted: impl Fn(Life) -> bool) -> Vec<NodeId> {
+        let state = self.shared.lives.register.read();
+        let all = state.notices.iter();
+        let wanted = all.filter(|(_, notice)| Life::of(None, Some(notice)).is_some_and(&is_wanted));
+        wanted.map(|(node, _)| node.clone()).collect()
+    }
+
+    /// The last epoch and the fate of a node that is no living member; `None` if it is unknown, or not in the scope of this
+    /// handle. `unreached` is the epoch in which gossip names it, or in which it is missed.
+    fn fate_of(&self, node: &NodeId, unreached: Option<Epoch>) -> Option<(Epoch, Fate)> {
+        let (shared, notice) = (&self.shared, self.shared.lives.notice_of(node));
+        let (upstream, past) = (shared.sources.of(node), shared.sources.past_epoch(node));
+        let is_far = notice.as_ref().is_some_and(|of| of.zone.as_ref() != self.zone())
+            || past.as_ref().is_some_and(|past| past.scope != Scope::Zone);
+        if !self.sees(node) || self.is_limited_to_zone && is_far {
+            return None;
+        }
+        let down = (shared.all_members().borrow().iter()).find_map(|row| (row.node == *node).then_some(row.epoch));
+        let seen_end = match &upstream {
+            Some(upstream) => upstream.gone_at().map(|at| (upstream.source.epoch, at)),
+            None => past.map(|past| (past.source.epoch, past.ended_at)),
+        };
+        let newest = unreached.max(down).max(shared.sources.newest_epoch(node));
+        let Some(notice) = notice.filter(|notice| Some(notice.epoch) >= newest) else {
+            return match seen_end {
+                Some((epoch, at)) if unreached.or(down).is_none() => Some((epoch, Fate::Left(at))),
+                _ => Some((newest?, Fate::Unreached)),
+            };
+        };
+        let seen_end = seen_end.filter(|(epoch, _)| *epoch == notice.epoch);
+        let end = self.end_of(&notice, seen_end.map(|(_, at)| at));
+        let fate = match Life::of(None, Some(&notice))? {
+            Life::Forgotten => Fate::Forgotten(end),
+            Life::Stopped if down.is_none() => Fate::Stopped(end),
+            _ => Fate::Unreached,
+        };
+        Some((notice.epoch, fate))
+    }
+
+    /// The latest time that any clock has shown at the end of an epoch. `seen_at` is when this node has seen that end.
+    fn end_of(&self, notice: &Notice, seen_at: Option<Timestamp>) -> Timestamp {
+        let announced = notice.since.after(Duration::from_millis(notice.behind_ms.unwrap_or(0)));
+        let own_start = self.shared.broker.timestamp().before(self.uptime());
+        match seen_at {
+            Some(seen_at) => seen_at.max(announced),
+            None if own_start > announced => own_start.min(announced.after(STOP_TAKES)),
+            None => announced.after(STOP_TAKES),
+        }
+    }
+}
