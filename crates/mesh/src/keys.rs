@@ -10,6 +10,7 @@ use bellwether_message::{KeyId, KeyRing, NodeId};
 use bellwether_protocol::member::MemberState;
 use tokio::sync::watch;
 
+use crate::away::state_in;
 use crate::identity::{Identity, IdentityError};
 use crate::mesh::Mesh;
 
@@ -55,18 +56,17 @@ impl Mesh {
         self.shared.keyring.subscribe()
     }
 
-    /// The keys of the other members, sorted by node id.
+    /// The keys of the other members, sorted by node id. An absent member counts as down, and its keys are unknown.
     pub fn member_keys(&self) -> Vec<MemberKeys> {
         let keys = |node: &NodeId| match self.shared.in_other_zone(node) {
             Some(other) => Some(other.keys?.into_iter().map(KeyId).collect()),
             None => self.shared.sources.of(node)?.carrier.keys.lock().clone(),
         };
-        let members = self.members().into_iter();
-        let others = members.filter(|member| member.state != MemberState::Own);
-        let of_member = others.map(|member| MemberKeys {
-            keys: keys(&member.node),
-            node: member.node,
-            state: member.state,
+        let members = self.members();
+        let of_member = self.others().into_iter().map(|node| MemberKeys {
+            keys: keys(&node),
+            state: state_in(&members, &node).unwrap_or(MemberState::Down),
+            node,
         });
         of_member.collect()
     }

@@ -20,7 +20,7 @@ use crate::node::Node;
 pub struct Keys {
     /// Keys of this node, the signing one first; empty without a cluster secret.
     pub keys: Vec<KeyInfo>,
-    /// The other members, by node id, including those that are down.
+    /// The other members, by node id, including those that are down. A member that has stopped counts as down.
     pub members: Vec<MemberKeys>,
 }
 

@@ -15,7 +15,7 @@ use crate::node::Node;
 pub struct Reach {
     /// The nodes on which it is live, among those that are not down.
     pub report: LiveReport,
-    /// Number of all nodes that this node knows: also those that are down, missing, or without a link.
+    /// Number of all nodes that this node knows: also those that have stopped, or are down, missing, or without a link.
     pub known: usize,
     /// The known nodes from which nothing arrives, sorted. What they publish meanwhile follows when they are back, or is
     /// reported.

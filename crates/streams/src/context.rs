@@ -368,7 +368,7 @@ impl NodeContext {
         let Some(mesh) = &self.mesh else {
             return Asked::default();
         };
-        mesh.ask_each(mesh.others(), |node| {
+        mesh.ask_each(mesh.recent_others(), |node| {
             let (this, question) = (self.clone(), question.clone());
             async move { this.ask_once(&node, question).await }
         })

@@ -105,10 +105,12 @@ impl Groups {
             return Asked::default();
         };
         let others = origins.mesh.others().into_iter().filter(|node| Some(node) != home);
+        let absent = origins.mesh.absent_members();
         origins.mesh.ask_each(others, |node| {
-            let replied = group.ask(&node, Request::Metrics).reply();
+            // A request would wait for a node that restarts.
+            let replied = (!absent.contains(&node)).then(|| group.ask(&node, Request::Metrics).reply());
             async move {
-                match timeout_at(deadline, replied).await {
+                match timeout_at(deadline, replied.ok_or(NoAnswer::NotLinked)?).await {
                     Ok(Some(Ok(Some(metrics)))) => Ok(metrics),
                     // A new group has not reached the node yet, which has nothing to count.
                     Ok(Some(Err(Refusal::UnknownGroup))) => Ok(GroupFigures::default()),

@@ -142,3 +142,48 @@ async fn a_node_with_waiting_jobs_retires_only_by_force() {
     let is_alerted = async || nodes[0].run("alerts").await.stdout.contains("web4 has left with work");
     eventually("the loss is reported", is_alerted).await;
 }
+
+#[tokio::test]
+async fn every_answer_about_all_nodes_names_a_stopped_member_until_it_is_forgotten() {
+    let lab = Lab::default();
+    let web1 = lab.node("web1").listen(lab.free_address()).start().await;
+    let mut web2 = lab.node("web2").seed(web1.mesh()).start().await;
+    wait_until_linked(&[&web1, &web2]).await;
+    let group = r#"PUT /v1/groups/mail {"instance":"events","patterns":["mail"]}"#;
+    web1.client().await.call(group).await;
+    assert_eq!(web2.terminate().await, 0);
+    eventually("web2 has stopped", async || state_of(&web1, "web2").await == "stopped").await;
+    let listed = web1.run("members --with-absent --format json").await.json();
+    assert_eq!(
+        (&listed[1]["node"], &listed[1]["state"]),
+        (&json!("web2"), &json!("stopped"))
+    );
+    assert_eq!(
+        web1.run("members --format json").await.json().as_array().unwrap().len(),
+        1
+    );
+
+    for is_member in [true, false] {
+        let looked_back = web1.run("sub audit * --since 8h --until now").await;
+        assert_eq!(looked_back.code, Some(i32::from(is_member)), "{}", looked_back.stderr);
+        for path in ["/v1/groups/mail", "/v1/keys", "/v1/services"] {
+            let answer = web1.client().await.get(path).await.json().to_string();
+            assert_eq!(answer.contains("web2"), is_member, "{path}: {answer}");
+        }
+        for path in ["/v1/later", "/v1/groups/mail/dead"] {
+            let answer = web1.client().await.begin("GET", path, &[], "").await;
+            assert_eq!(
+                answer.headers().contains_key("bellwether-incomplete"),
+                is_member,
+                "{path}"
+            );
+        }
+        let report = web1.client().await.open("pattern=events/x").await.next_json().await;
+        assert_eq!(
+            report["subscribed"]["unreached"] == json!(["web2"]),
+            is_member,
+            "{report}"
+        );
+        web1.run("forget web2").await.expect(0, &[]);
+    }
+}

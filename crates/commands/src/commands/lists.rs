@@ -45,6 +45,9 @@ pub(crate) struct Members {
     /// List the members of other zones, too, instead of one row for each zone
     #[arg(long)]
     all: bool,
+    /// In JSON and in a pipe, also list the members that have stopped or have long been down, as a terminal does
+    #[arg(long)]
+    with_absent: bool,
     #[command(flatten)]
     tags: TagOptions,
     #[command(flatten)]
@@ -58,9 +61,13 @@ impl Members {
             let members = self.node.send(&client, Method::Get, "/v1/members", "").await?;
             let hosts = self.hosts(&client).await?;
             let mut rows: Vec<Value> = members.parse()?;
+            if self.with_absent {
+                add_absent(&mut rows, &client).await?;
+            }
             if self.node.format() == Format::Json {
-                let is_unchanged =
-                    self.tags.parameter().is_none() && hosts.hosts.values().all(|host| host.tags.is_empty());
+                let is_unchanged = !self.with_absent
+                    && self.tags.parameter().is_none()
+                    && hosts.hosts.values().all(|host| host.tags.is_empty());
                 self.add_tags(&mut rows, &hosts, |tags| (!tags.is_empty()).then(|| json!(tags)));
                 return if is_unchanged {
                     members.print_list(MEMBERS)
@@ -161,14 +168,46 @@ fn outlook(life: &ListedLife, now: Timestamp) -> Vec<String> {
     life.expectation(now).into_iter().chain(remedy).collect()
 }
 
+/// The row of a member that `/v1/members` lacks.
+fn absent_row(life: &ListedLife, now: Timestamp) -> Value {
+    let mut row = json!({
+        "node": life.node, "zone": life.zone, "epoch": life.epoch, "address": life.address, "state": life.state,
+        "problems": outlook(life, now), "since": life.since, "back_by": life.back_by,
+    });
+    if let Some(fields) = row.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    row
+}
+
+/// Adds a row for each member that `/v1/members` lacks, and sorts all by name.
+async fn add_absent(rows: &mut Vec<Value>, client: &Client) -> Result<(), Failure> {
+    let lives = Lives::load(client).await?;
+    for life in lives.all.iter().filter(|life| life.is_absent()) {
+        if row_of(rows, life).is_none() {
+            let mut row = absent_row(life, lives.at);
+            (row["inbound"], row["outbound"]) = (false.into(), false.into());
+            rows.push(row);
+        }
+    }
+    // No node has seen these go, as after a power failure of all hosts.
+    for missing in Joining::of(client).await.missing_members {
+        if !rows.iter().any(|row| row["node"] == missing.node) {
+            rows.push(json!({
+                "node": missing.node, "address": missing.address, "state": "down", "inbound": false, "outbound": false,
+                "problems": [],
+            }));
+        }
+    }
+    rows.sort_by(|one, other| one["node"].as_str().cmp(&other["node"].as_str()));
+    Ok(())
+}
+
 /// For a terminal: adds a row for each absent member, and to all rows what the lives of their members say.
 fn add_lives(rows: &mut Vec<Value>, lives: &[&ListedLife], now: Timestamp) {
     for life in lives {
         if life.is_absent() && row_of(rows, life).is_none() {
-            rows.push(json!({
-                "node": life.node, "zone": life.zone, "epoch": life.epoch, "address": life.address, "state": life.state,
-                "problems": outlook(life, now),
-            }));
+            rows.push(absent_row(life, now));
         }
         let Some(row) = row_of(rows, life) else { continue };
         if life.is_parting() && row["state"] == "self" {

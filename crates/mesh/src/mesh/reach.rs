@@ -14,16 +14,10 @@ use super::Mesh;
 const SETTLE_FOR: Duration = Duration::from_millis(300);
 
 impl Mesh {
-    /// The known nodes from which nothing arrives: members that are down or have no link to this node, nodes that only
-    /// gossip names, and remembered members that are missing. `members` are the present [members](Self::members).
+    /// The known nodes from which nothing arrives: the [absent members](Self::absent_members), and members that have no link to
+    /// this node. `members` are the present [members](Self::members).
     pub fn unreached(&self, members: &[Member]) -> BTreeSet<NodeId> {
-        let unlinked = self.unlinked().into_iter().filter(|other| !other.inbound);
-        let missing = self.missing_members().into_iter().map(|(member, _)| member);
-        let missing = missing.filter(|member| member.zone.is_none() || !self.is_limited_to_zone);
-        let mut nodes: BTreeSet<NodeId> = unlinked
-            .map(|other| other.node)
-            .chain(missing.map(|member| member.node))
-            .collect();
+        let mut nodes = BTreeSet::from_iter(self.absent_members());
         for member in members {
             match member.inbound {
                 true => nodes.remove(&member.node),

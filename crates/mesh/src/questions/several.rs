@@ -1,6 +1,6 @@
 //! Asks several nodes: all at once, and only those that can answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bellwether_message::NodeId;
@@ -83,8 +83,16 @@ impl Shared {
 }
 
 impl Mesh {
-    /// The other members of all zones. Those that are down are among them, so that answers can name them as missing.
+    /// The other nodes that belong to the mesh, in all zones, sorted. The [absent](Self::absent_members) ones are among them,
+    /// so that answers can name them as missing.
     pub fn others(&self) -> Vec<NodeId> {
+        let all: BTreeSet<NodeId> = self.recent_others().into_iter().chain(self.absent_members()).collect();
+        all.into_iter().collect()
+    }
+
+    /// The other members that run, or have been down for less than five minutes. Only for questions about what lasts no longer,
+    /// or about what every node knows.
+    pub fn recent_others(&self) -> Vec<NodeId> {
         let others = self.members().into_iter();
         let others = others.filter(|member| member.state != MemberState::Own);
         others.map(|member| member.node).collect()

@@ -109,7 +109,7 @@ fn names_in(streams: &Streams, groups: &Groups, types: &EventTypes) -> BTreeSet<
 
 /// The names that the other members know. `None` if there are other members, and none of them answers.
 async fn names_at_others(mesh: &Mesh) -> Option<BTreeSet<Name>> {
-    let (answers, mut missing) = mesh.ask_all(&CONTENTS, mesh.others(), &()).all().await;
+    let (answers, mut missing) = mesh.ask_all(&CONTENTS, mesh.recent_others(), &()).all().await;
     missing.retain(|_, reason| *reason != NoAnswer::Away);
     // An earlier release refuses the question, which shows that it is reached.
     let is_reached =

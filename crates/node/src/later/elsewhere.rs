@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bellwether_broker::MAX_LATER_MESSAGES;
-use bellwether_mesh::{Asked, Lane, Member, MemberState, Mesh, Subject};
+use bellwether_mesh::{Asked, Lane, Mesh, Subject};
 use bellwether_message::{LaterId, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -106,10 +106,10 @@ impl Node {
             return Ok(view(message, self.id()));
         }
         // Unless its node was restarted since, a member has the epoch in the id.
-        let members = self.members();
-        let has_epoch = |member: &Member| member.epoch == id.epoch;
-        let is_known = members.iter().any(has_epoch);
-        let mut asked = self.ask_others(&Question::Find(id), |member| !is_known || has_epoch(member));
+        let mut with_epoch = self.members();
+        with_epoch.retain(|member| member.epoch == id.epoch);
+        let may_have = |node: &NodeId| with_epoch.is_empty() || with_epoch.iter().any(|member| member.node == *node);
+        let mut asked = self.ask_others(&Question::Find(id), may_have);
         let mut missing = Vec::new();
         while let Some((node, answer)) = asked.next().await {
             match answer.map(|messages| messages.into_iter().next()) {
@@ -152,13 +152,11 @@ impl Node {
     }
 
     /// Asks the other members for which `is_asked` holds.
-    fn ask_others(&self, question: &Question, is_asked: impl Fn(&Member) -> bool) -> Asked<LaterAnswer> {
+    fn ask_others(&self, question: &Question, is_asked: impl Fn(&NodeId) -> bool) -> Asked<LaterAnswer> {
         let Some(mesh) = self.mesh() else {
             return Asked::default();
         };
-        let members = self.members().into_iter();
-        let others = members.filter(|member| member.state != MemberState::Own && is_asked(member));
-        mesh.ask_all(&LATER, others.map(|member| member.node), question)
+        mesh.ask_all(&LATER, mesh.others().into_iter().filter(is_asked), question)
     }
 }
 

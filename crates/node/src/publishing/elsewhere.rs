@@ -210,7 +210,7 @@ async fn send_question(node: Node) {
     let Some(mesh) = node.mesh() else { return };
     let mut others = node.members();
     others.retain(|member| member.state != MemberState::Own);
-    let asked = mesh.ask_all(&PUBLISHED, mesh.others(), &(publisher, question));
+    let asked = mesh.ask_all(&PUBLISHED, mesh.recent_others(), &(publisher, question));
     let (mut answered, missing) = asked.all().await;
     let mut answers: Vec<Answers> = senders.iter().map(|_| Answers::new()).collect();
     for Member { node, epoch, .. } in others {

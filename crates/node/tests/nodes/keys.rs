@@ -128,6 +128,8 @@ async fn a_rotation_over_all_nodes_under_load_loses_nothing() {
     until("it was refused", || a.strangers() > refused).await;
     assert_eq!(c.members().len(), 1);
     assert!(a.members().iter().all(|member| member.node != *c.id()));
+    assert_eq!(a.keys().members[1].keys, None, "c is listed until it is forgotten");
+    a.forget(c.id()).await.unwrap();
     all_know(&[&a, &b], &[NEW]).await;
 }
 

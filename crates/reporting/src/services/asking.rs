@@ -191,11 +191,13 @@ impl Services {
         let is_missing = |node: &NodeId| {
             node != self.node.id() && !answers.contains_key(node) && failures.get(node) != Some(&NoAnswer::Refused)
         };
-        let missing = members
+        // Some absent members have no life here: no node has seen them go, or they were never linked with this one.
+        let absent = mesh
+            .absent_members()
             .into_iter()
-            .map(|member| member.node)
-            .filter(is_missing)
-            .collect();
+            .filter(|node| !mesh.is_ephemeral(node));
+        let all: BTreeSet<NodeId> = members.into_iter().map(|member| member.node).chain(absent).collect();
+        let missing = all.into_iter().filter(is_missing).collect();
         (answers, missing)
     }
 }

@@ -156,7 +156,7 @@ impl NodeKeys {
         }
         if !down.is_empty() {
             let failure = unknown(&down, "it is down, and may come back with other keys");
-            let hint = "Try again when it is back or no longer a member, or skip this check with --force.";
+            let hint = "Try again when it is back or forgotten (`bellwether forget`), or skip this check with --force.";
             return Err(failure.hint(hint));
         }
         Ok(())

@@ -84,7 +84,7 @@ pub(crate) async fn check_last(
              Nats-Expected-Last-Subject-Sequence",
             newest.source().node
         ))),
-        None if node.members().len() > 1 => Err(ApiError::unavailable(
+        None if !server.is_alone() => Err(ApiError::unavailable(
             "several nodes may publish the first message on a subject: publish it without \
              Nats-Expected-Last-Subject-Sequence",
         )),
