@@ -223,7 +223,7 @@ enum Ended {
 }
 
 /// The event of a delivery.
-pub(crate) fn kind_of(sub: u64, instance: Instance, delivery: Delivery) -> Kind {
+pub fn kind_of(sub: u64, instance: Instance, delivery: Delivery) -> Kind {
     let feed = |source: &Source| Feed::new(source.node.as_str(), source.epoch.0, instance);
     match delivery {
         Delivery::Message(message) => {

@@ -10,6 +10,7 @@ mod guarantee;
 mod jobs;
 mod levels;
 mod queues;
+mod readers;
 mod stored;
 mod tail;
 mod track;

@@ -40,5 +40,9 @@ named! {
         /// Jobs of one node with the same key are worked on one after the other, in order, unless a fault affects the
         /// nodes.
         I18 = "I18",
+        /// A replay from a time, and a resume, deliver or report each matching message of their period, or name its node.
+        I19 = "I19",
+        /// A resume reports no gap for a time in which the subscriber was connected and nothing matched.
+        I20 = "I20",
     }
 }

@@ -47,7 +47,7 @@ pub enum Kind {
     PublishFail { call: u64, error: String },
 
     /// A subscriber is about to subscribe. `sub` is unique in the whole history; `from` is `live`, `earliest`,
-    /// `last:N`, `id:…` or `time:…`.
+    /// `last:N`, `id:…` or `time:…`; or `ago:N` for the time N milliseconds before this call.
     SubscribeCall {
         sub: u64,
         instance: Instance,

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
 
+mod readers;
 mod subscribers;
 
 use std::sync::Arc;
@@ -88,7 +89,7 @@ impl Hosted {
             .instance(AUDIT, |audit| audit.storage = Storage::Disk)
             .host(Host {
                 sockets: Arc::new(sockets.clone()),
-                clock: clock::of(1),
+                clock: clock::of(host),
             });
         for other in (1..=self.zones.len()).filter(|other| *other != host) {
             builder = builder.seed(address_of(other).to_string());

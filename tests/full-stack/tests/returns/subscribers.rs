@@ -24,14 +24,14 @@ async fn deliveries(subscription: &mut Subscription) -> Vec<Delivery> {
     all
 }
 
-/// Numbers of messages, `gap` with its count, and `end` or `end?` for the end of an epoch.
-fn describe(deliveries: &[Delivery]) -> String {
+/// Numbers of messages, `gap` with its count, `end` or `end?` for the end of an epoch, and `live` with the incomplete nodes.
+pub(super) fn describe(deliveries: &[Delivery]) -> String {
     let each = deliveries.iter().map(|delivery| match delivery {
         Delivery::Message(message) => number(message).to_string(),
         Delivery::Gap(gap) => format!("gap:{}", gap.count),
         Delivery::EpochEnded(ended) if ended.tail_unknown => "end?".to_owned(),
         Delivery::EpochEnded(_) => "end".to_owned(),
-        Delivery::Live(_) => "live".to_owned(),
+        Delivery::Live(live) => (live.incomplete.iter()).fold("live".to_owned(), |text, node| format!("{text}:{node}")),
         other => panic!("{other:?}"),
     });
     each.collect::<Vec<_>>().join(" ")

@@ -6,6 +6,7 @@ use super::coverage::Coverage;
 use super::ends::{check_end_is_reported, check_last_seq};
 use super::gaps::{check_gap, check_gaps};
 use super::queues::QueueGroups;
+use super::readers::ReadFeed;
 use super::stored::{check_stored, replay_of};
 use super::track::{ReportedEnd, ReportedGap, Track};
 use crate::history::{FastMap, History, Item, Patterns, Subscription};
@@ -243,6 +244,28 @@ impl<'e> DeliveryChecker<'_, 'e> {
                 if let Err((at, description)) = checked {
                     let description = describe(history, subscription, *index, &description);
                     self.findings.add(Invariant::I6, at, history.events[at].t, description);
+                }
+            }
+            if subscription.of.is_some() || subscription.looks_back_to.is_some() {
+                let matching = self
+                    .coverage
+                    .matching(history, *index, subscription.patterns, &mut self.patterns);
+                let (ledger, matching) = (&history.ledgers[*index], &*matching);
+                let feed = ReadFeed {
+                    history,
+                    subscription,
+                    ledger,
+                    matching,
+                    track,
+                };
+                for (invariant, checked) in [
+                    (Invariant::I19, feed.check_told()),
+                    (Invariant::I20, feed.check_no_false_gap()),
+                ] {
+                    if let Err((at, description)) = checked {
+                        let description = describe(history, subscription, *index, &description);
+                        self.findings.add(invariant, at, history.events[at].t, description);
+                    }
                 }
             }
             let missing = self

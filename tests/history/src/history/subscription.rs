@@ -16,6 +16,9 @@ pub(crate) struct Subscription {
     pub(crate) patterns: usize,
     /// Whether it is a member of a queue group, and so gets only its share of the matching messages.
     pub(crate) is_in_queue: bool,
+    pub(crate) called: Moment,
+    /// The time from which it asked for a replay, in microseconds.
+    pub(crate) looks_back_to: Option<u64>,
     /// When it asked for a replay from the earliest message on.
     pub(crate) asked_for_all: Option<Moment>,
     pub(crate) accepted: Option<Accepted>,

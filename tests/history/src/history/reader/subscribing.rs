@@ -22,6 +22,7 @@ impl<'e> Reader<'e, '_> {
             Ok(set) => set,
             Err(err) => return self.malformed(now, &format!("invalid pattern: {err}")),
         };
+        let ago_ms: Option<u64> = from.strip_prefix("ago:").and_then(|ms| ms.parse().ok());
         self.history.subscriptions.push(Subscription {
             id: sub,
             node: now.node,
@@ -29,6 +30,8 @@ impl<'e> Reader<'e, '_> {
             instance,
             patterns,
             is_in_queue: self.history.patterns.is_queue(patterns),
+            called: now,
+            looks_back_to: ago_ms.map(|ms| now.t.saturating_sub(ms.saturating_mul(1_000))),
             asked_for_all: (from == "earliest").then_some(now),
             accepted: None,
             of: None,

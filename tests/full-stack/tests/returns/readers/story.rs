@@ -1,0 +1,222 @@
+//! Plays a story of hosts and clients, and records its history.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+
+use bellwether::Timestamp;
+use bellwether::access::{Access, Credentials};
+use bellwether_delivery::{ClientSubscription, SubscriptionEvent, SubscriptionFilter};
+use bellwether_full_stack::record::Record;
+use bellwether_full_stack::rng::Fingerprint;
+use bellwether_full_stack::subscriber::kind_of;
+use bellwether_history::{Event, Kind, NodeEpoch};
+use bellwether_lock::Mutex;
+use tokio::task::JoinHandle;
+
+use crate::subscribers::describe;
+use crate::*;
+
+/// Each step happens in an instance in memory, and in one on disk.
+pub(super) const INSTANCES: [Instance; 2] = [Instance::Events, AUDIT];
+
+/// What has happened in a story.
+pub(super) struct Played {
+    pub(super) events: Vec<Event>,
+    /// For each instance: what the client has got, with `|` where it has subscribed again.
+    pub(super) got: [String; 2],
+    /// For each instance: the last resume token.
+    pub(super) cursors: [String; 2],
+}
+
+/// A client, which knows only the resume token of its last event.
+#[derive(Default)]
+struct Client {
+    /// The number of a subscription, and its token.
+    cursor: Option<(u64, String)>,
+    got: Vec<String>,
+}
+
+struct Stage {
+    hosts: Hosted,
+    record: Record,
+    clients: [Arc<Mutex<Client>>; 2],
+    /// The open subscriptions, each with its host and number.
+    reading: Vec<(usize, NodeEpoch, u64, JoinHandle<()>)>,
+    cut: Option<(usize, u64)>,
+    calls: u64,
+    sold: u64,
+}
+
+/// The steps are separated by `, `, and name hosts by their numbers:
+///
+/// - `sell H` publishes a message that matches, `chat H` one that does not;
+/// - `stop H`, `kill H`, `start H`, `restart H`, `forget H`, `cut H`, `heal`, `clock H SECONDS` and `wait SECONDS`;
+/// - `open H` subscribes or resumes, `replay H SECONDS` looks back, and `close` disconnects.
+pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
+    let mut stage = Stage {
+        hosts: Hosted::linked(zones).await,
+        record: Record::default(),
+        clients: Default::default(),
+        reading: Vec::new(),
+        cut: None,
+        calls: 0,
+        sold: 0,
+    };
+    (1..=zones.len()).for_each(|host| stage.note(host, Kind::Start {}));
+    sleep(Duration::from_secs(2)).await;
+    for step in story.split(", ") {
+        stage.take(step).await;
+        sleep(Duration::from_millis(500)).await;
+    }
+    sleep(Duration::from_secs(20)).await;
+    stage.record.driver_event(Kind::Quiet {});
+    let clients = stage.clients.map(|client| std::mem::take(&mut *client.lock()));
+    Played {
+        events: stage.record.take().0,
+        got: clients.each_ref().map(|client| client.got.join(" ")),
+        cursors: clients.map(|client| client.cursor.unwrap_or_default().1),
+    }
+}
+
+impl Stage {
+    async fn take(&mut self, step: &str) {
+        let words: Vec<&str> = step.split(' ').collect();
+        let host = || words[1].parse::<usize>().unwrap();
+        let seconds = || words.last().unwrap().parse::<i64>().unwrap();
+        let time = || Duration::from_secs(seconds().unsigned_abs());
+        let cut_of = |host: usize| ("cut".into(), vec![format!("n{host}").into()]);
+        match words[0] {
+            "sell" => {
+                self.sold += 1;
+                self.publish(host(), "sales:1").await;
+            }
+            "chat" => self.publish(host(), "chat").await,
+            "stop" | "kill" => self.end(host(), words[0] == "kill").await,
+            "start" | "restart" => {
+                if words[0] == "restart" {
+                    self.end(host(), false).await;
+                }
+                self.hosts.start(host()).await;
+                self.note(host(), Kind::Start {});
+                sleep(Duration::from_secs(2)).await;
+            }
+            "forget" => {
+                let node = NodeId::new(&format!("n{}", host())).unwrap();
+                self.hosts.node(HUB).forget(&node).await.unwrap();
+            }
+            "cut" => {
+                self.cut = Some((host(), self.hosts.cut_off(host())));
+                let (fault, nodes) = cut_of(host());
+                self.record.driver_event(Kind::FaultBegin { fault, nodes });
+            }
+            "heal" => {
+                let (host, cut) = self.cut.take().unwrap();
+                self.hosts.net.lift(cut);
+                let (fault, nodes) = cut_of(host);
+                self.record.driver_event(Kind::FaultEnd { fault, nodes });
+            }
+            "clock" => clock::set(host(), seconds() * 1000),
+            "wait" => sleep(time()).await,
+            "open" => self.open(host(), None).await,
+            "replay" => self.open(host(), Some(time())).await,
+            "close" => self.close(),
+            other => panic!("{other}"),
+        }
+    }
+
+    fn node_epoch(&self, host: usize) -> NodeEpoch {
+        let node = self.hosts.node(host);
+        NodeEpoch::new(node.id().as_str(), node.epoch().0)
+    }
+
+    fn note(&self, host: usize, kind: Kind) {
+        self.record.node_event(&self.node_epoch(host), kind);
+    }
+
+    async fn publish(&mut self, host: usize, topic: &str) {
+        let payload = self.sold.to_string();
+        for instance in INSTANCES {
+            self.calls += 1;
+            let (node, call) = (self.hosts.node(host), self.calls);
+            self.note(
+                host,
+                Kind::publish_call(call, instance, topic, Fingerprint::of(payload.as_bytes())),
+            );
+            let draft = Draft::new(Topic::new(topic).unwrap(), "sold").text(payload.clone());
+            let id = node.publish(instance, &draft).unwrap();
+            self.note(host, Kind::PublishAck { call, seq: id.seq });
+            if node.is_on_disk(instance) {
+                node.stored(&id).await.unwrap();
+            }
+        }
+    }
+
+    async fn end(&mut self, host: usize, crashes: bool) {
+        let (ended, is_read) = (self.node_epoch(host), self.reading.iter().any(|(at, ..)| *at == host));
+        if is_read && crashes {
+            self.close();
+        }
+        self.hosts.end(host, crashes).await;
+        if is_read {
+            self.close();
+        }
+        // Also for a clean stop: `stop` would promise the messages to clients that are away, too.
+        self.record.node_event(&ended, Kind::Kill {});
+    }
+
+    fn close(&mut self) {
+        for (_, at, sub, task) in self.reading.drain(..) {
+            task.abort();
+            self.record.node_event(&at, Kind::Unsubscribe { sub });
+        }
+    }
+
+    async fn open(&mut self, host: usize, looks_back: Option<Duration>) {
+        self.close();
+        for (instance, client) in INSTANCES.into_iter().zip(self.clients.clone()) {
+            let sub = self.record.next_subscription();
+            let resumed = client.lock().cursor.take().filter(|_| looks_back.is_none());
+            let from = match (&resumed, looks_back) {
+                (Some((_, token)), _) => format!("id:{token}"),
+                // No host has this clock, so it is always right.
+                (None, Some(time)) => format!("time:{}", clock::of(0)().before(time)),
+                (None, None) => "live".to_owned(),
+            };
+            let noted = looks_back.map_or(from.clone(), |time| format!("ago:{}", time.as_millis()));
+            self.note(host, Kind::subscribe_call(sub, instance, ["sales:*"], noted));
+            let caller = Access::open().authenticate(Credentials::Anonymous, Timestamp::now());
+            let (node, session) = (self.hosts.node(host).clone(), caller.unwrap().open_session().unwrap());
+            let (wanted, all) = (
+                BTreeMap::from([(instance, patterns().into())]),
+                SubscriptionFilter::default(),
+            );
+            let opening = ClientSubscription::open(node, Arc::new(session), wanted, from.parse().unwrap(), all, true);
+            let (subscription, subscribed) = opening.await.unwrap();
+            let unconfirmed = subscribed.report.not_yet.iter().chain(&subscribed.unreached);
+            let unconfirmed = unconfirmed.map(|node| node.as_str().into()).collect();
+            self.note(host, Kind::SubscribeOk { sub, unconfirmed });
+            if let Some((of, _)) = resumed {
+                self.note(host, Kind::Resumed { sub, of });
+            }
+            client.lock().got.push("|".to_owned());
+            let (at, record) = (self.node_epoch(host), self.record.clone());
+            let note = move |delivery| record.node_event(&at, kind_of(sub, instance, delivery));
+            let task = tokio::spawn(read(subscription, sub, client, note));
+            self.reading.push((host, self.node_epoch(host), sub, task));
+        }
+    }
+}
+
+async fn read(mut subscription: ClientSubscription, sub: u64, client: Arc<Mutex<Client>>, note: impl Fn(Delivery)) {
+    loop {
+        client.lock().cursor = subscription.cursor().map(|token| (sub, token));
+        match poll_fn(|context| subscription.poll_event(context, true)).await {
+            SubscriptionEvent::Delivery(delivery) => {
+                client.lock().got.push(describe(std::slice::from_ref(&delivery)));
+                note(delivery);
+            }
+            SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat(_) => {}
+            SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => return,
+        }
+    }
+}
