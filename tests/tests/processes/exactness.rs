@@ -114,7 +114,11 @@ async fn every_subscriber_gets_exactly_its_messages_once_and_in_order() {
     }
     for stream in streams {
         for item in stream.rest().await {
-            assert!(matches!(item, Item::EpochEnded(_)), "after the last message: {item:?}");
+            // A heartbeat may bring the last cursor.
+            assert!(
+                matches!(item, Item::EpochEnded(_) | Item::Subscribed { .. }),
+                "after the last message: {item:?}"
+            );
         }
     }
 }
