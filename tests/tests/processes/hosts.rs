@@ -163,6 +163,8 @@ async fn every_answer_about_all_nodes_names_a_stopped_member_until_it_is_forgott
         1
     );
 
+    assert_eq!((&listed[0]["in"], &listed[1]["in"]), (&json!(true), &json!(false)));
+
     for is_member in [true, false] {
         let looked_back = web1.run("sub audit * --since 8h --until now").await;
         assert_eq!(looked_back.code, Some(i32::from(is_member)), "{}", looked_back.stderr);

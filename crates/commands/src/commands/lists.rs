@@ -186,7 +186,7 @@ async fn add_absent(rows: &mut Vec<Value>, client: &Client) -> Result<(), Failur
     for life in lives.all.iter().filter(|life| life.is_absent()) {
         if row_of(rows, life).is_none() {
             let mut row = absent_row(life, lives.at);
-            (row["inbound"], row["outbound"]) = (false.into(), false.into());
+            (row["in"], row["out"]) = (false.into(), false.into());
             rows.push(row);
         }
     }
@@ -194,7 +194,7 @@ async fn add_absent(rows: &mut Vec<Value>, client: &Client) -> Result<(), Failur
     for missing in Joining::of(client).await.missing_members {
         if !rows.iter().any(|row| row["node"] == missing.node) {
             rows.push(json!({
-                "node": missing.node, "address": missing.address, "state": "down", "inbound": false, "outbound": false,
+                "node": missing.node, "address": missing.address, "state": "down", "in": false, "out": false,
                 "problems": [],
             }));
         }
