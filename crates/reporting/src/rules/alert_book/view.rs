@@ -2,6 +2,7 @@
 
 use bellwether_catalogue::alert::{Level, NODE_FAILURE, key};
 use bellwether_message::{Epoch, NodeId, Severity, Timestamp};
+use bellwether_problems::Kind;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -100,6 +101,13 @@ pub struct Ongoing<'a> {
 }
 
 impl Ongoing<'_> {
+    /// The kind of an alert that a node has raised itself; `None` for the alert of a program.
+    pub fn kind(&self) -> Option<Kind> {
+        let kind = Kind::of_alert(self.key, self.reporter.as_str(), self.context)?;
+        // Nodes choose the keys of their alerts, which then have no former key. Only that of a service comes from its subject.
+        (self.former_key.is_none() || kind == Kind::ServiceHealthFailure).then_some(kind)
+    }
+
     /// The member that the alert reports as failed.
     pub fn failed_member(&self) -> Option<(NodeId, Epoch)> {
         let (node, epoch) = self.observed?.rsplit_once('/')?;
