@@ -186,6 +186,12 @@ planted! {
     UnnamedNodeSkipped,
     /// A resume token moves only with deliveries.
     CursorStaysAtDelivery,
+    /// An alert ends an hour after its acknowledgement, although its cause lasts.
+    AcknowledgedAlertEnds,
+    /// A lost host is no problem any more once the roster has dropped it and its alert is acknowledged.
+    AcknowledgedLossIsWell,
+    /// A host that goes ends the alerts that programs have raised through it.
+    HostEndsForeignAlerts,
 }
 
 impl Planted {
@@ -232,6 +238,13 @@ impl Planted {
         Self::AbsentMemberSkipped,
         Self::UnnamedNodeSkipped,
         Self::CursorStaysAtDelivery,
+    ];
+
+    /// The bugs that take silence for good news, which the simulation of hours must find.
+    pub const PROBLEMS: [Self; 3] = [
+        Self::AcknowledgedAlertEnds,
+        Self::AcknowledgedLossIsWell,
+        Self::HostEndsForeignAlerts,
     ];
 
     /// The bugs of work groups.

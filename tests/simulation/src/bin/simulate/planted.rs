@@ -29,6 +29,7 @@ pub(crate) fn find_all(seeds: u64) -> anyhow::Result<ExitCode> {
             &Planted::ZONES,
             &Planted::SILENT,
             &Planted::READERS,
+            &Planted::PROBLEMS,
             &Planted::ELECTIONS,
             &Planted::DAMAGED_VOTERS,
             &Planted::BROKEN_DISKS,
