@@ -16,6 +16,14 @@ mod services;
 mod snapshot;
 mod zone;
 
+// For the gateway and the commands.
+#[doc(hidden)]
+pub mod report;
+#[doc(hidden)]
+pub mod roster;
+#[doc(hidden)]
+pub mod stream;
+
 pub use self::delivery::{EpochEnded, Gap, Live, LiveReport};
 pub use self::feed_heads::{FEED_HEADS, FeedHead, FeedHeads};
 pub use self::group_figures::{GroupFigures, GroupProgress};

@@ -74,7 +74,7 @@ pub struct Snapshot<
     /// Alerts that are neither acknowledged nor cleared, as far as the node knows.
     #[serde(default)]
     pub open_alerts: Count,
-    /// What is wrong with the node, in up to four texts: open alerts about it, problems with its disk, missing links.
+    /// What is wrong with the node, in up to four texts: alerts about it, problems with its disk, missing links.
     #[serde(default)]
     pub problems: Vec<String>,
     /// The work groups by name, as far as they concern messages that the node has published.
