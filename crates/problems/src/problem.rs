@@ -5,6 +5,9 @@ use serde_json::{Map, Value};
 
 use crate::Kind;
 
+/// The field of a context that says what to do.
+pub(crate) const REMEDY: &str = "remedy";
+
 /// A problem that somebody has observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -65,6 +68,12 @@ impl Problem {
         if let Value::Object(fields) = fields {
             self.context.extend(fields);
         }
+        self
+    }
+
+    /// Sets a more exact remedy than that of its row.
+    pub(crate) fn remedy(mut self, remedy: impl Into<String>) -> Self {
+        self.context.insert(REMEDY.to_owned(), remedy.into().into());
         self
     }
 

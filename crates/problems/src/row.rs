@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_message::Severity;
+use bellwether_message::{Severity, named};
 use serde_json::{Map, Value};
 
 use crate::Kind;
@@ -29,6 +29,47 @@ pub enum About {
     Mesh,
 }
 
+named! {
+    /// A check of `doctor` that names problems of the table, in the order of its report.
+    #[expect(missing_docs, reason = "each is named after what it checks")]
+    pub enum Check {
+        Node = "node",
+        Address = "address",
+        Members = "members",
+        Links = "links",
+        Names = "names",
+        Alerts = "alerts",
+        Versions = "versions",
+        Mtu = "mtu",
+        Storage = "storage",
+        Groups = "groups",
+        Disks = "disks",
+        Zones = "zones",
+        Nats = "nats",
+        Streams = "streams",
+        Services = "services",
+        Processes = "processes",
+        Endpoints = "endpoints",
+        Subscriptions = "subscriptions",
+        Messages = "messages",
+    }
+}
+
+/// The verdict of `doctor`. Scripts rely on it, so it may differ from the severity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Level {
+    /// The check could not be made.
+    Unknown,
+    /// Always a warning.
+    Warning,
+    /// A warning, unless the severity is `info`.
+    AtMostWarning,
+    /// Critical from the severity `error` on.
+    BySeverity,
+    /// Always critical.
+    Critical,
+}
+
 /// A row of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
@@ -48,6 +89,16 @@ pub struct Row {
     pub remedy: &'static str,
     /// The anchor of its section in the runbooks.
     pub runbook: &'static str,
+    /// Why no node raises an alert about it. `None` if a node does.
+    pub no_alert: Option<&'static str>,
+    /// The check of `doctor` that names it.
+    pub check: Check,
+    /// The verdict of that check.
+    pub level: Level,
+    /// Why it matters.
+    pub why: &'static str,
+    /// The rules for Prometheus that fire for it, without `Bellwether` before their names.
+    pub prometheus: &'static [&'static str],
 }
 
 impl Row {
@@ -61,7 +112,28 @@ impl Row {
             explained_by: &[],
             remedy: "",
             runbook: "",
+            no_alert: None,
+            check: Check::Alerts,
+            level: Level::AtMostWarning,
+            why: "nodes or programs have found these problems, and have not seen them end",
+            prometheus: &[],
         }
+    }
+
+    /// The row of a condition that only the judge finds.
+    pub(crate) const fn without_alert(about: About, severity: Severity, reason: &'static str) -> Self {
+        let mut row = Self::new(Course::Condition, about, severity, "");
+        row.no_alert = Some(reason);
+        row
+    }
+
+    pub(crate) const fn doctor(mut self, check: Check, level: Level, why: &'static str) -> Self {
+        (self.check, self.level, self.why) = (check, level, why);
+        self
+    }
+
+    pub(crate) const fn prometheus(self, prometheus: &'static [&'static str]) -> Self {
+        Self { prometheus, ..self }
     }
 
     pub(crate) const fn after_seconds(self, seconds: u64) -> Self {
@@ -91,7 +163,7 @@ impl Kind {
         let kind = Self::from_name(alert_type)?;
         let row = kind.row();
         let has_own_subject = row.about != About::OwnNode || subject.split(':').next() == Some(reporter);
-        (has_own_subject && context.contains_key(row.mark)).then_some(kind)
+        (row.no_alert.is_none() && has_own_subject && context.contains_key(row.mark)).then_some(kind)
     }
 }
 
@@ -108,6 +180,7 @@ mod tests {
             ("node_failure:b", json!({"node": "b"}), None),
             ("disk_slow:a", json!({"node": "a"}), Some(Kind::DiskSlow)),
             ("disk_slow:nas", json!({"node": "nas"}), None),
+            ("dead_letters:mail", json!({"": 1}), None),
             ("payout", json!({}), None),
         ] {
             assert_eq!(Kind::of_alert(key, "a", context.as_object().unwrap()), kind, "{key}");

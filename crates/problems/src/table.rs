@@ -1,11 +1,11 @@
 //! The table of problems. The name of a kind is the type of its alert, and must not change.
 
-use bellwether_message::Severity::{Critical, Error, Warning};
+use bellwether_message::Severity::{Critical, Error, Info, Warning};
 use bellwether_message::named;
 
 use crate::About::{Client, Member, Mesh, OwnNode};
 use crate::Course::{Condition, Event};
-use crate::Row;
+use crate::{Check, Level, Row};
 
 /// The kinds that say that nodes cannot be reached.
 const LOSSES: &[Kind] = &[
@@ -14,6 +14,11 @@ const LOSSES: &[Kind] = &[
     Kind::LinkMissing,
     Kind::ZoneUnreachable,
 ];
+
+// Reasons why a kind has no alert.
+const PASSES: &str = "it is normal for a while after a node has started or joined";
+const SETUP: &str = "it follows from how an operator has set up the mesh";
+const WORKS: &str = "its subject still works, and has an alert when it fails";
 
 macro_rules! table {
     ($($(#[$words:meta])* $kind:ident = $name:tt: $row:expr;)+) => {
@@ -39,42 +44,68 @@ table! {
     /// A member is down, and no node reaches it.
     NodeFailure = "node_failure": Row::new(Condition, Member, Critical, "epoch").after_seconds(5)
         .explained_by(&[Kind::NodesLost])
+        .doctor(Check::Members, Level::Warning,
+            "messages published there do not arrive here, and what only those disks have is missing")
+        .prometheus(&["NodeDown", "MemberDown", "NodeMissing"])
         .remedy("bellwethermemberdown", "start the node; if it is gone for good, run `bellwether forget NODE`");
     /// Nodes have lost most of the mesh.
     NodeCutOff = "node_cut_off": Row::new(Condition, Mesh, Critical, "node").after_seconds(5)
+        .doctor(Check::Members, Level::Warning, "what the other nodes publish does not arrive there")
+        .prometheus(&["ViewsDiffer"])
         .remedy("the-alert-node_cut_off", "check their network, and whether the other nodes run");
     /// More than five members were lost together.
     NodesLost = "nodes_lost": Row::new(Condition, Mesh, Critical, "remedy").after_seconds(5)
+        .doctor(Check::Members, Level::Warning,
+            "messages published there do not arrive here, and what only those disks have is missing")
+        .prometheus(&["ManyNodesDown"])
         .remedy("bellwethermanynodesdown", "start them; if they are gone for good, run `bellwether forget --down`");
     /// A member has stopped cleanly, and is overdue.
     NodeStopped = "node_stopped": Row::new(Condition, Member, Warning, "node").after_seconds(600)
+        .doctor(Check::Members, Level::Warning,
+            "what only its disk has is missing: messages, and jobs of work groups that wait")
+        .prometheus(&["NodeOverdue"])
         .remedy("bellwethernodeoverdue", "start the node, or run `bellwether forget NODE`");
     /// A member has crashed three times within ten minutes.
     NodeCrashing = "node_crashing": Row::new(Condition, Member, Error, "node")
+        .prometheus(&["NodeRestarts"])
         .remedy("bellwethernoderestarts", "see its log, and the kernel's for a lack of memory");
     /// A second node tries to join with the name of a member.
     DuplicateNodeId = "duplicate_node_id": Row::new(Condition, Member, Error, "address")
+        .doctor(Check::Names, Level::Critical, "the second node with a name cannot join the mesh, and ends")
         .remedy("the-alert-duplicate_node_id", "stop the second node, or give it another name");
     /// Running nodes have no link with each other.
     LinkMissing = "link_missing": Row::new(Condition, Mesh, Critical, "nodes").after_seconds(10)
         .explained_by(&[Kind::NodeCutOff])
-        .remedy("bellwetherlinkdown", "allow UDP between them");
+        .doctor(Check::Links, Level::Critical, "without a link no messages are exchanged, although both nodes are alive")
+        .prometheus(&["LinkDown", "LinkHalfUp"])
+        .remedy("bellwetherlinkdown",
+            "allow UDP between them (firewall, security group, NAT); can others dial the address in `advertise`, and is \
+             the secret the same on both?");
     /// A running node does not confirm the subscriptions of another node.
     BusInstanceUnavailable = "bus_instance_unavailable": Row::new(Condition, Member, Critical, "rule").after_seconds(10)
         .explained_by(LOSSES)
+        .prometheus(&["InterestUnconfirmed"])
         .remedy("bellwetherinterestunconfirmed", "see its log, and check its load and its network");
     /// Nodes of another mesh have joined.
     MeshesJoined = "meshes_joined": Row::new(Condition, Mesh, Error, "nodes").after_seconds(60)
-        .remedy("bellwethermeshesjoined", "stop them, and give their mesh a secret of its own");
+        .prometheus(&["MeshesJoined"])
+        .remedy("bellwethermeshesjoined",
+            "give the nodes of one mesh another `cluster`, restart them together, and run `bellwether doctor \
+             --remove-foreign`");
     /// A zone that was reached before does not answer.
     ZoneUnreachable = "zone_unreachable": Row::new(Condition, Mesh, Critical, "from").after_seconds(10)
         .explained_by(&[Kind::NodeCutOff])
-        .remedy("the-alerts-about-zones", "check its relays, and the network between the zones");
+        .doctor(Check::Zones, Level::Critical,
+            "messages of that zone do not arrive; they follow once it is back, as far as its nodes retain them")
+        .remedy("the-alerts-about-zones",
+            "allow UDP from all nodes of one zone to all nodes of the other; is the secret the same there?");
     /// The line from a zone is too slow for its messages.
     ZoneSlow = "zone_slow": Row::new(Condition, Mesh, Warning, "from")
+        .doctor(Check::Zones, Level::Warning, "messages of that zone arrive late, or not at all")
         .remedy("the-alerts-about-zones", "subscribe to less of that zone, or get a faster line");
     /// Nodes in two zones have the same name.
     ZoneDuplicateNames = "zone_duplicate_names": Row::new(Condition, Mesh, Error, "from")
+        .doctor(Check::Zones, Level::Warning, "messages of these nodes do not arrive")
         .remedy("the-alerts-about-zones", "give one of the nodes another name");
     /// Processors, memory or disk of a host are getting scarce.
     ResourceWarning = "resource_warning": Row::new(Condition, OwnNode, Warning, "threshold").after_seconds(60)
@@ -84,48 +115,76 @@ table! {
         .remedy("the-alerts-resource_critical-and-resource_warning", "find what uses the resource, or give the host more");
     /// The disk with the data directory takes no writes.
     DiskFailing = "disk_failing": Row::new(Condition, OwnNode, Error, "node")
-        .remedy("bellwetherdiskfails", "make space, or check the disk");
+        .doctor(Check::Disks, Level::Critical,
+            "that node stores nothing; its streams go to other voters, and streams without voters refuse appends")
+        .prometheus(&["DiskFails"])
+        .remedy("bellwetherdiskfails",
+            "check the disk (`df -h`, `dmesg`, `smartctl`); the node tries it again every five seconds");
     /// Writes to the data directory take seconds.
     DiskSlow = "disk_slow": Row::new(Condition, OwnNode, Warning, "node")
-        .remedy("bellwetherdiskslow", "find what else uses the disk, or move the data directory");
+        .doctor(Check::Disks, Level::Warning,
+            "appends and publishers wait for it; a write that takes five seconds moves the streams of that node away")
+        .prometheus(&["DiskSlow"])
+        .remedy("bellwetherdiskslow",
+            "look for other programs that use the disk (`iostat -x 1`), and check it (`dmesg`, `smartctl`)");
     /// A node could not write its data directory at its start, and keeps stored instances in memory.
     DataDirUnwritable = "data_dir_unwritable": Row::new(Condition, OwnNode, Error, "instances")
-        .remedy("bellwethernotstored", "let the node's user write its data directory, and restart the node");
+        .doctor(Check::Storage, Level::Warning, "what the node has published there is lost when it stops")
+        .prometheus(&["NotStored"])
+        .remedy("bellwethernotstored",
+            "let the node's user write its data directory, and restart the node; or set `storage = \"memory\"` for these \
+             instances");
     /// A data directory has data of a former name of its node.
     FormerName = "former_name": Row::new(Condition, OwnNode, Warning, "former_names")
-        .remedy("the-alert-former_name", "start the node with its former name, or delete that data");
+        .doctor(Check::Names, Level::Warning,
+            "messages, work groups and streams are stored under the name of their node, and its name has changed")
+        .remedy("the-alert-former_name",
+            "start the node with its former name, or move the folders with that name out of its data directory");
     /// The clock of a node differs from the clocks of most nodes.
     ClockDrift = "clock_drift": Row::new(Condition, OwnNode, Warning, "ahead_ms").after_seconds(30)
+        .prometheus(&["ClockDrifts"])
         .remedy("bellwetherclockdrifts", "synchronise the clock of its host");
     /// The certificate of a node's listeners expires soon.
     CertificateExpiring = "certificate_expiring": Row::new(Condition, OwnNode, Warning, "expires_at")
+        .prometheus(&["CertificateExpires"])
         .remedy("bellwethercertificateexpires", "renew the certificate");
     /// A token that is in use expires soon.
     TokenExpiring = "token_expiring": Row::new(Condition, Client, Warning, "expires_at")
+        .prometheus(&["TokenExpires"])
         .remedy("bellwethertokenexpires", "give the client a new token");
     /// An instance carries far more messages than usual.
     BusVolumeHigh = "bus_volume_high": Row::new(Condition, OwnNode, Warning, "rule")
         .remedy("the-alert-bus_volume_high", "find the publisher, or raise `volume_floor` in `[alerting]`");
     /// Many attempts to publish fail.
     BusPublicationsFailed = "bus_publications_failed": Row::new(Condition, OwnNode, Error, "rule")
+        .prometheus(&["PublishRefused"])
         .remedy("bellwetherpublishrefused", "see the errors that the publishers get");
     /// The buffer of a subscription stays nearly full, or overflows.
     BusConsumerLagging = "bus_consumer_lagging": Row::new(Condition, OwnNode, Warning, "rule").after_seconds(10)
+        .doctor(Check::Subscriptions, Level::Warning, "a subscriber loses messages when its buffer is full")
+        .prometheus(&["QueueNearlyFull"])
         .remedy("bellwetherslowsubscriber", "let the client read faster, or subscribe to less");
     /// Subscriptions were ended because they read too slowly.
     BusConsumerDisconnected = "bus_consumer_disconnected": Row::new(Condition, OwnNode, Warning, "rule")
+        .prometheus(&["SubscriptionsDisconnected"])
         .remedy("bellwethersubscriptionsdisconnected", "let the client read faster, or subscribe to less");
     /// A service is unhealthy or silent.
     ServiceHealthFailure = "service_health_failure": Row::new(Condition, Client, Error, "status").after_seconds(30)
-        .remedy("the-alert-service_health_failure", "repair it; if it is gone for good, run `bellwether services NAME --forget`");
+        .doctor(Check::Services, Level::Warning, "it has reported so, has stopped to report, or its check fails")
+        .remedy("the-alert-service_health_failure",
+            "repair it; if it is gone for good, run `bellwether services NAME --forget`");
     /// A metric is beyond the critical limit of a threshold.
     MetricCritical = "metric_critical": Row::new(Condition, Client, Critical, "rule")
         .remedy("the-alert-metric_critical", "look at the program that publishes it, or change the threshold");
     /// A circuit breaker refuses calls.
     CircuitBreakerOpen = "circuit_breaker_open": Row::new(Condition, OwnNode, Warning, "service")
+        .doctor(Check::Subscriptions, Level::Warning, "programs are told not to call the service")
+        .prometheus(&["BreakerOpen"])
         .remedy("bellwetherbreakeropen", "repair the service that the breaker protects");
     /// A named subscription has failed, and its deliveries wait.
     SubscriptionFailed = "subscription_failed": Row::new(Condition, Mesh, Error, "event")
+        .doctor(Check::Subscriptions, Level::Warning, "its messages are held back")
+        .prometheus(&["SubscriptionFailed"])
         .remedy("bellwethersubscriptionfailed", "start the subscriber again; if it is gone for good, resolve the alert");
     /// A named subscriber has disconnected, and stays away.
     SubscriberAbsent = "subscriber_absent": Row::new(Condition, Mesh, Warning, "subscription_name").after_seconds(60)
@@ -134,53 +193,222 @@ table! {
     /// Jobs wait, and their work group has no worker.
     WorkersAbsent = "workers_absent": Row::new(Condition, Mesh, Error, "pending").after_seconds(60)
         .explained_by(LOSSES)
+        .doctor(Check::Groups, Level::Warning, "the messages are deleted in the end without having been worked on")
+        .prometheus(&["GroupIdle"])
         .remedy("bellwethergroupidle", "start a worker; if the work is no longer needed, delete the group");
     /// Retention has deleted messages before their work group was done with them.
     JobsDeleted = "jobs_deleted": Row::new(Event, Mesh, Error, "deleted")
-        .remedy("bellwethergrouplosesmessages", "publish them again; to prevent it, start more workers, or keep more messages");
+        .doctor(Check::Groups, Level::Warning,
+            "retention has deleted them, or they waited in the memory of a node that crashed")
+        .prometheus(&["GroupLosesMessages"])
+        .remedy("bellwethergrouplosesmessages",
+            "publish them again; to prevent it, start more workers, or keep more messages");
     /// A node has lost jobs that waited in its memory, or has left with them.
     WorkLost = "work_lost": Row::new(Event, Mesh, Critical, "groups")
+        .doctor(Check::Groups, Level::Warning, "these jobs are never worked on")
         .remedy("the-alert-work_lost", "publish them again");
     /// Runs of a process wait for a person.
     ProcessStuck = "process_stuck": Row::new(Condition, Mesh, Error, "stream")
+        .doctor(Check::Processes, Level::Warning, "these runs are neither done nor undone")
         .remedy("the-alert-process_stuck", "see `bellwether processes runs PROCESS --stuck`");
     /// Requests to a webhook or an on-call service fail.
     EndpointFailing = "endpoint_failing": Row::new(Condition, Mesh, Error, "endpoint")
+        .doctor(Check::Endpoints, Level::Warning, "the receiver gets no messages or alerts")
         .remedy("the-alerts-endpoint_failing-and-endpoint_disabled", "see `bellwether endpoints`, and repair the receiver");
     /// A node has given up on an endpoint.
     EndpointDisabled = "endpoint_disabled": Row::new(Condition, Mesh, Error, "endpoint")
+        .doctor(Check::Endpoints, Level::Warning, "the receiver gets no messages or alerts")
         .remedy("the-alerts-endpoint_failing-and-endpoint_disabled", "repair the receiver, and enable the endpoint");
     /// The home of a stream has none of its files, and too few copies can be reached.
     StreamLost = "stream_lost": Row::new(Condition, Mesh, Critical, "stream").after_seconds(15)
+        .doctor(Check::Streams, Level::Critical, "requests to it fail")
+        .prometheus(&["StreamLost"])
         .remedy("bellwetherstreamlost", "start the nodes that have copies, or restore a backup");
     /// The home of a stream cannot open its files.
     StreamFailed = "stream_failed": Row::new(Condition, Mesh, Error, "stream").after_seconds(15)
+        .doctor(Check::Streams, Level::BySeverity, "requests to it fail")
+        .prometheus(&["StreamLost"])
         .remedy("bellwetherstreamlost", "check the disk of its home");
     /// The home of a stream does not answer.
     StreamAway = "stream_away": Row::new(Condition, Mesh, Error, "stream").after_seconds(15)
         .explained_by(LOSSES)
+        .doctor(Check::Streams, Level::BySeverity, "requests to it fail")
+        .prometheus(&["StreamAway"])
         .remedy("bellwetherstreamaway", "start its home");
     /// Most voters of a stream are away.
     StreamNoMajority = "stream_no_majority": Row::new(Condition, Mesh, Error, "stream").after_seconds(15)
         .explained_by(LOSSES)
+        .doctor(Check::Streams, Level::Critical, "requests to it fail")
+        .prometheus(&["StreamNoMajority"])
         .remedy("bellwetherstreamnomajority", "start its voters");
     /// Messages of a stream are damaged, and no copy has them.
     StreamDamaged = "stream_damaged": Row::new(Condition, Mesh, Critical, "stream")
+        .doctor(Check::Streams, Level::Critical, "requests to it fail")
+        .prometheus(&["StreamDamaged"])
         .remedy("bellwetherstreamdamaged", "start a node that has a copy, or restore a backup");
     /// The streams of a home are near their common limit, or near the end of the disk.
     StreamLowSpace = "stream_low_space": Row::new(Condition, Mesh, Warning, "stream")
+        .doctor(Check::Streams, Level::BySeverity, "appends fail at the limit")
+        .prometheus(&["StreamsLowOnSpace", "StreamsOutOfSpace"])
         .remedy("bellwetherstreamslowonspace", "purge, limit or move the largest streams");
     /// A stream is near a limit at which it refuses appends.
     StreamNearLimit = "stream_near_limit": Row::new(Condition, Mesh, Warning, "stream")
+        .doctor(Check::Streams, Level::BySeverity, "appends fail at the limit")
+        .prometheus(&["StreamNearLimit", "StreamFull"])
         .remedy("bellwetherstreamnearlimit", "raise the limit, or remove messages");
     /// A stream has fewer copies than it should.
     StreamCopiesMissing = "stream_copies_missing": Row::new(Condition, Mesh, Error, "stream").after_seconds(60)
         .explained_by(LOSSES)
+        .doctor(Check::Streams, Level::Warning, "appends may fail, and it may not survive the loss of its home")
+        .prometheus(&["StreamCopiesMissing"])
         .remedy("bellwetherstreamcopiesmissing", "start the nodes that keep them, or add a node");
     /// A stream has gone on without messages that one node had.
     StreamBranched = "stream_branched": Row::new(Event, Mesh, Error, "stream")
-        .remedy("the-alerts-stream_branched-and-stream_renamed", "read the branch, append what is missing, and delete the branch");
+        .remedy("the-alerts-stream_branched-and-stream_renamed",
+            "read the branch, append what is missing, and delete the branch");
     /// Both sides of a cut have created a stream of the same name.
     StreamRenamed = "stream_renamed": Row::new(Event, Mesh, Error, "stream")
-        .remedy("the-alerts-stream_branched-and-stream_renamed", "read the renamed stream, append what is missing, and delete it");
+        .remedy("the-alerts-stream_branched-and-stream_renamed",
+            "read the renamed stream, append what is missing, and delete it");
+
+    // Only the judge finds the following kinds.
+
+    /// The alert of a program, or a problem that only a later release knows.
+    Other = "other": Row::without_alert(Mesh, Warning, "its alert has a type of its own")
+        .prometheus(&["AlertsOpen"])
+        .remedy("bellwetheralertsopen",
+            "`bellwether alerts` has the context; `bellwether ack KEY --resolution TEXT` ends an alert");
+    /// A list of facts could not be read, or not completely.
+    NotChecked = "not_checked": Row::without_alert(Mesh, Warning, "it concerns one request")
+        .doctor(Check::Node, Level::Unknown, "there may be further problems")
+        .remedy("problems-without-an-alert", "try again, at another node, or with a token that may see everything");
+    /// The host of the node that was asked lacks the node's address.
+    AddressLost = "address_lost": Row::without_alert(OwnNode, Critical, "the other nodes raise `node_failure`")
+        .doctor(Check::Address, Level::Critical,
+            "other hosts cannot reach the node, and it cannot reach them: they are not at fault")
+        .remedy("bellwethernodenotready",
+            "compare `ip address` and `ip route` with `listen`; that may also be an interface (eth0), a subnet, or \
+             0.0.0.0:7400, with which the node follows its host");
+    /// A node has not joined its mesh yet.
+    NodeNotReady = "node_not_ready": Row::without_alert(Member, Warning, PASSES)
+        .doctor(Check::Node, Level::Warning,
+            "messages from other nodes may not reach it, and its messages may not reach them")
+        .prometheus(&["NodeNotReady"])
+        .remedy("bellwethernodenotready",
+            "correct what keeps it from its seeds, or wait some seconds if it has just started");
+    /// A member is suspected to be down, or sends no snapshots.
+    NodeSilent = "node_silent": Row::without_alert(Member, Warning, "`node_failure` follows if the member is down")
+        .doctor(Check::Members, Level::Warning, "its problems are not known, and its messages may not arrive")
+        .remedy("bellwethermemberdown",
+            "check its host: does the node run (`systemctl status bellwether`), and what is in its log?");
+    /// Nodes run different versions.
+    VersionsDiffer = "versions_differ": Row::without_alert(Mesh, Info, "every upgrade causes it")
+        .doctor(Check::Versions, Level::Warning,
+            "nodes of different versions work together, but the features of the newer version do not work on all of \
+             them")
+        .prometheus(&["VersionsDiffer"])
+        .remedy("bellwetherversionsdiffer", "finish the upgrade, one node after the other");
+    /// NATS listeners read the same subject differently.
+    NatsSubjectsDiffer = "nats_subjects_differ": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Nats, Level::Warning,
+            "clients of these nodes do not hear each other on subjects such as `metrics.cpu` or `events.new`")
+        .remedy("problems-without-an-alert",
+            "give `nats_own_subjects` the same value on all nodes, and restart the nodes that you change");
+    /// Paths between nodes carry only the smallest packets.
+    PacketsSmall = "packets_small": Row::without_alert(Mesh, Info, SETUP)
+        .doctor(Check::Mtu, Level::Warning,
+            "only the smallest packets that QUIC needs get through, so the same messages take more packets")
+        .remedy("problems-without-an-alert",
+            "allow larger UDP packets on that path (tunnels, VPN, firewalls that drop ICMP), or raise its MTU");
+    /// Members of a mesh with zones have no zone.
+    ZoneNotSet = "zone_not_set": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Zones, Level::Warning,
+            "these nodes exchange messages only with the nodes that they are linked with themselves")
+        .remedy("problems-without-an-alert", "update them, and set `zone` there");
+    /// A node cannot write or read the messages of instances on disk.
+    NotStored = "not_stored": Row::without_alert(OwnNode, Error,
+            "`disk_failing` or `bus_publications_failed` tells of refused writes")
+        .doctor(Check::Storage, Level::BySeverity, "publishers are refused, or replays wait")
+        .prometheus(&["NotStored"])
+        .remedy("bellwethernotstored",
+            "see the node's log for the error, and check the disk with `data_dir`; the node then continues by itself");
+    /// Files of an instance are damaged.
+    FilesDamaged = "files_damaged": Row::without_alert(OwnNode, Warning, "copies mend them, and otherwise readers get a gap")
+        .doctor(Check::Storage, Level::Warning,
+            "replays report the damaged messages in them as a gap, unless another node has a copy")
+        .remedy("problems-without-an-alert",
+            "check the disk (`dmesg`); `bellwether store verify` lists the damaged messages");
+    /// The folder of an instance has files that the node does not understand.
+    FilesUnknown = "files_unknown": Row::without_alert(OwnNode, Warning, SETUP)
+        .doctor(Check::Storage, Level::Warning, "messages in them are not read, and they are never deleted")
+        .remedy("problems-without-an-alert",
+            "the node's log names their folder and the reason; upgrade the node if they are of a later version, \
+             otherwise move them away");
+    /// A node fetches messages that its disk lacks from their copies.
+    Restoring = "restoring": Row::without_alert(OwnNode, Warning, PASSES)
+        .doctor(Check::Storage, Level::Warning,
+            "the disk lacks messages that other nodes have; until they are back, replays read them there")
+        .remedy("problems-without-an-alert", "keep the other nodes running; if it stays so, start the nodes that are down");
+    /// Instances on disk have fewer complete copies than they should.
+    CopiesMissing = "copies_missing": Row::without_alert(OwnNode, Warning, PASSES)
+        .doctor(Check::Storage, Level::Warning, "messages that exist on one disk only are lost with it")
+        .prometheus(&["CopiesMissing"])
+        .remedy("bellwethercopiesmissing",
+            "wait some minutes; if it stays so, start more nodes or lower `copies`, and set the same `copies` on all \
+             nodes");
+    /// A node has dropped or refused messages within the last minute.
+    MessagesDropped = "messages_dropped": Row::without_alert(OwnNode, Warning,
+            "subscribers get a gap, and publishers an error")
+        .doctor(Check::Messages, Level::AtMostWarning, "subscribers have not got these messages")
+        .prometheus(&["SlowSubscriber", "LinkLosesMessages", "Unverified"])
+        .remedy("problems-without-an-alert", "see `bellwether top --view instances`, and the node's log");
+    /// The oldest job of a work group has used much of its retention.
+    JobsAtRisk = "jobs_at_risk": Row::without_alert(Mesh, Warning,
+            "`workers_absent` and `jobs_deleted` tell of its usual cause, and of its result")
+        .doctor(Check::Groups, Level::BySeverity, "what is deleted by retention is never worked on")
+        .prometheus(&["GroupBehind"])
+        .remedy("bellwethergroupbehind",
+            "start more workers, or raise `retain_bytes` and `retain_age_s`, or the backlog, of the instance");
+    /// A work group has dead letters.
+    DeadLetters = "dead_letters": Row::without_alert(Mesh, Warning,
+            "each dead letter is a message to which programs can subscribe")
+        .doctor(Check::Groups, Level::Warning, "workers could not finish these messages")
+        .prometheus(&["DeadLetters"])
+        .remedy("bellwetherdeadletters", "see `bellwether groups dead GROUP`, and then `bellwether groups again`");
+    /// Messages wait for an endpoint that is paused, or to which no node can send.
+    EndpointHeld = "endpoint_held": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Endpoints, Level::Warning, "the receiver gets no messages or alerts")
+        .remedy("problems-without-an-alert",
+            "see `bellwether endpoints`; enable the endpoint, or start a node that has its definition");
+    /// A process cannot go on.
+    ProcessHalted = "process_halted": Row::without_alert(Mesh, Warning, "the stream that it cannot use has the alert")
+        .explained_by(LOSSES)
+        .doctor(Check::Processes, Level::Warning, "its runs wait")
+        .remedy("problems-without-an-alert", "check its log and the stream with its events: `bellwether streams`");
+    /// A service works, but not well.
+    ServiceDegraded = "service_degraded": Row::without_alert(Client, Warning, WORKS)
+        .doctor(Check::Services, Level::Warning, "it has reported so, or its check has")
+        .remedy("the-alert-service_health_failure", "see `bellwether services NAME`");
+    /// The node that keeps the health of a service does not answer.
+    ServiceUnknown = "service_unknown": Row::without_alert(Mesh, Warning, "the absent node has the alert")
+        .explained_by(LOSSES)
+        .doctor(Check::Services, Level::Warning, "the service may have gone with its host")
+        .remedy("bellwethermemberdown", "start the node; if it is gone for good, run `bellwether forget NODE`");
+    /// Some deliveries to a named subscription fail.
+    SubscriptionDegraded = "subscription_degraded": Row::without_alert(Mesh, Warning, WORKS)
+        .doctor(Check::Subscriptions, Level::Warning, "its messages may be slowed down")
+        .remedy("bellwethersubscriptionfailed", "see `bellwether health STORE SUBSCRIPTION`");
+    /// Streams could have failover, and have not got their default copies.
+    StreamUnprotected = "stream_unprotected": Row::without_alert(Mesh, Warning, PASSES)
+        .doctor(Check::Streams, Level::Warning, "they cannot be used while their home is away")
+        .remedy("problems-without-an-alert",
+            "wait if the copies are being filled. Otherwise check that three nodes are up to date and have \
+             `stream_votes` on, or choose a number, which may also be 0");
+    /// Streams have most of their voters in one domain.
+    StreamVotersCrowded = "stream_voters_crowded": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Streams, Level::Warning,
+            "if that domain fails, the other voters cannot elect a home, and appends fail")
+        .remedy("problems-without-an-alert",
+            "add a node in another domain, so that there are at least three domains; the mesh spreads the voters by \
+             itself where it can");
 }

@@ -1,0 +1,65 @@
+//! Finds the problems in the facts, and joins them with the alerts.
+
+mod alerts;
+mod causes;
+mod links;
+mod members;
+mod nodes;
+mod services;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod work;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use bellwether_message::Severity;
+
+pub use self::streams::{copies_commands, stream_problems, unprotected_streams};
+use crate::{Facts, Judged, Judgement, Kind, Problem};
+
+/// The problems by kind and key. The alert of a program may have the key of a node's problem, and is another problem.
+type Found = BTreeMap<(Kind, String), Judged>;
+
+/// Says what is wrong. Facts that are missing are problems, too.
+pub fn judge(facts: &Facts) -> Judgement {
+    let mut problems = Vec::new();
+    let members = members::find(facts, &mut problems);
+    for find in [links::find, nodes::find, work::find, streams::find, services::find] {
+        find(facts, &mut problems);
+    }
+    for (check, why) in &facts.lists.unread {
+        problems.push(Problem::new(
+            Kind::NotChecked,
+            check,
+            format!("{check} could not be checked: {why}"),
+        ));
+    }
+    let mut found: Found = problems
+        .into_iter()
+        .map(|problem| ((problem.kind, problem.key()), problem.into()))
+        .collect();
+    alerts::add(&facts.lists.alerts, &mut found);
+    let mut problems: Vec<Judged> = found.into_values().collect();
+    for absent in problems
+        .iter_mut()
+        .filter(|problem| matches!(problem.kind, Kind::NodeFailure | Kind::NodeStopped))
+    {
+        absent.since = facts
+            .roster
+            .lives
+            .of(&absent.subject)
+            .and_then(|life| life.since)
+            .or(absent.since);
+    }
+    causes::mark(facts, &mut problems);
+    problems.sort_by_key(|problem| {
+        (
+            problem.severity == Severity::Info,
+            problem.follows.is_some(),
+            Reverse(problem.severity),
+        )
+    });
+    Judgement { problems, members }
+}

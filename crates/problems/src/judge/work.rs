@@ -1,0 +1,94 @@
+//! Work that does not get done: by work groups, endpoints and processes.
+
+use std::collections::BTreeMap;
+
+use bellwether_message::Severity;
+use bellwether_message::views::GroupFigures;
+use bellwether_message::views::report::ListedEndpoint;
+
+use crate::limits::{RETENTION_ERROR, RETENTION_WARNING};
+use crate::words::counted;
+use crate::{Facts, Kind, Problem};
+
+pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
+    let held = Vec::from_iter(facts.lists.endpoints.iter().filter_map(held));
+    groups(facts, &held, found);
+    found.extend(held);
+    for process in &facts.lists.processes {
+        let name = &process.process;
+        if process.stuck > 0 {
+            let words = format!(
+                "{} of {name} cannot go on without a person",
+                counted(process.stuck, "run", "runs")
+            );
+            found.push(Problem::new(Kind::ProcessStuck, name, words));
+        }
+        if let Some(why) = &process.problem {
+            let words = format!("the process {name} has a problem: {why}");
+            found.push(Problem::new(Kind::ProcessHalted, name, words).nodes([process.home.clone()]));
+        }
+    }
+}
+
+fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
+    let mut groups: BTreeMap<&str, GroupFigures> = BTreeMap::new();
+    for (name, figures) in facts.snapshots().flat_map(|of| &of.groups) {
+        groups.entry(name).or_default().add(figures);
+    }
+    for (name, sum) in groups {
+        if let Some(used) = sum.retention_used.filter(|used| *used >= RETENTION_WARNING) {
+            let words = format!(
+                "the oldest message of the work group {name} has used {:.0} % of its retention",
+                used * 100.0
+            );
+            let severity = if used >= RETENTION_ERROR {
+                Severity::Error
+            } else {
+                Severity::Warning
+            };
+            found.push(Problem::new(Kind::JobsAtRisk, name, words).severity(severity));
+        }
+        // The group of a webhook is named after the webhook and an instance.
+        let webhook = name.strip_prefix("webhook-").and_then(|rest| rest.rsplit_once('-'));
+        let is_held = webhook.is_some_and(|(webhook, _)| held.iter().any(|problem| problem.subject == webhook));
+        if sum.workers == 0 && sum.pending > 0 && !is_held {
+            let words = format!(
+                "{} for the work group {name}, which has no worker",
+                waiting(sum.pending)
+            );
+            found.push(Problem::new(Kind::WorkersAbsent, name, words).severity(Severity::Warning));
+        }
+        let dead = sum.dead.max(sum.dead_kept.unwrap_or(0));
+        if dead > 0 {
+            let messages = counted(dead, "message", "messages");
+            let words = format!("{messages} of the work group {name} could not be finished: there are dead letters");
+            found.push(Problem::new(Kind::DeadLetters, name, words));
+        }
+    }
+}
+
+/// The problem of an endpoint that gets nothing although messages wait.
+fn held(endpoint: &ListedEndpoint) -> Option<Problem> {
+    let (kind, why) = match endpoint.state.as_str() {
+        _ if endpoint.waiting == 0 => return None,
+        "active" => return None,
+        "disabled" => (Kind::EndpointDisabled, "it is disabled".to_owned()),
+        "unserved" => (Kind::EndpointHeld, "no node can send to it".to_owned()),
+        state => (Kind::EndpointHeld, format!("it is {state}")),
+    };
+    let reason = endpoint
+        .reason
+        .as_ref()
+        .map(|reason| format!(" ({reason})"))
+        .unwrap_or_default();
+    let words = format!(
+        "{} for the endpoint {}: {why}{reason}",
+        waiting(endpoint.waiting),
+        endpoint.name
+    );
+    Some(Problem::new(kind, &endpoint.name, words).severity(Severity::Warning))
+}
+
+fn waiting(messages: u64) -> String {
+    counted(messages, "message waits", "messages wait")
+}
