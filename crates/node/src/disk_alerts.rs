@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use bellwether_message::Severity;
-use bellwether_reporting::alerts::{Followed, OwnAlert};
+use bellwether_problems::{Kind, Problem};
 use bellwether_store::DiskTrouble;
 use bellwether_streams::StreamName;
 use serde_json::json;
 
 use crate::node::Node;
 
-const FAILING: &str = "disk_failing";
-const SLOW: &str = "disk_slow";
 /// Time between two checks.
 const PERIOD: Duration = Duration::from_secs(1);
 /// A stream with voters that is still here after this number of checks has found no other home.
 const CHECKS_FOR_ELECTION: u32 = 5;
+/// Time after its start in which a node has written enough to find its disk slow.
+const SLOWNESS_FOUND_WITHIN: Duration = Duration::from_secs(30);
 /// Number of streams that an alert names.
 const NAMED_STREAMS: usize = 5;
 
@@ -56,17 +56,34 @@ impl Node {
 }
 
 /// Raises and ends the alerts, for as long as the node runs.
-pub(crate) async fn report(node: Node) {
+pub(crate) async fn report(node: &Node) {
+    report_unwritable(node);
     let (mut alerts, mut ticks) = (DiskAlerts::default(), node.interval(PERIOD));
     loop {
         ticks.tick().await;
-        alerts.check(&node);
+        alerts.check(node);
+    }
+}
+
+/// Only a restart changes which instances are in memory.
+fn report_unwritable(node: &Node) {
+    let lacking = node
+        .instances()
+        .into_iter()
+        .filter(|info| info.storage_problem == Some("in_memory"));
+    let (own, instances) = (node.id(), Vec::from_iter(lacking.map(|info| info.instance.name())));
+    let context = json!({"node": own, "instances": instances, "remedy": Kind::DataDirUnwritable.row().remedy});
+    let problem = |words| Problem::new(Kind::DataDirUnwritable, own, words).context(context);
+    match instances.join(", ").as_str() {
+        "" => node.keeper().end(problem(format!("{own} stores all that it should"))),
+        named => node.keeper().hold(problem(format!(
+            "{own} cannot write its data directory, and keeps {named} only in memory"
+        ))),
     }
 }
 
 #[derive(Debug, Default)]
 struct DiskAlerts {
-    raised: Followed,
     /// Number of checks in a row at which the disk took no writes.
     failures: u32,
 }
@@ -84,25 +101,26 @@ impl DiskAlerts {
         let is_failing = stops_writes || !stuck.is_empty();
         let is_slow = trouble.is_some() && !is_failing;
         let words = node.disk_words(trouble).unwrap_or_default();
-        let alert = |alert_type: &str, severity, message| OwnAlert {
-            alert_type: alert_type.to_owned(),
-            subject: own.to_string(),
-            severity,
-            message,
-            context: json!({"node": own}),
-        };
-        let failing = match named(&stuck) {
+        let problem = |kind, words| Problem::new(kind, own, words).context(json!({"node": own}));
+        let failing = is_failing.then(|| match named(&stuck) {
             Some(streams) => {
-                let message = format!("appends to {streams} fail, because the disk of {own} {words}");
-                alert(FAILING, Severity::Critical, message)
+                let words = format!("appends to {streams} fail, because the disk of {own} {words}");
+                problem(Kind::DiskFailing, words).severity(Severity::Critical)
             }
-            None => alert(FAILING, Severity::Error, format!("the disk of {own} {words}")),
-        };
-        let over = format!("the disk of {own} takes writes again");
-        failing.follow(node, is_failing, &mut self.raised, &over);
-        let over = format!("the disk of {own} is no longer slow");
-        let slow = alert(SLOW, Severity::Warning, format!("the disk of {own} {words}"));
-        slow.follow(node, is_slow, &mut self.raised, &over);
+            None => problem(Kind::DiskFailing, format!("the disk of {own} {words}")),
+        });
+        // A node that runs from memory since its restart has not seen its disk work.
+        let works = node
+            .disk_health()
+            .trouble()
+            .is_none_or(|trouble| !trouble.stops_writes());
+        node.keeper().report(Kind::DiskFailing, failing, |alert| {
+            works && (alert.is_of_this_epoch || node.was_writable())
+        });
+        let slow = is_slow.then(|| problem(Kind::DiskSlow, format!("the disk of {own} {words}")));
+        let has_measured = node.uptime() >= SLOWNESS_FOUND_WITHIN;
+        node.keeper()
+            .report(Kind::DiskSlow, slow, |alert| alert.is_of_this_epoch || has_measured);
     }
 
     /// The streams of this node that refuse appends, and that no other voter takes.

@@ -7,11 +7,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bellwether_config::{Config, Origin, host_name};
 use bellwether_message::{Instance, NodeId};
-use bellwether_reporting::alerts::AlertState;
+use bellwether_problems::{Kind, Problem};
 use bellwether_store::states::StateFolder;
 use bellwether_store::{OsDisk, layout, replace_file};
 use serde_json::json;
@@ -24,10 +23,6 @@ const FILE: &str = "node";
 const MACHINE_ID: &str = "/etc/machine-id";
 /// Digits of the machine's id that are stored. The whole id is confidential.
 const MACHINE_DIGITS: usize = 8;
-
-const ALERT: &str = "former_name";
-/// Interval at which is checked whether the alerts of the mesh are known yet.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A name of the node, as a line of the file: `NAME host|given MACHINE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -171,36 +166,24 @@ pub(crate) fn machine() -> Option<String> {
 }
 
 /// Raises an alert if something is stored for former names, or ends the alert of an earlier start.
-pub(crate) async fn report(node: Node) {
-    let former = node.former_names();
-    let mut ticks = node.interval(CHECK_INTERVAL);
-    loop {
-        ticks.tick().await;
-        if node.integration().enabled() && (!former.is_empty() || node.alerts().is_up_to_date()) {
-            break;
-        }
+pub(crate) fn report(node: &Node) {
+    let (own, names) = (
+        node.id(),
+        Vec::from_iter(node.former_names().iter().map(NodeId::as_str)),
+    );
+    let problem = |words| Problem::new(Kind::FormerName, own, words).context(json!({"former_names": names}));
+    if names.is_empty() {
+        return node
+            .keeper()
+            .end(problem(format!("{own} has no data of a former name")));
     }
-    let key = format!("{ALERT}:{}", node.id());
-    let names: Vec<&str> = former.iter().map(NodeId::as_str).collect();
-    // A failed broadcast has already been logged.
-    if !former.is_empty() {
-        let message = format!(
-            "{} does not serve what its data directory has for {}",
-            node.id(),
-            names.join(", ")
-        );
-        let context = json!({"alert_key": key, "former_names": names});
-        let _ = node.integration().broadcast_alert(ALERT, "warning", &message, context);
-    } else if node
-        .alerts()
-        .all()
-        .iter()
-        .any(|alert| alert.key == key && alert.state != AlertState::Cleared)
-    {
-        let message = format!("{} has no data of a former name", node.id());
-        let context = json!({"alert_key": format!("{key} is over"), "clears_key": key});
-        let _ = node.integration().broadcast_alert(ALERT, "info", &message, context);
-    }
+    let words = format!(
+        "{own} does not serve what its data directory has for {}",
+        names.join(", ")
+    );
+    // The node looks only at its start, so it would not know if a person has deleted that data.
+    node.keeper()
+        .hold(problem(words).observed_at(node.broker().timestamp()));
 }
 
 #[cfg(test)]

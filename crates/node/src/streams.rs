@@ -24,12 +24,11 @@
 use std::sync::Arc;
 
 use bellwether_broker::PublishObserver;
-use bellwether_catalogue::alert::mark_as_end;
-use bellwether_message::{Draft, Instance, NodeId};
+use bellwether_message::{Draft, Instance};
+use bellwether_problems::{Kind, Problem};
 use bellwether_reporting::ReportingNode;
-use bellwether_reporting::alerts::{Followed, OwnAlert};
-use bellwether_streams::{Host, KnownAlerts, ProblemWatch};
-use serde_json::json;
+use bellwether_reporting::alerts::OpenAlert;
+use bellwether_streams::{Host, ProblemWatch, Sight};
 
 #[doc(inline)]
 pub use bellwether_streams::{
@@ -62,7 +61,6 @@ impl Node {
 /// Gives streams the event types and the alerts of their node.
 #[derive(Debug)]
 pub(crate) struct HostOfStreams {
-    pub(crate) id: NodeId,
     pub(crate) event_types: EventTypes,
     pub(crate) reporting: ReportingNode,
     pub(crate) spans: Option<Arc<dyn PublishObserver>>,
@@ -81,68 +79,72 @@ impl Host for HostOfStreams {
         self.spans.as_deref()
     }
 
-    fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
-        let context = json!({"alert_key": format!("{alert_type}:{stream}"), "stream": stream});
-        let message = &format!("at {}, {message}", self.id);
-        // A failed broadcast has already been logged.
-        let _ = self
-            .reporting
-            .integration()
-            .broadcast_alert(alert_type, "error", message, context);
+    fn on_problem(&self, problem: Problem) {
+        self.reporting.keeper().hold(problem);
     }
 
-    fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str) {
-        let key = format!("{alert_type}:{stream}");
-        if self.reporting.alerts().is_raised(&key) {
-            let context = mark_as_end(json!({"stream": stream}), &key);
-            let _ = self
-                .reporting
-                .integration()
-                .broadcast_alert(alert_type, "info", message, context);
-        }
+    fn on_event(&self, problem: Problem) {
+        self.reporting.keeper().happened(problem);
+    }
+
+    fn on_over(&self, over: Problem) {
+        self.reporting.keeper().end(over);
     }
 }
 
-/// Raises and ends the alerts about problems of streams, for as long as the node runs.
-pub(crate) async fn report_problems(node: Node) {
-    let (mut watch, mut raised) = (ProblemWatch::default(), Followed::default());
-    let mut ticks = node.interval(ProblemWatch::PERIOD);
+/// Reports the problems of streams, for as long as the node runs.
+pub(crate) async fn report_problems(node: &Node) {
+    let (mut watch, mut ticks) = (ProblemWatch::default(), node.interval(ProblemWatch::PERIOD));
     loop {
         ticks.tick().await;
-        if !node.integration().enabled() {
-            continue;
-        }
-        let living = node.living().into_iter().map(|(member, _)| member).collect();
-        let known = AlertsOfNode(&node, &raised);
-        for found in watch.check(&node.streams().examine(), (node.id(), &living), &known) {
-            let alert = OwnAlert {
-                alert_type: found.alert_type,
-                subject: found.subject,
-                severity: found.severity,
-                message: found.message,
-                context: found.context,
-            };
-            let end = alert.message.clone();
-            alert.follow(&node, found.is_open, &mut raised, &end);
+        if node.integration().enabled() {
+            check(node, &mut watch);
         }
     }
 }
 
-struct AlertsOfNode<'a>(&'a Node, &'a Followed);
-
-impl KnownAlerts for AlertsOfNode<'_> {
-    fn own_subjects(&self, alert_type: &str) -> Vec<String> {
-        let followed = self
-            .1
-            .keys()
-            .filter_map(|key| key.strip_prefix(alert_type)?.strip_prefix(':'));
-        followed
-            .map(str::to_owned)
-            .chain(self.0.subjects_to_end(alert_type))
-            .collect()
+fn check(node: &Node, watch: &mut ProblemWatch) {
+    let (keeper, streams) = (node.keeper(), node.streams().examine());
+    let living = node.living().into_iter().map(|(member, _)| member).collect();
+    let found = watch.check(
+        &streams,
+        (node.id(), &living),
+        &keeper.subjects(Kind::StreamCopiesMissing),
+    );
+    let home_of = |name: &str| {
+        Some(
+            &streams
+                .iter()
+                .find(|stream| stream.info.name.as_str() == name)?
+                .info
+                .home,
+        )
+    };
+    // The task of the stream or process finds these problems, and ends with a move.
+    for kind in [Kind::StreamCopiesMissing, Kind::ProcessStuck] {
+        let moved = keeper
+            .subjects(kind)
+            .into_iter()
+            .filter(|name| home_of(name) != Some(node.id()));
+        moved.for_each(|name| keeper.release(kind, &name));
     }
-
-    fn is_raised(&self, key: &str) -> bool {
-        self.0.alerts().is_raised(key)
+    keeper.end_where(Kind::ProcessStuck, |alert| home_of(&alert.subject).is_none());
+    for kind in ProblemWatch::kinds() {
+        let sight = |alert: &OpenAlert| watch.sight((kind, &alert.subject), &streams, (node.id(), &living));
+        for alert in keeper
+            .open(kind)
+            .into_iter()
+            .filter(|alert| sight(alert) == Sight::Over)
+        {
+            keeper.end(alert.into_end(kind));
+        }
+        let of_kind = found.iter().filter(|problem| problem.kind == kind).cloned();
+        if kind == Kind::StreamCopiesMissing {
+            // It stays held while the stream cannot be examined: its task reports it only once.
+            of_kind.for_each(|problem| keeper.hold(problem));
+            keeper.end_where(kind, |alert| sight(alert) != Sight::MayHold);
+        } else {
+            keeper.report(kind, of_kind, |alert| sight(alert) != Sight::MayHold);
+        }
     }
 }

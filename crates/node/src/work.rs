@@ -48,7 +48,7 @@ pub use bellwether_work::rules::{DoneBefore, failed_deliveries};
 #[doc(inline)]
 pub use bellwether_work::{Job, SendAgainError, Worker};
 
-pub(crate) use self::absence::report_absent_workers;
+pub(crate) use self::absence::report_problems;
 pub(crate) use self::losses::{raise_work_lost, report_losses};
 pub(crate) use self::metrics::report_metrics;
 use crate::node::Node;

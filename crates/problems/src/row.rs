@@ -23,7 +23,7 @@ pub enum About {
     OwnNode,
     /// A program that uses the reporting node. No other node sees the problem, and it ends with that node.
     Client,
-    /// The member that the subject names. Other nodes see the problem, too, and it ends with that member.
+    /// The member that the context names as `node`. Other nodes see the problem, too, and it ends with that member.
     Member,
     /// Something of the whole mesh, such as a stream. The problem outlasts every node.
     Mesh,

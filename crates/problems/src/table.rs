@@ -187,7 +187,7 @@ table! {
         .prometheus(&["SubscriptionFailed"])
         .remedy("bellwethersubscriptionfailed", "start the subscriber again; if it is gone for good, resolve the alert");
     /// A named subscriber has disconnected, and stays away.
-    SubscriberAbsent = "subscriber_absent": Row::new(Condition, Mesh, Warning, "subscription_name").after_seconds(60)
+    SubscriberAbsent = "subscriber_absent": Row::new(Condition, Member, Warning, "subscription_name").after_seconds(60)
         .explained_by(LOSSES)
         .remedy("the-alert-subscriber_absent", "start the subscriber again; if it is gone for good, resolve the alert");
     /// Jobs wait, and their work group has no worker.
@@ -257,7 +257,7 @@ table! {
         .prometheus(&["StreamNearLimit", "StreamFull"])
         .remedy("bellwetherstreamnearlimit", "raise the limit, or remove messages");
     /// A stream has fewer copies than it should.
-    StreamCopiesMissing = "stream_copies_missing": Row::new(Condition, Mesh, Error, "stream").after_seconds(60)
+    StreamCopiesMissing = "stream_copies_missing": Row::new(Condition, Mesh, Error, "stream").after_seconds(90)
         .explained_by(LOSSES)
         .doctor(Check::Streams, Level::Warning, "appends may fail, and it may not survive the loss of its home")
         .prometheus(&["StreamCopiesMissing"])

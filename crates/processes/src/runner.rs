@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_message::{Envelope, Timestamp};
+use bellwether_problems::Kind;
 use bellwether_streams::{Lineage, StreamId, StreamName};
 use bellwether_text::with_causes;
 use bellwether_work::rules::dispatcher::{JobEnd, Withdrawn};
@@ -25,8 +26,6 @@ use super::rules::runs::{Replay, Runs};
 use super::rules::settings::{Definition, Step, Task};
 use bellwether_streams::{ReadStream, StreamError};
 
-/// Type of the alert about runs that wait for a person.
-pub(crate) const STUCK_ALERT: &str = "process_stuck";
 /// Pause after an error.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How often open jobs are compared with their work groups, which may have lost them in a crash.
@@ -52,8 +51,8 @@ pub(super) struct Runner {
     ends: VecDeque<(u64, Option<JobEnd>)>,
     /// Jobs that workers have done after they had ended.
     late: VecDeque<u64>,
-    /// Whether the alert about stuck runs may be open.
-    may_have_alert: bool,
+    /// The number of stuck runs after the last round; `None` before the first.
+    stuck: Option<u64>,
     /// Whether the last problem was logged, and has not ended since.
     is_halted: bool,
 }
@@ -122,7 +121,7 @@ impl Runner {
             inbox,
             ends: VecDeque::new(),
             late: VecDeque::new(),
-            may_have_alert: true,
+            stuck: None,
             is_halted: false,
         }
     }
@@ -399,6 +398,7 @@ impl Runner {
     /// Keeps one alert open while runs are stuck.
     fn report(&mut self, state: &mut State) {
         let (home, process, stuck) = (&self.processes.0.home, &self.name, state.runs.figures().stuck);
+        let before = self.stuck.replace(stuck);
         if let Some(run) = state.runs.take_newly_stuck() {
             // Without its topic and the worker's words: who gets alerts may be denied these.
             let (number, step) = (run.run, run.step.as_deref().unwrap_or_default());
@@ -407,14 +407,15 @@ impl Runner {
                 "run {number} of the process {process} waits for a person at the step {step}. \
                  `bellwether processes runs {process} --stuck` lists all such runs, with their topics and reasons"
             );
-            home.host().raise_alert(STUCK_ALERT, process, &message);
-            self.may_have_alert = true;
-        } else if stuck == 0 && std::mem::take(&mut self.may_have_alert) {
-            home.host().end_alert(
-                STUCK_ALERT,
-                process,
-                &format!("no run of the process {process} is stuck"),
-            );
+            let problem = process.problem(Kind::ProcessStuck, message);
+            // A run that was stuck before a restart calls nobody again.
+            match before.is_some_and(|before| stuck > before) {
+                true => home.host().on_event(problem),
+                false => home.host().on_problem(problem),
+            }
+        } else if stuck == 0 && before != Some(0) {
+            home.host()
+                .on_over(process.problem(Kind::ProcessStuck, format!("no run of the process {process} is stuck")));
         }
     }
 

@@ -46,6 +46,8 @@ named! {
         LargeMeshes = "large-meshes",
         /// Has started without remembered members, as a new or cloned host does. It depends on the data directory.
         FirstJoin = "first-join",
+        /// As a home, ends the alerts that a former home has raised about its streams.
+        KeptAlerts = "kept-alerts",
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod collection;
 mod file;
-mod own;
+mod keeper;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,24 +15,24 @@ use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
 use bellwether_message::{Epoch, NodeId, Source};
+use bellwether_problems::Kind;
 use tokio::time::Instant;
 
 use self::collection::apply_own;
 pub(crate) use self::collection::run;
+use self::keeper::Kept;
+pub(crate) use self::keeper::{Audience, NODE_RECOVERED};
 #[doc(hidden)]
-pub use self::own::{Followed, OwnAlert};
+pub use self::keeper::{Keeper, OpenAlert};
 use crate::integration::PublishTypedError;
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
-use crate::reporters::members::{CUT_OFF, NODES_LOST};
 pub(crate) use crate::rules::alert_book::named;
 use crate::rules::budget::Budget;
 
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
 /// of them, so without a budget, the alerts about an overload would add to it.
 const SHARING: Budget = Budget::new(Duration::from_millis(10), 0);
-/// Beginning of the keys of alerts about the resources of a host.
-const RESOURCES: &str = "resource_";
 
 /// The alerts known to a node, collected from the instance `alerts` of the whole mesh. Collection begins when the
 /// integration is first enabled, and includes earlier alerts that other nodes know or still keep.
@@ -51,8 +51,10 @@ pub(crate) struct AlertsState {
     /// Locked before `book`.
     own: Mutex<OwnMessages>,
     sharing: Mutex<Budget>,
-    /// By the type of the alerts. Only the node itself names these types.
-    raising: Mutex<BTreeMap<String, Budget>>,
+    /// What the [`Keeper`] knows. Locked before `own`.
+    kept: Mutex<BTreeMap<Kind, Kept>>,
+    /// False if the settings at the start keep the book empty.
+    are_collected: bool,
     started_at: Instant,
 }
 
@@ -74,7 +76,8 @@ impl AlertsState {
             book: Mutex::new(AlertBook::new(book_settings(alerting))),
             own: Mutex::default(),
             sharing: Mutex::new(SHARING),
-            raising: Mutex::default(),
+            kept: Mutex::default(),
+            are_collected: alerting.enabled,
             started_at: Instant::now(),
         }
     }
@@ -94,23 +97,15 @@ impl AlertsState {
         self.book.lock().is_raised(key)
     }
 
-    /// The keys with this beginning of the alerts that are not over at this node.
-    pub(crate) fn failing_at(&self, prefix: &str, node: &str) -> BTreeSet<String> {
-        self.book.lock().failing_at(prefix, node)
+    /// Whether an alert with this key is not over at this node.
+    pub(crate) fn fails_at(&self, key: &str, node: &str) -> bool {
+        self.book.lock().fails_at(key, node)
     }
 
     /// What `read` returns for the alerts of a type that are not over.
     pub(crate) fn of_type<T>(&self, alert_type: &str, read: impl Fn(Ongoing<'_>) -> Option<T>) -> Vec<T> {
         let (book, prefix) = (self.book.lock(), key(alert_type, ""));
         book.ongoing_from(&prefix).filter_map(read).collect()
-    }
-
-    /// Whether this node may end the alert with this key: it has raised the alert, or the node that did is gone.
-    fn may_end(&self, key: &str, node: &ReportingNode) -> bool {
-        let members = LivingMembers::of(node);
-        let book = self.book.lock();
-        let is_ours = |reporter: &NodeId| reporter == node.id() || !members.has_node(reporter);
-        book.ongoing_of(key).any(|alert| is_ours(alert.reporter))
     }
 
     /// Everything that this node knows, for others.
@@ -153,11 +148,6 @@ impl AlertsState {
         (book.version(), book.len())
     }
 
-    /// The keys of the alerts that only affect nodes that are gone, each with one of these nodes.
-    pub(crate) fn only_about(&self, is_gone: impl Fn(&str) -> bool) -> BTreeMap<String, String> {
-        self.book.lock().only_about(is_gone)
-    }
-
     /// See [`AlertBook::shared_id`]; for the failure of a member.
     pub(crate) fn id_of_failure(&self, node: &NodeId, epoch: Epoch) -> Option<u64> {
         let book = self.book.lock();
@@ -182,24 +172,9 @@ impl AlertsState {
         self.book.lock().is_resolved(&key, &observed)
     }
 
-    /// The types and subjects of alerts about this observation that are not over, and whose node is gone.
-    pub(crate) fn reported_by_gone_nodes(&self, observed: &str, members: &LivingMembers) -> Vec<(String, String)> {
-        let book = self.book.lock();
-        let gone = book
-            .ongoing_from(RESOURCES)
-            .filter(|alert| alert.observed == Some(observed) && !members.has_node(alert.reporter));
-        let keys = gone.filter_map(|alert| alert.key.split_once(':'));
-        keys.map(|(alert_type, subject)| (alert_type.to_owned(), subject.to_owned()))
-            .collect()
-    }
-
     /// Whether the alerts that other nodes know have been read.
     pub(crate) fn is_up_to_date(&self) -> bool {
         matches!(*self.own.lock(), OwnMessages::Followed { .. })
-    }
-
-    fn should_publish(&self, key: &str, severity: Severity) -> bool {
-        self.book.lock().should_publish(key, severity, self.now())
     }
 }
 
@@ -228,20 +203,10 @@ impl ReportingNode {
         self.state.integration.settings.borrow().alerting.absent_after
     }
 
-    /// The subjects of the alerts of a type that are not over, and that this node has raised or a node that is gone.
+    /// Raises and ends the alerts of this node.
     #[doc(hidden)]
-    pub fn subjects_to_end(&self, alert_type: &str) -> Vec<String> {
-        let reported = self.state.alerts.of_type(alert_type, |alert| {
-            Some((alert.key.split_once(':')?.1.to_owned(), alert.reporter.clone()))
-        });
-        if reported.is_empty() {
-            return Vec::new();
-        }
-        let members = LivingMembers::of(self);
-        let own = reported
-            .into_iter()
-            .filter(|(_, by)| by == self.id() || !members.has_node(by));
-        own.map(|(subject, _)| subject).collect()
+    pub fn keeper(&self) -> Keeper {
+        Keeper { node: self.clone() }
     }
 
     /// The alerts known to this node.
@@ -253,10 +218,8 @@ impl ReportingNode {
 /// Whether an alert reports lost members, or has that cause. Programs report failures of their own nodes without an epoch.
 #[doc(hidden)]
 pub fn is_about_loss(alert: &AlertView) -> bool {
-    let alert_type = alert.key.split(':').next().unwrap_or_default();
-    [CUT_OFF, NODES_LOST].contains(&alert_type)
-        || (alert_type == NODE_FAILURE && alert.context.contains_key("epoch"))
-        || alert.context.contains_key(PAGED_AS)
+    let kind = Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context);
+    matches!(kind, Some(Kind::NodeFailure | Kind::NodeCutOff | Kind::NodesLost)) || alert.context.contains_key(PAGED_AS)
 }
 
 impl Alerts {

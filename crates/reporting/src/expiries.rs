@@ -5,10 +5,11 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bellwether_lock::Mutex;
-use bellwether_message::{Severity, Timestamp};
+use bellwether_message::{NodeId, Severity, Timestamp};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
-use crate::alerts::{Followed, OwnAlert};
+use crate::alerts::{Keeper, OpenAlert};
 use crate::node::ReportingNode;
 
 /// An alert is raised this long before something expires.
@@ -37,16 +38,30 @@ impl Expiry {
             at,
         }
     }
+
+    fn is_soon(self, now: Timestamp) -> bool {
+        self.alert_from <= now
+    }
+
+    fn problem(self, kind: Kind, subject: &str, what: &str, now: Timestamp) -> Problem {
+        let (at, left) = (self.at, self.at.since(now));
+        let verb = if left.is_zero() { "has expired" } else { "expires" };
+        let severity = if left < VERY_SOON {
+            Severity::Error
+        } else {
+            Severity::Warning
+        };
+        Problem::new(kind, subject, format!("{what} {verb} at {at}"))
+            .severity(severity)
+            .context(json!({"resource": subject, "expires_at": at}))
+    }
 }
 
-/// What this node knows about the certificate and the tokens in use.
+/// What this node knows about the certificate in use.
 #[derive(Debug, Default)]
 pub(crate) struct Expiries {
     /// When the certificate of the listeners expires.
     certificate: Mutex<Option<Timestamp>>,
-    /// The principals that have used a token here, and when it expires.
-    tokens: Mutex<BTreeMap<String, Expiry>>,
-    raised: Mutex<Followed>,
 }
 
 impl ReportingNode {
@@ -66,64 +81,44 @@ impl ReportingNode {
     ) {
         let certificate = certificate.as_ref().map(Expiry::of);
         *self.state.expiries.certificate.lock() = certificate.map(|expiry| expiry.at);
-        let id = self.id().to_string();
+        let (id, keeper, now) = (self.id(), self.keeper(), self.now());
         let what = format!("the certificate of the listeners of {id}");
-        self.check_expiry("certificate_expiring", id, &what, certificate);
+        match certificate.map(|expiry| {
+            (
+                expiry.is_soon(now),
+                expiry.problem(Kind::CertificateExpiring, id.as_str(), &what, now),
+            )
+        }) {
+            Some((true, problem)) => keeper.hold(problem),
+            Some((false, renewed)) => keeper.end(renewed),
+            None => keeper.report(Kind::CertificateExpiring, [], |_| true),
+        }
         let mut first: BTreeMap<String, Expiry> = BTreeMap::new();
         for (principal, valid) in tokens {
             let expiry = Expiry::of(&valid);
             let known = first.entry(principal).or_insert(expiry);
             *known = expiry.min(*known);
         }
-        for (principal, expiry) in &first {
-            self.check_token(principal, Some(*expiry));
-        }
-        let now = self.now();
-        let mut known = self.state.expiries.tokens.lock();
-        for (principal, expiry) in std::mem::take(&mut *known) {
-            if first.contains_key(&principal) || now < expiry.alert_from {
-                continue;
-            }
-            if now >= expiry.at {
-                self.check_token(&principal, None);
-            } else {
-                // Until it expires, the client may use it at other nodes.
-                first.insert(principal, expiry);
-            }
-        }
-        *known = first;
+        check_tokens(&keeper, &first, id, now);
     }
+}
 
-    fn check_token(&self, principal: &str, expiry: Option<Expiry>) {
-        let what = format!("a token of {principal}");
-        self.check_expiry("token_expiring", principal.to_owned(), &what, expiry);
+/// `first` has the token of each principal whose alert is due first.
+fn check_tokens(keeper: &Keeper, first: &BTreeMap<String, Expiry>, own: &NodeId, now: Timestamp) {
+    let problem = |(principal, expiry): (&String, &Expiry)| {
+        expiry.problem(Kind::TokenExpiring, principal, &format!("a token of {principal}"), now)
+    };
+    let has_expired = |alert: &OpenAlert| alert.text("expires_at").and_then(|at| at.parse().ok()) <= Some(now);
+    for alert in keeper.open(Kind::TokenExpiring) {
+        // Until the old token expires, a client may still use it at the other node.
+        let is_renewed =
+            |(_, expiry): &(_, &Expiry)| !expiry.is_soon(now) && (alert.reporter == *own || has_expired(&alert));
+        if let Some(renewed) = first.get_key_value(&alert.subject).filter(is_renewed) {
+            keeper.end(problem(renewed));
+        }
     }
-
-    /// `expiry` is `None` if there is nothing that expires, or no longer.
-    fn check_expiry(&self, alert_type: &str, subject: String, what: &str, expiry: Option<Expiry>) {
-        let now = self.now();
-        let is_soon = expiry.is_some_and(|expiry| expiry.alert_from <= now);
-        let at = expiry.map(|expiry| expiry.at);
-        let (left, message) = match at {
-            Some(at) => {
-                let left = at.since(now);
-                let verb = if left.is_zero() { "has expired" } else { "expires" };
-                (left, format!("{what} {verb} at {at}"))
-            }
-            None => (Duration::MAX, format!("{what} is no longer in use")),
-        };
-        let alert = OwnAlert {
-            alert_type: alert_type.to_owned(),
-            context: json!({"resource": subject, "expires_at": at}),
-            subject,
-            severity: if left < VERY_SOON {
-                Severity::Error
-            } else {
-                Severity::Warning
-            },
-            message: message.clone(),
-        };
-        let mut raised = self.state.expiries.raised.lock();
-        alert.follow(self, is_soon, &mut raised, &message);
-    }
+    // A warning is about a token that nobody has used in its last days. The client of any other token is now locked out.
+    let was_given_up = |alert: &OpenAlert| has_expired(alert) && alert.severity < Severity::Error;
+    let soon = first.iter().filter(|(_, expiry)| expiry.is_soon(now));
+    keeper.report(Kind::TokenExpiring, soon.map(problem), was_given_up);
 }

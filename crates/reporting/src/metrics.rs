@@ -11,12 +11,11 @@ pub use crate::rules::threshold::{AddRuleError, RuleError, ThresholdKind, Thresh
 use bellwether_catalogue::families::metrics::MetricAlert;
 use bellwether_catalogue::{NodeName, Number};
 use bellwether_lock::Mutex;
-use bellwether_message::{Draft, NodeId, Severity};
+use bellwether_message::{Draft, NodeId, Timestamp};
+use bellwether_problems::{Kind, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::time::Instant;
 
-use crate::alerts::OwnAlert;
 use crate::node::ReportingNode;
 use crate::rules::threshold::{ThresholdChange, ThresholdEngine, ThresholdSeverity};
 
@@ -26,6 +25,8 @@ const MAX_GAUGES: usize = 4_096;
 const MAX_NAME_BYTES: usize = 256;
 /// Largest payload that is parsed, in bytes; larger messages are not treated as metrics.
 const MAX_PAYLOAD_BYTES: usize = 64 << 10;
+/// Time after its start in which a node is given the thresholds that are not in its configuration.
+const RULES_SET_WITHIN: Duration = Duration::from_secs(60);
 
 /// The last value of a metric.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -61,7 +62,6 @@ pub enum GaugeKind {
 pub(crate) struct Metrics {
     engine: Mutex<ThresholdEngine>,
     gauges: Mutex<Gauges>,
-    started_at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +82,6 @@ impl Metrics {
         Self {
             engine: Mutex::new(engine),
             gauges: Mutex::default(),
-            started_at: Instant::now(),
         }
     }
 
@@ -96,9 +95,9 @@ impl Metrics {
         gauges.values.insert(key, gauge.value);
     }
 
-    fn evaluate(&self, gauge: &Gauge, own: &NodeId) -> Vec<ThresholdChange> {
+    fn evaluate(&self, gauge: &Gauge, own: &NodeId, at: Timestamp) -> Vec<ThresholdChange> {
         let node = NodeId::new(&gauge.node).unwrap_or_else(|_| own.clone());
-        let now: Duration = self.started_at.elapsed();
+        let now = at.since(Timestamp::from_millis(0));
         let mut engine = self.engine.lock();
         engine.on_sample(&gauge.name, &gauge.component, &node, gauge.value, now)
     }
@@ -125,8 +124,16 @@ impl ReportingNode {
 
     /// Adds a threshold rule, or replaces the one with the same id.
     pub fn add_threshold(&self, rule: ThresholdRule) -> Result<(), AddRuleError> {
-        let cleared = self.state.metrics.engine.lock().add(rule)?;
-        cleared.iter().for_each(|change| self.alert(change));
+        let replaced = self.state.metrics.engine.lock().add(rule.clone())?;
+        // The alert of a value that the new rule finds critical, too, stays until the next value.
+        let stays = |change: &&ThresholdChange| {
+            rule.applies_to(&change.metric_name, &change.component)
+                && rule.severity_of(change.current_value, 0.0) == Some(ThresholdSeverity::Critical)
+        };
+        replaced
+            .iter()
+            .filter(|change| !stays(change))
+            .for_each(|change| self.alert(change, self.now()));
         Ok(())
     }
 
@@ -136,7 +143,9 @@ impl ReportingNode {
         let existed = engine.rules().any(|rule| rule.id == id);
         let cleared = engine.remove(id);
         drop(engine);
-        cleared.iter().for_each(|change| self.alert(change));
+        cleared.iter().for_each(|change| self.alert(change, self.now()));
+        self.keeper()
+            .end_where(Kind::MetricCritical, |alert| alert.text("rule") == Some(id));
         existed
     }
 
@@ -167,23 +176,49 @@ impl ReportingNode {
         let Some(gauge) = gauge(&draft.event, &draft.payload, self.id()) else {
             return;
         };
-        for change in self.state.metrics.evaluate(&gauge, self.id()) {
-            self.alert(&change);
+        let now = self.now();
+        for change in self.state.metrics.evaluate(&gauge, self.id(), now) {
+            self.alert(&change, now);
         }
         self.state.metrics.store(gauge);
+    }
+
+    /// Tells the keeper which series are critical. The alert of an earlier epoch waits for the next value of its series.
+    pub(crate) fn check_thresholds(&self) {
+        let engine = self.state.metrics.engine.lock();
+        let observed = |(change, seen_at)| critical(&change).observed_at(Timestamp::from_millis(0).after(seen_at));
+        self.keeper()
+            .report(Kind::MetricCritical, engine.critical().map(observed), |alert| {
+                let (rule, node) = alert.text("rule").zip(alert.text("node")).unwrap_or_default();
+                let component = alert
+                    .subject
+                    .strip_prefix(&format!("{node}:{rule}:"))
+                    .unwrap_or_default();
+                let metric = alert.text("metric_name").unwrap_or_default();
+                match engine
+                    .rules()
+                    .any(|known| known.id == rule && known.applies_to(metric, component))
+                {
+                    true => NodeId::new(node).is_ok_and(|node| engine.is_within_critical(rule, node, component)),
+                    false => self.uptime() >= RULES_SET_WITHIN,
+                }
+            });
     }
 
     /// Publishes a `MetricAlert` for a crossed limit, and raises or clears the alert of a critical one. The return
     /// below a limit is otherwise only logged, as the catalogue has no message type for it. A failed broadcast has
     /// already been logged.
-    fn alert(&self, change: &ThresholdChange) {
+    fn alert(&self, change: &ThresholdChange, at: Timestamp) {
         let (rule, metric) = (&change.rule, &change.metric_name);
         if change.now.is_none() {
             tracing::info!(rule, metric, "a metric is within its limits again");
         }
         if change.before == Some(ThresholdSeverity::Critical) {
-            let message = format!("{}, within its critical limit again", described(change));
-            return critical_alert(change, String::new()).clear(self, &message);
+            let words = format!("{}, within its critical limit again", described(change));
+            return self.keeper().end(Problem {
+                words,
+                ..critical(change)
+            });
         }
         let Some((severity, limit)) = change.now else { return };
         let _ = self.integration().publish(|| {
@@ -197,12 +232,7 @@ impl ReportingNode {
             .node(NodeName::from(&change.node))
         });
         if severity == ThresholdSeverity::Critical {
-            let side = match change.threshold_type {
-                ThresholdKind::Max => "above",
-                ThresholdKind::Min => "below",
-            };
-            let message = format!("{}, {side} its critical limit of {limit}", described(change));
-            critical_alert(change, message).raise(self);
+            self.keeper().hold(critical(change).observed_at(at));
         }
     }
 }
@@ -221,22 +251,22 @@ fn described(change: &ThresholdChange) -> String {
     format!("{metric_name}{component} on {node} is {current_value}")
 }
 
-/// The alert that a metric is beyond its critical limit: one for each rule, node and component.
-fn critical_alert(change: &ThresholdChange, message: String) -> OwnAlert {
+/// The problem that a metric is beyond its critical limit: one for each rule, node and component.
+fn critical(change: &ThresholdChange) -> Problem {
     let mut subject = format!("{}:{}", change.node, change.rule);
     if !change.component.is_empty() {
         subject.push(':');
         subject.push_str(&change.component);
     }
-    OwnAlert {
-        alert_type: "metric_critical".to_owned(),
-        subject,
-        severity: Severity::Critical,
-        message,
-        context: json!({
-            "rule": change.rule, "metric_name": change.metric_name, "value": change.current_value, "node": change.node,
-        }),
-    }
+    let side = match change.threshold_type {
+        ThresholdKind::Max => "above",
+        ThresholdKind::Min => "below",
+    };
+    let limit = change.now.map_or(0.0, |(_, limit)| limit);
+    let words = format!("{}, {side} its critical limit of {limit}", described(change));
+    Problem::new(Kind::MetricCritical, subject, words).context(json!({
+        "rule": change.rule, "metric_name": change.metric_name, "value": change.current_value, "node": change.node,
+    }))
 }
 
 /// Fields of the four metric messages that hold a name or a value.

@@ -12,11 +12,12 @@ use bellwether_config::{Config, IntegrationSettings};
 use bellwether_lock::Mutex;
 use bellwether_mesh::{Member, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
 use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Timestamp};
+use bellwether_problems::Kind;
 use bellwether_store::DiskHealth;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use crate::agreement;
-use crate::alerts::AlertsState;
+use crate::alerts::{self, AlertsState};
 use crate::emitters::EmitterPools;
 use crate::expiries::Expiries;
 use crate::instance_info::{InstanceInfo, instance_info};
@@ -32,6 +33,8 @@ use crate::subsystems::SubsystemsState;
 
 /// Delay before subscribing again after a subscription was refused or ended.
 pub(crate) const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(1);
+/// Interval at which the keeper of alerts takes its steps.
+const KEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// A running node with its reports. Cheap to clone.
 ///
@@ -115,9 +118,14 @@ impl ReportingNode {
                 spans,
             }),
         };
+        let supervisor = &node.state.supervisor;
+        if settings.alerting.enabled {
+            supervisor.spawn_forever("alerts", alerts::run(node.clone()));
+            supervisor.spawn_forever("agreement on alerts", agreement::run(node.clone()));
+        }
+        supervisor.spawn_forever("keep alerts", keep_alerts(node.clone()));
         reporters::spawn(&node);
         subscription_health::spawn(&node);
-        let supervisor = &node.state.supervisor;
         supervisor.spawn_forever("watch services", services::run(node.clone()));
         supervisor.spawn_forever("filter log entries", log_bridge::filter_entries(node.clone()));
         node
@@ -322,5 +330,18 @@ impl ReportingNode {
 
     pub(crate) fn mesh(&self) -> Option<&Mesh> {
         self.state.mesh.as_ref()
+    }
+}
+
+/// Runs the keeper, and speaks for the sources that have no task of their own.
+async fn keep_alerts(node: ReportingNode) {
+    let (mut ticks, keeper) = (node.interval(KEEP_EVERY), node.keeper());
+    loop {
+        ticks.tick().await;
+        node.check_thresholds();
+        reporters::end_alerts_of_disabled(&node);
+        // An open breaker holds its alert. Breakers are closed after a restart.
+        keeper.end_where(Kind::CircuitBreakerOpen, |_| true);
+        keeper.tick();
     }
 }

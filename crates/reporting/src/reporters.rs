@@ -8,64 +8,90 @@ mod clock;
 mod duplicates;
 mod health;
 mod lives;
-pub(crate) mod members;
+mod members;
 mod meshes;
 mod metrics;
-pub(crate) mod peers;
+mod peers;
 pub(crate) mod system;
 mod zones;
 
+use std::time::Duration;
+
 use bellwether_config::IntegrationSettings;
+use bellwether_mesh::Mesh;
+use bellwether_problems::Kind;
 
 use crate::node::ReportingNode;
+use crate::rules::bus_rules::BusRule;
+use crate::standing;
 use crate::ticks::if_any;
-use crate::{agreement, alerts, standing};
 
-/// Starts the reporters that the settings enable. Each is restarted when a setting that it uses changes.
+/// Runs the reporters that the settings enable. Each is restarted when a setting that it uses changes.
 pub(crate) fn spawn(node: &ReportingNode) {
     let settings = node.state.integration.settings.borrow().clone();
     let supervisor = &node.state.supervisor;
     if settings.report_system {
         supervisor.spawn_forever("report system", system::run(node.clone()));
     }
-    if settings.alerting.enabled {
-        supervisor.spawn_forever("alerts", alerts::run(node.clone()));
-        supervisor.spawn_forever("agreement on alerts", agreement::run(node.clone()));
-    }
-    supervisor.spawn_forever("compare clocks", clock::run(node.clone()));
-    supervisor.spawn_forever("compare meshes", meshes::run(node.clone()));
+    let members = |s: &IntegrationSettings| s.report_members.then_some(());
+    let run = |node, _| members::run(node);
+    supervisor.spawn_forever("report members", restart_on_change(node.clone(), members, run));
+    supervisor.spawn_forever("watch the node", watch_node(node.clone()));
     if let Some(mesh) = node.mesh() {
+        members::answer_nodes(mesh);
         supervisor.spawn_forever("measure lateness", standing::measure_lateness(node.clone()));
-        supervisor.spawn_forever("watch links", peers::watch_links(node.clone(), mesh.clone()));
-        supervisor.spawn_forever("watch names", duplicates::run(node.clone(), mesh.clone()));
-        supervisor.spawn_forever("watch lives", lives::run(node.clone(), mesh.clone()));
+        supervisor.spawn_forever("watch the mesh", watch_mesh(node.clone(), mesh.clone()));
     }
-    if let Some(mesh) = node.mesh()
-        && let Some(zone) = mesh.zone()
-    {
-        supervisor.spawn_forever("watch zones", zones::run(node.clone(), mesh.clone(), zone.clone()));
-    }
+}
+
+async fn watch_node(node: ReportingNode) {
     let health = |s: &IntegrationSettings| {
         let settings = (s.health_interval, s.resource_warning, s.resource_critical);
         s.report_health.then_some(settings)
     };
-    supervisor.spawn_forever("report health", restart_on_change(node.clone(), health, health::run));
-    let members = |s: &IntegrationSettings| s.report_members.then_some(());
-    let run = |node, _| members::run(node);
-    supervisor.spawn_forever("report members", restart_on_change(node.clone(), members, run));
-    let instances = |s: &IntegrationSettings| {
-        let rules = &s.alerting;
-        let rules = (rules.failed_publications, rules.volume_factor, rules.volume_floor);
-        s.report_instances.then_some((s.instances_interval, rules))
-    };
-    supervisor.spawn_forever("watch instances", restart_on_change(node.clone(), instances, bus::run));
-    let interest = |s: &IntegrationSettings| s.report_instances.then_some(s.instances_interval);
-    supervisor.spawn_forever(
-        "watch interest",
-        restart_on_change(node.clone(), interest, peers::watch_interest),
-    );
     let metrics = |s: &IntegrationSettings| s.report_metrics.then_some(s.metrics_interval);
-    supervisor.spawn_forever("report metrics", restart_on_change(node.clone(), metrics, metrics::run));
+    tokio::join!(
+        restart_on_change(node.clone(), health, health::run),
+        restart_on_change(node.clone(), instances_interval, bus::run),
+        restart_on_change(node.clone(), metrics, metrics::run),
+    );
+}
+
+async fn watch_mesh(node: ReportingNode, mesh: Mesh) {
+    let zones = mesh
+        .zone()
+        .map(|zone| zones::run(node.clone(), mesh.clone(), zone.clone()));
+    tokio::join!(
+        clock::run(node.clone()),
+        meshes::run(node.clone()),
+        peers::watch_links(node.clone(), mesh.clone()),
+        restart_on_change(node.clone(), instances_interval, peers::watch_interest),
+        duplicates::run(node.clone(), mesh.clone()),
+        lives::run(node.clone(), mesh.clone()),
+        if_any(zones),
+    );
+}
+
+fn instances_interval(settings: &IntegrationSettings) -> Option<Duration> {
+    settings.report_instances.then_some(settings.instances_interval)
+}
+
+/// Ends this node's alerts of the reporters that an operator has turned off.
+pub(crate) fn end_alerts_of_disabled(node: &ReportingNode) {
+    let mut kinds = Vec::new();
+    {
+        let settings = node.state.integration.settings.borrow();
+        if !settings.report_health {
+            kinds.extend([Kind::ResourceWarning, Kind::ResourceCritical]);
+        }
+        if !settings.report_instances {
+            kinds.extend(BusRule::ALL.map(bus::kind_of));
+            kinds.push(Kind::BusInstanceUnavailable);
+        }
+    }
+    for kind in kinds {
+        node.keeper().report(kind, [], |alert| alert.reporter == *node.id());
+    }
 }
 
 /// Runs a reporter while `part` returns the settings that it uses, and restarts it when they change.

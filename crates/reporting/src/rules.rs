@@ -15,6 +15,7 @@
 //! - [`resources`]: alerts about the host's CPU, memory and disk.
 //! - [`threshold`]: configurable limits on metrics.
 //! - [`alert_book`]: the life cycle of alerts.
+//! - [`keeping`]: when a node publishes a problem as an alert.
 //! - [`budget`]: keeps the work for alerts at a fixed rate.
 //! - [`breaker`]: a circuit breaker.
 //! - [`subscription_health`]: the health of store subscriptions, from the events that their proxies report.
@@ -44,6 +45,8 @@ pub mod threshold;
 
 pub mod alert_book;
 pub mod budget;
+#[doc(hidden)]
+pub mod keeping;
 
 pub mod absences;
 pub mod breaker;

@@ -19,7 +19,7 @@ pub use bellwether_message::views::{
     HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags,
 };
 
-use self::alerting::Alerting;
+use self::alerting::{Alerting, removing};
 #[doc(inline)]
 pub use self::asking::Forgotten;
 use self::deputies::Deputies;
@@ -97,7 +97,7 @@ impl ReportingNode {
     /// Removes a service if a message that this node has published says that it has stopped in order.
     pub(crate) fn record_stop(&self, draft: &Draft) {
         if let Some((service, node)) = stopped_service(draft, self.id()) {
-            self.state.services.table.lock().remove(&service, node.as_deref());
+            remove(self, &service, node.as_deref());
         }
     }
 }
@@ -122,7 +122,7 @@ impl Services {
     pub fn set_checks(&self, names: BTreeSet<String>) {
         let state = &self.node.state.services;
         *state.checks.lock() = Some(names.clone());
-        state.table.lock().keep_checks(&names);
+        removing(&self.node, None, |table| table.keep_checks(&names));
     }
 
     /// Publishes the result of a check, also while the integration is disabled.
@@ -135,6 +135,12 @@ impl Services {
     }
 }
 
+/// Removes a service, on one host or on all. Returns the hosts on which it was known.
+fn remove(node: &ReportingNode, service: &str, host: Option<&str>) -> Vec<String> {
+    let here = host.is_none_or(|host| host == node.id().as_str()).then_some(service);
+    removing(node, here, |table| table.remove(service, host))
+}
+
 /// Finds silent services, raises their alerts, and keeps the table on disk and its names at other nodes.
 pub(crate) async fn run(node: ReportingNode) {
     let state = &node.state.services;
@@ -143,7 +149,7 @@ pub(crate) async fn run(node: ReportingNode) {
     file::restore(&node).await;
     let checks = state.checks.lock().clone();
     if let Some(checks) = checks {
-        state.table.lock().keep_checks(&checks);
+        removing(&node, None, |table| table.keep_checks(&checks));
     }
     let watching = async {
         let (mut ticks, mut alerting) = (node.interval(PERIOD), Alerting::default());

@@ -1,8 +1,6 @@
 //! Whether a node can be trusted to report on others. It cannot while it is served late, or is on the smaller side of a
 //! cut.
 
-use std::time::Duration;
-
 use bellwether_lock::Mutex;
 use bellwether_message::NodeId;
 use tokio::time::Instant;
@@ -24,8 +22,6 @@ pub(crate) struct Side {
     pub(crate) key: Option<String>,
     /// The members whose loss only the subscribers of this node know.
     pub(crate) missed: Vec<NodeId>,
-    /// When the side was last the smaller one, or many members were missing.
-    pub(crate) troubled_at: Duration,
 }
 
 impl Standing {

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::adopting::Views;
-pub use self::alerts::{KnownAlerts, ProblemAlert, ProblemWatch};
+pub use self::alerts::{ProblemWatch, Sight};
 pub use self::buckets::{BucketValues, KeyCondition, KeyError, KeyOutcome};
 pub use self::examining::Examination;
 pub use self::feed::{JobRemoval, Removals, StreamFeed, StreamPart};

@@ -15,6 +15,7 @@ use bellwether_catalogue::event_type::CheckError;
 use bellwether_mesh::{Asked, Feature, Life, Member, MemberLife, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
+use bellwether_problems::Problem;
 use bellwether_store::{Disk, DiskHealth, ListedDisk, ReceiptFile};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::spawn_blocking;
@@ -50,11 +51,14 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Records appended messages in traces. `None` if the node has no tracer.
     fn spans(&self) -> Option<&dyn PublishObserver>;
 
-    /// Tells operators of a stream that they have to look at.
-    fn raise_alert(&self, alert_type: &str, stream: &StreamName, message: &str);
+    /// Tells operators of a problem that lasts until it [is over](Self::on_over).
+    fn on_problem(&self, problem: Problem);
 
-    /// Ends such an alert, if it is open.
-    fn end_alert(&self, alert_type: &str, stream: &StreamName, message: &str);
+    /// Tells operators of something that has just happened, even if they know of an earlier time.
+    fn on_event(&self, problem: Problem);
+
+    /// Tells operators that a problem is over, if they know of it.
+    fn on_over(&self, over: Problem);
 }
 
 /// The parts of a node with which its streams run.

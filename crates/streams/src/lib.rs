@@ -34,9 +34,9 @@ mod rules;
 mod serving;
 
 pub use self::api::{
-    BucketValues, Examination, JobRemoval, KeptStream, KeyCondition, KeyError, KeyOutcome, KnownAlerts, NodeStreams,
-    ProblemAlert, ProblemWatch, Removals, ServedStreams, StoredFindings, StoredStream, StrandedStream, StreamFeed,
-    StreamItem, StreamPart, StreamReader, Streams, Views, is_of_stream,
+    BucketValues, Examination, JobRemoval, KeptStream, KeyCondition, KeyError, KeyOutcome, NodeStreams, ProblemWatch,
+    Removals, ServedStreams, Sight, StoredFindings, StoredStream, StrandedStream, StreamFeed, StreamItem, StreamPart,
+    StreamReader, Streams, Views, is_of_stream,
 };
 pub use self::backup::{BackupPart, RestoreError};
 pub use self::context::{Host, NodeParts};

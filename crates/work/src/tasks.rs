@@ -56,6 +56,13 @@ impl Groups {
         self.get(name).is_ok_and(|group| group.lock().has_had_worker)
     }
 
+    /// The nodes whose workers take the jobs of this node, which is `own`.
+    pub fn nodes_with_workers(&self, name: &GroupName, own: &NodeId) -> Vec<NodeId> {
+        self.get(name)
+            .map(|group| group.nodes_with_workers(own))
+            .unwrap_or_default()
+    }
+
     /// How long the jobs have taken that this node has handed out, by group.
     pub fn job_times(&self) -> BTreeMap<GroupName, JobTimes> {
         let all = self.all().into_iter();

@@ -336,11 +336,7 @@ async fn an_alert_stays_while_its_raiser_does_not_reach_the_node() {
     fleet.cut(&[1], &[3]);
     for wait in [Duration::from_secs(30), SIX_MINUTES] {
         sleep(wait).await;
-        assert!(
-            fleet.open_alerts(2).contains(&"node_failure:n3".to_owned()),
-            "{:?}",
-            fleet.open_alerts(2)
-        );
+        assert_eq!(fleet.open_alerts(2), ["link_missing:n1:n3"]);
     }
 }
 

@@ -182,7 +182,6 @@ impl Node {
                 mesh: mesh.as_ref(),
                 supervisor: &supervisor,
                 host: Box::new(HostOfStreams {
-                    id: broker.source().node.clone(),
                     event_types: event_types.clone(),
                     reporting: reporting.clone(),
                     spans: spans.publish_observer(),
@@ -233,18 +232,12 @@ impl Node {
             };
             node.supervisor()
                 .spawn_forever("publish later", keeper.run(node.clone()));
+            stored_names::report(&node);
+            work::report_losses(&node);
             node.supervisor()
-                .spawn("report former names", stored_names::report(node.clone()));
-            node.supervisor()
-                .spawn("report lost work", work::report_losses(node.clone()));
-            node.supervisor()
-                .spawn_forever("report absent workers", work::report_absent_workers(node.clone()));
+                .spawn_forever("report problems", report_problems(node.clone()));
             node.supervisor()
                 .spawn_forever("report metrics of work", work::report_metrics(node.clone()));
-            let reporting = crate::streams::report_problems(node.clone());
-            node.supervisor().spawn_forever("report problems of streams", reporting);
-            let reporting = crate::disk_alerts::report(node.clone());
-            node.supervisor().spawn_forever("report the disk", reporting);
             storage::delete_when_captured(&node);
             node.answer_backup_contents();
             let publishing = snapshot::publish_on_request(node.clone());
@@ -344,4 +337,12 @@ fn mesh_settings(config: &Config, ring: Arc<KeyRing>) -> MeshSettings {
     (settings.stream_votes, settings.is_ephemeral) = (config.stream_votes, config.is_ephemeral);
     settings.program_version = config.version.to_owned();
     settings
+}
+
+async fn report_problems(node: Node) {
+    tokio::join!(
+        work::report_problems(&node),
+        crate::streams::report_problems(&node),
+        crate::disk_alerts::report(&node)
+    );
 }

@@ -2,19 +2,21 @@
 //!
 //! Each node watches the jobs that wait at itself, and asks the other nodes only while none of these jobs is worked on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_config::endpoint::endpoint_of;
-use bellwether_message::{Severity, Timestamp};
-use bellwether_reporting::alerts::{Followed, OwnAlert};
+use bellwether_message::{NodeId, Severity, Timestamp};
+use bellwether_problems::{Kind, Problem};
+use bellwether_reporting::alerts::OpenAlert;
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use super::losses::Deletions;
 use super::{GroupFigures, GroupName};
 use crate::node::Node;
 
-const ALERT: &str = "workers_absent";
+const KIND: Kind = Kind::WorkersAbsent;
 /// Number of checks within the time for which workers may be away.
 const CHECKS: u32 = 6;
 /// Bounds of the time between two checks.
@@ -28,11 +30,23 @@ struct Watched {
     answered: u64,
     /// Whether the group is known to have had a worker.
     had_worker: bool,
+    /// The nodes of its workers at the last check at which it had some.
+    worked_at: Vec<NodeId>,
     /// Since when the group has had jobs and no worker.
     idle_since: Option<Duration>,
 }
 
 impl Watched {
+    /// Records the nodes that have workers now. After a restart, only the `open` alert knows where the last workers were.
+    fn on_workers(&mut self, nodes: Vec<NodeId>, open: Option<&OpenAlert>) {
+        let named = open.and_then(|alert| serde_json::from_value(alert.context.get("worked_at")?.clone()).ok());
+        if !nodes.is_empty() {
+            self.worked_at = nodes;
+        } else if self.worked_at.is_empty() {
+            self.worked_at = named.unwrap_or_default();
+        }
+    }
+
     /// Records the figures of this node. Returns whether its jobs wait, and none was worked on since the last check.
     fn on_own_figures(&mut self, figures: &GroupFigures) -> bool {
         let answered = figures.acknowledged + figures.redelivered + figures.dead;
@@ -46,18 +60,21 @@ fn is_worked_on(figures: &GroupFigures) -> bool {
     figures.workers > 0 || figures.unacknowledged > 0
 }
 
-pub(crate) async fn report_absent_workers(node: Node) {
-    let (mut watched, mut raised) = (BTreeMap::<GroupName, Watched>::new(), Followed::new());
-    let mut ticks = node.interval(period(&node));
-    let mut in_force = period(&node);
+/// Reports absent workers and deleted jobs, for as long as the node runs.
+pub(crate) async fn report_problems(node: &Node) {
+    let (mut watched, mut deletions) = (BTreeMap::new(), Deletions::new(node));
+    let mut in_force = period(node);
+    let mut ticks = node.interval(in_force);
     loop {
         ticks.tick().await;
-        if in_force != period(&node) {
-            in_force = period(&node);
+        if in_force != period(node) {
+            in_force = period(node);
             ticks = node.interval(in_force);
         }
         if node.integration().enabled() {
-            check(&node, &mut watched, &mut raised).await;
+            let figures = node.group_figures();
+            deletions.check(node, &figures);
+            check(node, figures, &mut watched).await;
         }
     }
 }
@@ -69,16 +86,17 @@ fn period(node: &Node) -> Duration {
     }
 }
 
-async fn check(node: &Node, watched: &mut BTreeMap<GroupName, Watched>, raised: &mut Followed) {
-    let (own, absent_after) = (node.group_figures(), node.absent_after());
+async fn check(node: &Node, own: BTreeMap<GroupName, GroupFigures>, watched: &mut BTreeMap<GroupName, Watched>) {
+    let (keeper, absent_after) = (node.keeper(), node.absent_after());
     watched.retain(|group, _| own.contains_key(group));
-    let mut to_end: BTreeSet<String> = node.subjects_to_end(ALERT).into_iter().collect();
-    to_end.extend(raised.keys().filter_map(|key| Some(key.split_once(':')?.1.to_owned())));
+    let to_end = keeper.offered(KIND);
     // Together, since each may wait for a node that does not answer.
     let mut asking = JoinSet::new();
     for (group, figures) in own {
         let seen = watched.entry(group.clone()).or_default();
-        let may_be_idle = seen.on_own_figures(&figures) || to_end.contains(group.as_str());
+        let open = to_end.iter().find(|alert| alert.subject == group.as_str());
+        seen.on_workers(node.groups_state().nodes_with_workers(&group, node.id()), open);
+        let may_be_idle = seen.on_own_figures(&figures) || open.is_some();
         if !may_be_idle || absent_after.is_zero() || !needs_workers(node, &group) {
             seen.idle_since = None;
             continue;
@@ -86,25 +104,32 @@ async fn check(node: &Node, watched: &mut BTreeMap<GroupName, Watched>, raised: 
         let node = node.clone();
         asking.spawn(async move { (node.mesh_group_figures(&group).await, group) });
     }
+    let (mut problems, mut without_workers) = (Vec::new(), BTreeMap::new());
     for (figures, group) in asking.join_all().await {
-        let (Ok((figures, _)), Some(seen)) = (figures, watched.get_mut(&group)) else {
+        let (Ok((figures, unanswered)), Some(seen)) = (figures, watched.get_mut(&group)) else {
             continue;
         };
         seen.had_worker |= figures.acknowledged > 0 || node.has_had_worker(&group);
+        if !is_worked_on(&figures) {
+            without_workers.insert(group.to_string(), (figures.pending, unanswered));
+        }
         if is_worked_on(&figures) || figures.pending == 0 {
             seen.idle_since = None;
-            continue;
-        }
-        to_end.remove(group.as_str());
-        let since = *seen.idle_since.get_or_insert(node.uptime());
-        if node.uptime().saturating_sub(since) >= absent_after {
-            alert(group.as_str(), figures.pending, seen.had_worker).follow(node, true, raised, "");
+        } else if node
+            .uptime()
+            .saturating_sub(*seen.idle_since.get_or_insert(node.uptime()))
+            >= absent_after
+        {
+            problems.push(problem(&group, figures.pending, seen));
         }
     }
-    for group in to_end {
-        let over = format!("no job of the work group {group} waits for a worker any more");
-        alert(&group, 0, false).follow(node, false, raised, &over);
-    }
+    keeper.report(KIND, problems, |alert| {
+        let was_asked_about = to_end.iter().any(|offered| offered.subject == alert.subject);
+        // The jobs may wait at the node that has raised the alert.
+        let has_no_jobs =
+            |(pending, unanswered): &(u64, Vec<NodeId>)| *pending == 0 && !unanswered.contains(&alert.reporter);
+        was_asked_about && without_workers.get(&alert.subject).is_none_or(has_no_jobs)
+    });
 }
 
 /// A paused group waits on purpose, and a webhook has alerts of its own.
@@ -114,15 +139,17 @@ fn needs_workers(node: &Node, group: &GroupName) -> bool {
 }
 
 /// A group that was created before its workers are deployed calls nobody at night.
-fn alert(group: &str, pending: u64, had_worker: bool) -> OwnAlert {
-    OwnAlert {
-        alert_type: ALERT.to_owned(),
-        subject: group.to_owned(),
-        severity: if had_worker { Severity::Error } else { Severity::Warning },
-        message: format!("the work group {group} has no worker, and its jobs wait"),
-        context: json!({
-            "group": group, "pending": pending,
-            "remedy": "start a worker; if the work is no longer needed, delete the group",
-        }),
-    }
+fn problem(group: &GroupName, pending: u64, seen: &Watched) -> Problem {
+    Problem::new(
+        KIND,
+        group,
+        format!("the work group {group} has no worker, and its jobs wait"),
+    )
+    .severity(if seen.had_worker {
+        Severity::Error
+    } else {
+        Severity::Warning
+    })
+    .nodes(seen.worked_at.clone())
+    .context(json!({"group": group, "pending": pending, "worked_at": seen.worked_at, "remedy": KIND.row().remedy}))
 }

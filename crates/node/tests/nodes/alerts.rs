@@ -137,7 +137,8 @@ async fn what_expires_soon_has_an_alert_until_it_is_replaced() {
     assert_eq!(check(90, &[("cron", 13)]), ["token_expiring:cron"]);
     assert_eq!(check(90, &[]), ["token_expiring:cron"]);
     check(90, &[("cron", 0)]);
-    until("the alert is over", || check(90, &[]).is_empty()).await;
+    assert!(!check(90, &[]).is_empty(), "the client is locked out, not well");
+    assert!(check(90, &[("cron", 30)]).is_empty());
 }
 
 /// Goal: a certificate that is renewed every few days raises no alerts, unless that fails.

@@ -1,5 +1,6 @@
 //! Creates, changes and deletes processes, with their logs and work groups.
 
+use bellwether_problems::Kind;
 use bellwether_streams::{Keeps, SetOptions, SetStreamError, StreamError, StreamName, StreamSettings};
 use bellwether_work::rules::GroupError;
 
@@ -8,7 +9,6 @@ use crate::error::ProcessError;
 use crate::inbox::{Reply, Request};
 use crate::rules::log::all_topics;
 use crate::rules::settings::{Definition, ProcessBegin, ProcessSettings, Step, Task};
-use crate::runner::STUCK_ALERT;
 
 impl Processes {
     /// Creates a process at the home of its stream, or changes it. Runs that have begun keep their steps. Returns whether
@@ -135,7 +135,7 @@ impl Processes {
         let home = &self.0.home;
         home.delete_log(name).await?;
         home.host()
-            .end_alert(STUCK_ALERT, name, &format!("the process {name} is deleted"));
+            .on_over(name.problem(Kind::ProcessStuck, format!("the process {name} is deleted")));
         Ok(())
     }
 }

@@ -60,7 +60,10 @@ async fn collect_alerts(node: &ReportingNode, file: &mut AlertsFile) {
                     apply_own(node, own_seq);
                 }
                 Some(Delivery::Message(envelope)) => apply(state, &envelope, false),
-                Some(Delivery::Live(_)) => follow_own(node, own_seq),
+                Some(Delivery::Live(_)) => {
+                    follow_own(node, own_seq);
+                    node.keeper().tick();
+                }
                 Some(_) => {}
                 None => return,
             },

@@ -1,49 +1,51 @@
 //! Reports problems of the instances: unusual volume, failed publications and slow consumers.
 
-use std::collections::BTreeMap;
-
 use bellwether_broker::DropReason;
 use bellwether_config::IntegrationSettings;
-use bellwether_message::{Instance, Severity};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::alerts::OwnAlert;
 use crate::instance_info::InstanceInfo;
 use crate::node::ReportingNode;
 use crate::rules::bus_rules::{BusChange, BusRule, BusRules, BusSample, BusSettings};
 use crate::ticks::every;
 
-/// Samples the instances while the node runs, so that their usual rates are known. Reports only while the integration
-/// is enabled.
+/// Number of samples after which the rules have found what an earlier epoch has reported.
+const FOUND_WITHIN: u64 = 3;
+
+/// Samples the instances while the node runs, so that their usual rates are known.
 pub(super) async fn run(node: ReportingNode, settings: IntegrationSettings) {
-    let mut rules = BusRules::new(BusSettings {
+    let (mut rules, keeper, began) = (BusRules::new(limits(&settings)), node.keeper(), Instant::now());
+    let (mut ticks, kinds) = (every(settings.instances_interval), BusRule::ALL.map(kind_of));
+    kinds.into_iter().for_each(|kind| keeper.report(kind, [], |_| false));
+    for samples in 1.. {
+        ticks.tick().await;
+        rules.set_settings(limits(&node.state.integration.settings.borrow()));
+        for info in &node.instances() {
+            let changes = rules.on_sample(info.instance, &sample(&node, info), began.elapsed());
+            changes.iter().for_each(|change| report(&node, change));
+        }
+        for kind in kinds {
+            keeper.end_where(kind, |_| samples >= FOUND_WITHIN);
+        }
+    }
+}
+
+pub(super) fn kind_of(rule: BusRule) -> Kind {
+    match rule {
+        BusRule::VolumeHigh => Kind::BusVolumeHigh,
+        BusRule::PublicationsFailed => Kind::BusPublicationsFailed,
+        BusRule::ConsumerDisconnected => Kind::BusConsumerDisconnected,
+        BusRule::ConsumerLagging => Kind::BusConsumerLagging,
+    }
+}
+
+fn limits(settings: &IntegrationSettings) -> BusSettings {
+    BusSettings {
         volume_factor: settings.alerting.volume_factor.get().into(),
         volume_floor: settings.alerting.volume_floor as f64,
         failed_per_interval: settings.alerting.failed_publications.get().into(),
-    });
-    let began = Instant::now();
-    let mut changes: Vec<BusChange> = Vec::new();
-    // Changes not reported yet because the integration is disabled, by rule and instance.
-    let mut unreported: BTreeMap<(BusRule, Instance), BusChange> = BTreeMap::new();
-    let mut ticks = every(settings.instances_interval);
-    loop {
-        ticks.tick().await;
-        for info in &node.instances() {
-            changes.extend(rules.on_sample(info.instance, &sample(&node, info), began.elapsed()));
-        }
-        for change in changes.drain(..) {
-            let before = unreported.remove(&(change.rule, change.instance));
-            // A problem that began and ended while the integration was disabled is not reported.
-            if change.raised || before.is_none_or(|before| !before.raised) {
-                unreported.insert((change.rule, change.instance), change);
-            }
-        }
-        if node.integration().enabled() {
-            std::mem::take(&mut unreported)
-                .values()
-                .for_each(|change| report(&node, change));
-        }
     }
 }
 
@@ -75,10 +77,6 @@ fn slow_client(node: &ReportingNode, change: &BusChange) -> Option<String> {
 
 fn report(node: &ReportingNode, change: &BusChange) {
     let BusChange { instance, value, .. } = *change;
-    let severity = match change.rule {
-        BusRule::PublicationsFailed => Severity::Error,
-        BusRule::VolumeHigh | BusRule::ConsumerDisconnected | BusRule::ConsumerLagging => Severity::Warning,
-    };
     let percent = value * 100.0;
     let client = slow_client(node, change).filter(|_| change.raised);
     let named = |what: &str| match &client {
@@ -86,6 +84,7 @@ fn report(node: &ReportingNode, change: &BusChange) {
         None => String::new(),
     };
     let message = match change.rule {
+        rule if !change.raised => format!("{instance}: {rule} is over"),
         BusRule::VolumeHigh => format!("{instance} has {value:.0} messages a second, far more than usual"),
         BusRule::PublicationsFailed => format!("{value:.0} publications on {instance} failed at {}", node.id()),
         BusRule::ConsumerDisconnected => {
@@ -104,15 +103,9 @@ fn report(node: &ReportingNode, change: &BusChange) {
     if let Some(client) = client {
         context["client"] = client.into();
     }
-    let alert = OwnAlert {
-        alert_type: format!("bus_{}", change.rule),
-        subject: format!("{}:{instance}", node.id()),
-        severity,
-        message,
-        context,
-    };
+    let problem = Problem::new(kind_of(change.rule), format!("{}:{instance}", node.id()), message).context(context);
     match change.raised {
-        true => alert.raise(node),
-        false => alert.clear(node, &format!("{instance}: {} is over", change.rule)),
+        true => node.keeper().hold(problem),
+        false => node.keeper().end(problem),
     }
 }

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use bellwether_mesh::{Lane, MemberState, Raw, Subject};
 use bellwether_message::{NodeId, Severity, Timestamp};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::alerts::{Followed, OwnAlert};
 use crate::node::ReportingNode;
 
 /// Asks for the time of another node: milliseconds since 1970, as i64 LE. Nodes that answer late do not count.
-const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
+pub(super) const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
 /// Interval between two comparisons.
 const PERIOD: Duration = Duration::from_secs(30);
 /// Maximum number of other nodes that are asked. Further nodes are not.
@@ -53,7 +53,7 @@ pub(super) async fn run(node: ReportingNode) {
     });
     mesh.joined().await;
     let mut ticks = node.interval(PERIOD);
-    let (mut was_off, mut raised) = (false, Followed::new());
+    let mut was_off = false;
     let (mut members, mut has_compared) = (mesh.watch_members(), false);
     loop {
         tokio::select! {
@@ -73,6 +73,7 @@ pub(super) async fn run(node: ReportingNode) {
         let ahead = ahead_of_most(offsets);
         *node.state.clock_ahead_ms.lock() = ahead.map(|ahead| ahead.ahead_ms);
         let Some(offset @ Offset { ahead_ms, .. }) = ahead else {
+            node.keeper().release(Kind::ClockDrift, node.id().as_str());
             continue;
         };
         let off_by = offset.certain_ms().unsigned_abs();
@@ -82,18 +83,16 @@ pub(super) async fn run(node: ReportingNode) {
             let id = node.id();
             let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
             let seconds = ahead_ms.unsigned_abs() as f64 / 1e3;
-            let alert = OwnAlert {
-                alert_type: "clock_drift".to_owned(),
-                subject: id.to_string(),
-                severity: if off_by > ERROR_MS {
-                    Severity::Error
-                } else {
-                    Severity::Warning
-                },
-                message: format!("the clock of {id} is {seconds:.1} s {direction} those of most nodes"),
-                context: json!({"node": id, "ahead_ms": ahead_ms}),
-            };
-            alert.follow(&node, is_off, &mut raised, &format!("the clock of {id} is right again"));
+            let problem =
+                |words| Problem::new(Kind::ClockDrift, id, words).context(json!({"node": id, "ahead_ms": ahead_ms}));
+            let drift = problem(format!(
+                "the clock of {id} is {seconds:.1} s {direction} those of most nodes"
+            ));
+            match is_off {
+                true if off_by > ERROR_MS => node.keeper().hold(drift.severity(Severity::Error)),
+                true => node.keeper().hold(drift),
+                false => node.keeper().end(problem(format!("the clock of {id} is right again"))),
+            }
         }
     }
 }

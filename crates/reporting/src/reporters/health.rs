@@ -11,16 +11,16 @@ use bellwether_catalogue::families::health::{CheckState, NodeHealth, NodeStatus}
 use bellwether_catalogue::families::metrics::{ResourceKind, ResourceUsage};
 use bellwether_config::IntegrationSettings;
 use bellwether_mesh::MemberState;
-use bellwether_message::Severity;
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::time::Instant;
 
 use self::sampler::{Sample, Sampler};
-use crate::alerts::OwnAlert;
+use crate::alerts::OpenAlert;
 use crate::integration::Integration;
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
-use crate::rules::resources::{Resource, ResourceChange, ResourceLimits, ResourceWatch, SAMPLES};
+use crate::rules::resources::{Resource, ResourceLimits, ResourceWatch, SAMPLES};
 use crate::rules::threshold::ThresholdSeverity;
 use crate::ticks::every;
 
@@ -46,9 +46,6 @@ pub(super) async fn run(node: ReportingNode, settings: IntegrationSettings) {
         critical: settings.resource_critical,
     });
     let mut checks = 0_u64;
-    let mut alerts = BTreeMap::new();
-    // Resources whose alert may date from an earlier epoch.
-    let mut unchecked = Resource::ALL.to_vec();
     tokio::time::sleep(FIRST_REPORT_AFTER).await;
     let mut ticks = every(settings.health_interval);
     loop {
@@ -67,16 +64,12 @@ pub(super) async fn run(node: ReportingNode, settings: IntegrationSettings) {
             if sample.cpu_usage.is_some_and(|usage| usage > settings.resource_warning) {
                 sample.delay = Some(delay().await);
             }
-            for change in watch.on_sample(&sample.usage(), node.uptime()) {
-                report_change(&node, &change, &sample, &mut alerts);
-            }
-            raise(&node, &mut alerts).await;
-            // Before that, and while it is rising, it is not known whether a resource is still used up.
-            if checks >= u64::from(SAMPLES) {
-                for resource in unchecked.extract_if(.., |resource| !watch.is_rising(*resource)) {
-                    clear_outdated_alerts(&node, &watch, &sample, resource);
+            watch.on_sample(&sample.usage(), node.uptime());
+            // Before that, it is not known whether a resource is used up.
+            if checks >= u64::from(SAMPLES) && node.keeper().is_ready() {
+                for resource in Resource::ALL {
+                    report_resource(&node, &settings, &watch, &sample, resource).await;
                 }
-                clear_alerts_of_gone_nodes(&node, &watch, &sample);
             }
             report(&node, &integration, &watch, &sample, checks);
         }
@@ -93,40 +86,81 @@ async fn delay() -> Duration {
     (began.elapsed() / PAUSES).saturating_sub(PAUSE)
 }
 
-/// The alert about a resource that is used up.
-struct HostAlert {
-    alert: OwnAlert,
-    /// Whether this node has raised it.
-    is_raised: bool,
-}
-
-/// Raises the alerts that no other node has raised: nodes on one host observe the same. If several have, the first by
-/// name keeps its alert.
-async fn raise(node: &ReportingNode, alerts: &mut BTreeMap<Resource, HostAlert>) {
-    let collects = node.state.integration.settings.borrow().alerting.enabled;
-    if alerts.is_empty() || (collects && !node.state.alerts.is_up_to_date()) {
+/// Tells the keeper which alert a resource calls for, and which alerts about it are over.
+async fn report_resource(
+    node: &ReportingNode,
+    settings: &IntegrationSettings,
+    watch: &ResourceWatch,
+    sample: &Sample,
+    resource: Resource,
+) {
+    let (Some(value), observed) = (sample.usage().of(resource), sample.observed(resource)) else {
         return;
-    }
-    let is_new = |alert: &HostAlert| !alert.is_raised && alert.alert.observed_by(node).is_none();
-    if alerts.values().any(is_new) {
-        tokio::time::sleep(TURN * nodes_before(node).min(MAX_TURNS)).await;
-    }
-    for HostAlert { alert, is_raised } in alerts.values_mut() {
-        match alert.observed_by(node) {
-            None if !*is_raised => {
-                // The previous epoch of this node may have raised it.
-                if !node.state.alerts.is_raised(&alert.key()) {
-                    alert.clone().raise(node);
+    };
+    let (own, keeper) = (node.id(), node.keeper());
+    for (level, kind, threshold) in [
+        (
+            ThresholdSeverity::Critical,
+            Kind::ResourceCritical,
+            settings.resource_critical,
+        ),
+        (
+            ThresholdSeverity::Warning,
+            Kind::ResourceWarning,
+            settings.resource_warning,
+        ),
+    ] {
+        let words = format!("{value:.0} % of {resource} is used on {own}");
+        let context = json!({"resource": resource, "value": value, "threshold": threshold, "node": own});
+        let mut problem = Problem::new(kind, format!("{own}:{resource}"), words).context(context);
+        if watch.level(resource) == Some(level) {
+            problem
+                .context
+                .extend(observed.map(|observed| (OBSERVED.to_owned(), observed.into())));
+            hold_once_for_host(node, problem, observed).await;
+        } else if watch.level(resource) > Some(level) || watch.is_rising(resource) {
+            // A warning stays when usage becomes critical.
+            keeper.release(kind, &problem.subject);
+        } else {
+            problem.words.insert_str(0, "only ");
+            for OpenAlert { subject, reporter, .. } in of_neighbours(node, kind, observed) {
+                if !LivingMembers::of(node).has_node(&reporter) {
+                    keeper.end(Problem {
+                        subject,
+                        ..problem.clone()
+                    });
                 }
-                *is_raised = true;
             }
-            Some(first) if *is_raised && first < *node.id() => {
-                alert.clone().clear(node, &format!("{first} reports the same"));
-                *is_raised = false;
-            }
-            _ => {}
+            keeper.end(problem);
         }
     }
+}
+
+/// Nodes on one host observe the same, so only one of them raises the alert. If several have, the first by name keeps its alert.
+async fn hold_once_for_host(node: &ReportingNode, problem: Problem, observed: Option<&str>) {
+    let keeper = node.keeper();
+    let first_other = || {
+        let others = [problem.kind, Kind::ResourceCritical].map(|kind| of_neighbours(node, kind, observed));
+        others.into_iter().flatten().map(|alert| alert.reporter).min()
+    };
+    let is_own = keeper.subjects(problem.kind).contains(&problem.subject);
+    if !is_own && first_other().is_none() {
+        tokio::time::sleep(TURN * nodes_before(node).min(MAX_TURNS)).await;
+    }
+    match first_other().filter(|first| !is_own || first < node.id()) {
+        Some(first) => keeper.end(Problem {
+            words: format!("{first} reports the same"),
+            ..problem
+        }),
+        None => keeper.hold(problem),
+    }
+}
+
+/// The alerts of other nodes about the same resource of the same host.
+fn of_neighbours(node: &ReportingNode, kind: Kind, observed: Option<&str>) -> Vec<OpenAlert> {
+    let mut open = node.keeper().open(kind);
+    open.retain(|alert| observed.is_some() && alert.observed.as_deref() == observed && alert.reporter != *node.id());
+    open
 }
 
 /// Number of living members before this node that may be on the same host, by their address.
@@ -192,102 +226,4 @@ fn checks_of(watch: &ResourceWatch, sample: &Sample) -> BTreeMap<String, CheckSt
         (resource.name().to_owned(), state)
     };
     Resource::ALL.map(state).into()
-}
-
-/// Clears the alerts about a resource that are not justified now: the node was stopped when it was over, or the limits
-/// have changed.
-fn clear_outdated_alerts(node: &ReportingNode, watch: &ResourceWatch, sample: &Sample, resource: Resource) {
-    let Some(usage) = sample.usage().of(resource) else {
-        return;
-    };
-    // In the order in which they are raised.
-    for level in levels_above(watch.level(resource)).rev() {
-        let over = resource_alert(node, resource, level, usage, usage);
-        if node.state.alerts.is_raised(&over.key()) {
-            clear(node, over);
-        }
-    }
-}
-
-/// Clears alerts about this host by nodes that are gone, once the problem is over.
-fn clear_alerts_of_gone_nodes(node: &ReportingNode, watch: &ResourceWatch, sample: &Sample) {
-    let members = LivingMembers::of(node);
-    for resource in Resource::ALL {
-        let (Some(observed), Some(usage)) = (sample.observed(resource), sample.usage().of(resource)) else {
-            continue;
-        };
-        if watch.level(resource).is_some() || watch.is_rising(resource) {
-            continue;
-        }
-        for (alert_type, subject) in node.state.alerts.reported_by_gone_nodes(observed, &members) {
-            let over = OwnAlert {
-                alert_type,
-                subject,
-                ..resource_alert(node, resource, ThresholdSeverity::Warning, usage, usage)
-            };
-            clear(node, over);
-        }
-    }
-}
-
-/// The levels whose alerts are over if `reached` is the present level, the most severe first.
-fn levels_above(reached: Option<ThresholdSeverity>) -> impl DoubleEndedIterator<Item = ThresholdSeverity> {
-    let levels = [ThresholdSeverity::Critical, ThresholdSeverity::Warning].into_iter();
-    levels.filter(move |level| Some(*level) > reached)
-}
-
-fn clear(node: &ReportingNode, over: OwnAlert) {
-    let message = format!("only {}", over.message);
-    over.clear(node, &message);
-}
-
-fn resource_alert(
-    node: &ReportingNode,
-    resource: Resource,
-    level: ThresholdSeverity,
-    value: f64,
-    threshold: f64,
-) -> OwnAlert {
-    let (alert_type, severity) = match level {
-        ThresholdSeverity::Warning => ("resource_warning", Severity::Warning),
-        ThresholdSeverity::Critical => ("resource_critical", Severity::Critical),
-    };
-    let name = resource.name();
-    OwnAlert {
-        alert_type: alert_type.to_owned(),
-        subject: format!("{}:{name}", node.id()),
-        severity,
-        message: format!("{value:.0} % of {name} is used on {}", node.id()),
-        context: json!({"resource": name, "value": value, "threshold": threshold, "node": node.id()}),
-    }
-}
-
-/// Clears the alerts of a resource that are over, and adds the alert that has to be raised.
-fn report_change(
-    node: &ReportingNode,
-    change: &ResourceChange,
-    sample: &Sample,
-    alerts: &mut BTreeMap<Resource, HostAlert>,
-) {
-    let alert = |level| resource_alert(node, change.resource, level, change.value, change.threshold);
-    if change.now < change.before {
-        // The warning stays raised when usage becomes critical, and usage may become critical without a warning. A node
-        // that does not collect alerts does not know which of them are raised, so it clears all.
-        let collects = node.state.integration.settings.borrow().alerting.enabled;
-        for over in levels_above(change.now).map(alert) {
-            if !collects || node.state.alerts.is_raised(&over.key()) {
-                clear(node, over);
-            }
-        }
-    }
-    let Some(level) = change.now else {
-        alerts.remove(&change.resource);
-        return;
-    };
-    let mut alert = alert(level);
-    if let Some(observed) = sample.observed(change.resource) {
-        alert.context[OBSERVED] = observed.into();
-    }
-    let is_raised = false;
-    alerts.insert(change.resource, HostAlert { alert, is_raised });
 }

@@ -4,30 +4,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether_catalogue::alert::key;
-use bellwether_mesh::{Life, Member, MemberLife, Mesh};
-use bellwether_message::{NodeId, Severity, Source, Timestamp};
+use bellwether_mesh::{Life, Member, MemberLife, MemberState, Mesh};
+use bellwether_message::{NodeId, Source, Timestamp};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
-use crate::alerts::{Followed, OwnAlert};
 use crate::node::ReportingNode;
 use crate::rules::budget::Budget;
 
-const STOPPED: &str = "node_stopped";
-const CRASHING: &str = "node_crashing";
 const PERIOD: Duration = Duration::from_secs(1);
 /// A node that has just started gives members that stopped before it this long, because the whole mesh may be starting.
-const OTHERS_START_WITHIN: Duration = Duration::from_secs(600);
+pub(super) const OTHERS_START_WITHIN: Duration = Duration::from_secs(600);
 /// An ephemeral member is remembered for this long after it has gone, since its last alerts may still be on their way.
 const KEEP_EPHEMERAL: Duration = Duration::from_secs(60);
 /// Alerts that are searched for those about forgotten members: 500 in a second.
 const SEARCHING: Budget = Budget::new(Duration::from_millis(2), 0);
-/// Beginnings of the keys of alerts that outlast their node: they are about the data that it has taken along.
-const ABOUT_DATA: [&str; 2] = ["work_lost:", "stream_"];
+/// Interval at which the alerts are searched for those of nodes that went while no node was watching.
+const SEARCH_UNKNOWN_EVERY: Duration = Duration::from_secs(60);
+/// Time in which a node has counted the crashes of a member itself.
+const CRASHES_COUNTED_WITHIN: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
     mesh.joined().await;
-    let (mut ticks, mut raised, mut checked) = (node.interval(PERIOD), Followed::new(), None);
+    let (mut ticks, mut checked, mut search_at) = (node.interval(PERIOD), None, OTHERS_START_WITHIN);
     let (mut searching, mut ephemeral, mut members) = (SEARCHING, Ephemeral::default(), mesh.watch_zone_members());
     members.mark_changed();
     loop {
@@ -40,18 +39,12 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
                 .zip(mesh.zone())
                 .is_none_or(|(theirs, own)| theirs == own)
         });
-        let now = node.broker().timestamp();
-        let started_at = now.before(node.uptime());
-        let had_time = |member: &MemberLife| member.since >= Some(started_at) || node.uptime() >= OTHERS_START_WITHIN;
-        let overdue = absent.iter().filter(|member| member.is_overdue(now));
-        let overdue = overdue.map(|member| (member.node.clone(), had_time(member).then(|| stopped(member))));
-        follow(&node, &mesh, &mut raised, STOPPED, overdue.collect());
-        let crashing = mesh.crashing().into_iter().map(|member| {
-            let message =
-                format!("Node {member} crashes again and again: see its log, and the kernel's for a lack of memory");
-            (member, Some((Severity::Error, message)))
-        });
-        follow(&node, &mesh, &mut raised, CRASHING, crashing.collect());
+        report_stopped(&node, &mesh, &absent);
+        report_crashing(&node, &mesh);
+        if node.uptime() >= search_at {
+            search_at = node.uptime() + SEARCH_UNKNOWN_EVERY;
+            end_alerts_of_unknown(&node, &mesh);
+        }
         forget_retired(&node, &mesh, &absent).await;
         if members.has_changed().unwrap_or(false) {
             let listed = members.borrow_and_update().clone();
@@ -78,7 +71,8 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
         let (version, records) = node.state.alerts.version();
         let present = (forgotten, version);
         if checked.as_ref() != Some(&present) && searching.take(records, node.uptime()) {
-            end_alerts_of_forgotten(&node, &present.0);
+            node.keeper()
+                .end_with(&present.0.iter().map(NodeId::as_str).collect(), |_| false);
             checked = Some(present);
         }
     }
@@ -103,49 +97,39 @@ impl Ephemeral {
     }
 }
 
-fn stopped(MemberLife { node, since, .. }: &MemberLife) -> (Severity, String) {
-    let since = since.unwrap_or(Timestamp::from_millis(0));
-    let message =
-        format!("Node {node} stopped at {since}, and is not back: start it, or run `bellwether forget {node}`");
-    (Severity::Warning, message)
+fn report_stopped(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]) {
+    let now = node.now();
+    let started_at = now.before(node.uptime());
+    let had_time = |member: &MemberLife| member.since >= Some(started_at) || node.uptime() >= OTHERS_START_WITHIN;
+    let overdue = absent
+        .iter()
+        .filter(|member| member.is_overdue(now) && had_time(member) && mesh.reports_on(&member.node));
+    let problems = overdue.map(|MemberLife { node, since, .. }| {
+        let since = since.unwrap_or(Timestamp::from_millis(0));
+        let words =
+            format!("Node {node} stopped at {since}, and is not back: start it, or run `bellwether forget {node}`");
+        Problem::new(Kind::NodeStopped, node, words).context(json!({"node": node}))
+    });
+    node.keeper().report(Kind::NodeStopped, problems, |alert| {
+        let mut lives = mesh.lives().into_iter();
+        lives.any(|member| member.node.as_str() == alert.subject && !member.is_overdue(now))
+    });
 }
 
-/// Keeps an alert of a type open for each of the `troubled` members, and for no other. One without a message is not due yet.
-fn follow(
-    node: &ReportingNode,
-    mesh: &Mesh,
-    raised: &mut Followed,
-    alert_type: &str,
-    troubled: Vec<(NodeId, Option<(Severity, String)>)>,
-) {
-    let alert = |member: &str, severity, message| OwnAlert {
-        alert_type: alert_type.to_owned(),
-        subject: member.to_owned(),
-        severity,
-        message,
-        context: json!({"node": member}),
-    };
-    let mut open = node.subjects_to_end(alert_type);
-    let prefix = key(alert_type, "");
-    open.extend(
-        raised
-            .keys()
-            .filter_map(|key| Some(key.strip_prefix(&prefix)?.to_owned())),
-    );
-    open.sort_unstable();
-    open.dedup();
-    for member in open
-        .iter()
-        .filter(|open| troubled.iter().all(|(member, _)| member.as_str() != *open))
-    {
-        let over = format!("Node {member} runs, or is forgotten");
-        alert(member, Severity::Info, String::new()).follow(node, false, raised, &over);
-    }
-    for (member, problem) in troubled {
-        if let Some((severity, message)) = problem.filter(|_| mesh.reports_on(&member)) {
-            alert(member.as_str(), severity, message).follow(node, true, raised, "");
-        }
-    }
+fn report_crashing(node: &ReportingNode, mesh: &Mesh) {
+    let crashing = mesh.crashing();
+    let problems = crashing.iter().filter(|member| mesh.reports_on(member)).map(|member| {
+        let words =
+            format!("Node {member} crashes again and again: see its log, and the kernel's for a lack of memory");
+        Problem::new(Kind::NodeCrashing, member, words).context(json!({"node": member}))
+    });
+    node.keeper().report(Kind::NodeCrashing, problems, |alert| {
+        let has_counted = alert.is_of_this_epoch || node.uptime() >= CRASHES_COUNTED_WITHIN;
+        // Only the other nodes of its zone count the crashes of a member.
+        let is_counted = |member: &Member| member.node.as_str() == alert.subject && member.state == MemberState::Alive;
+        let runs = mesh.zone_members().iter().any(is_counted);
+        has_counted && runs && crashing.iter().all(|member| member.as_str() != alert.subject)
+    });
 }
 
 /// Forgets the members whose alert `node_failure` an operator has acknowledged with a resolution.
@@ -164,11 +148,22 @@ async fn forget_retired(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]
     }
 }
 
-fn end_alerts_of_forgotten(node: &ReportingNode, forgotten: &BTreeSet<NodeId>) {
-    let forgotten: BTreeSet<&str> = forgotten.iter().map(NodeId::as_str).collect();
-    for (key, member) in node.state.alerts.only_about(|member| forgotten.contains(member)) {
-        if !ABOUT_DATA.iter().any(|kind| key.starts_with(kind)) {
-            OwnAlert::clear_key(node, &key, &member, &format!("Node {member} is forgotten"));
-        }
+/// Lasting members are known until they are forgotten. So a node that sees the whole mesh, and has no trace of another node,
+/// knows that the other node has gone for good.
+fn end_alerts_of_unknown(node: &ReportingNode, mesh: &Mesh) {
+    let lives = mesh.lives();
+    let first = lives.iter().find(|member| member.life.runs() && !member.is_ephemeral);
+    let sees_all = !node.state.standing.is_smaller_side() && mesh.other_zones().iter().all(|zone| zone.state == "up");
+    if first.is_none_or(|first| first.node != *node.id()) || !sees_all || !node.keeper().is_ready() {
+        return;
     }
+    let failed = node.state.alerts.failed_members().into_iter().map(|(member, _)| member);
+    let known = lives
+        .into_iter()
+        .map(|member| member.node)
+        .chain(mesh.absent_members())
+        .chain(failed);
+    let known: BTreeSet<String> = known.map(|member| member.to_string()).collect();
+    node.keeper()
+        .end_with(&BTreeSet::new(), |member| !known.contains(member));
 }

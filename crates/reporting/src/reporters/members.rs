@@ -6,6 +6,7 @@
 mod messages;
 mod pages;
 mod sides;
+mod witnesses;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -13,28 +14,26 @@ use std::time::Duration;
 
 use bellwether_broker::Delivery;
 use bellwether_catalogue::Message;
-use bellwether_catalogue::alert::{CLEARS_KEY, NODE_FAILURE, PAGED_AS, key};
+use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS};
 use bellwether_catalogue::families::lifecycle::{NodeEvent, NodeLifecycle};
 use bellwether_mesh::{KnownMember, Member, MemberState, Mesh, ReplayFrom, Subscription};
 use bellwether_message::{Epoch, Instance, NodeId, Source};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use self::messages::{cluster_health, cluster_membership, read_report};
 use self::pages::{GroupPage, SidePage};
+use self::witnesses::Witnesses;
+pub(super) use self::witnesses::answer_nodes;
+use crate::alerts::{Audience, Keeper, NODE_RECOVERED};
 use crate::integration::Integration;
 use crate::node::ReportingNode;
 use crate::rules::cluster_watch::{self, Announcement, Change, ClusterWatch, Effect, Liveness, ObservedMember};
-use crate::rules::losses::{Losses, Missed};
+use crate::rules::losses::{Losses, Missed, Unreported};
 use crate::rules::stale_failures::{Failure, Seen, StaleFailures};
 use crate::ticks::if_any;
 
-/// Type of the alert that a node is back. The types are also the topics.
-const RECOVERY: &str = "node_recovered";
-/// Type of the alert that this node is on the smaller side of a cut.
-pub(crate) const CUT_OFF: &str = "node_cut_off";
-/// Type of the alert about many members that were lost together.
-pub(crate) const NODES_LOST: &str = "nodes_lost";
 /// Name of a member as a component in health messages.
 const CLUSTER_NODE: &str = "cluster_node";
 /// Longest time from one node to the next while a mesh starts all at once. Later nodes are reported.
@@ -42,7 +41,7 @@ const NEXT_WITHIN: Duration = Duration::from_secs(5);
 /// Maximum time for which a mesh counts as starting after the first join of this node.
 const FOUND_WITHIN: Duration = Duration::from_secs(60);
 /// Topics on which another node may already have reported the same event.
-const ALERTS: [&str; 2] = [NODE_FAILURE, RECOVERY];
+const ALERTS: [&str; 2] = [NODE_FAILURE, NODE_RECOVERED];
 const LIFECYCLE: [&str; 1] = [NodeLifecycle::TYPE.topic];
 
 /// Starts when the integration is first enabled, and then runs until the node stops. Events during a time when the
@@ -108,6 +107,8 @@ enum Event {
     Members,
     FoundAll,
     Delivery(Delivery),
+    /// Another node reaches a member that this node has lost.
+    Reached(NodeId),
     Heartbeat,
     Turn,
 }
@@ -123,6 +124,8 @@ struct Reporter {
     lasting: Vec<ObservedMember>,
     losses: Losses,
     missed: Missed,
+    unreported: Unreported,
+    witnesses: Witnesses,
     side_page: SidePage,
     group_page: GroupPage,
     started_at: Instant,
@@ -139,6 +142,8 @@ impl Reporter {
             lasting: Vec::new(),
             losses: Losses::default(),
             missed: Missed::default(),
+            unreported: Unreported::default(),
+            witnesses: Witnesses::default(),
             side_page: SidePage::default(),
             group_page: GroupPage::new(mesh),
             started_at: Instant::now(),
@@ -181,6 +186,7 @@ impl Reporter {
                 }
                 Some(delivery) = if_any(alerts.as_mut().map(|alerts| alerts.next())) => Event::Delivery(delivery),
                 Some(delivery) = if_any(lifecycle.as_mut().map(|events| events.next())) => Event::Delivery(delivery),
+                member = self.witnesses.reached() => Event::Reached(member),
                 _ = heartbeats.tick() => Event::Heartbeat,
                 () = tokio::time::sleep_until(self.started_at + tick) => Event::Turn,
             };
@@ -197,6 +203,7 @@ impl Reporter {
                         // Only a link has changed.
                         continue;
                     }
+                    self.ask_about_losses(mesh, &seen, &view);
                     seen = view;
                     self.lasting = lasting(mesh, &seen);
                     if has_found_all {
@@ -215,6 +222,7 @@ impl Reporter {
                     self.report_suspects(&seen, node);
                     let announced = node.state.alerts.failed_members();
                     let before = before_failures(&seen, &std::mem::take(&mut were_up), &announced);
+                    self.ask_about_losses(mesh, &before, &seen);
                     // Until it has joined, the watch reports nothing.
                     self.watch.on_members(&before, self.now());
                     self.watch.on_joined(self.now());
@@ -225,7 +233,14 @@ impl Reporter {
                     self.watch.on_members(&seen, self.now())
                 }
                 Event::Delivery(delivery) => self.on_delivery(&delivery),
+                Event::Reached(member) => {
+                    self.watch.dismiss_failure(&member);
+                    continue;
+                }
                 Event::Heartbeat => {
+                    if has_found_all {
+                        self.check_unreported(node, mesh);
+                    }
                     self.check_failures(node, mesh);
                     self.check_pages(node, mesh);
                     note_retired(node, mesh);
@@ -237,6 +252,15 @@ impl Reporter {
             if is_about_members {
                 self.follow_side(node, mesh);
             }
+        }
+    }
+
+    fn ask_about_losses(&mut self, mesh: &Mesh, before: &[ObservedMember], view: &[ObservedMember]) {
+        for lost in view
+            .iter()
+            .filter(|member| member.state == Liveness::Down && !before.contains(member))
+        {
+            self.witnesses.ask_about(mesh, &lost.node);
         }
     }
 
@@ -262,17 +286,14 @@ impl Reporter {
         });
         let first = members.iter().find(|member| member.state != MemberState::Down);
         let is_first = first.is_some_and(|first| first.node == self.own);
+        let keeper = node.keeper();
         for Failure { node, seen, .. } in self.stale.on_failures(failures.collect(), is_first, self.now()) {
             let message = match seen {
                 Seen::Left => format!("Node {node} has stopped cleanly"),
                 _ => format!("Node {node} is back"),
             };
-            let context = || json!({"node": node, CLEARS_KEY: key(NODE_FAILURE, node.as_str())});
-            let _ = self
-                .integration
-                .clone()
-                .about_node(&node)
-                .broadcast_alert(RECOVERY, "info", &message, context);
+            let over = Problem::new(Kind::NodeFailure, &node, message).context(json!({"node": node}));
+            keeper.announce_return(over, Audience::Mesh);
         }
     }
 
@@ -320,14 +341,15 @@ impl Reporter {
         for effect in effects {
             match effect {
                 Effect::Announce(announcement) => {
-                    let (mut integration, has_failed) =
-                        (self.integration.clone(), announcement.change == Change::Failed);
-                    if has_failed {
-                        integration.id_from = node.state.alerts.id_of_failure(&announcement.node, announcement.epoch);
-                    }
+                    let has_failed = announcement.change == Change::Failed;
                     let is_in_group = has_failed && self.losses.together().contains(&announcement.node);
                     has_group |= is_in_group;
-                    Self::announce(&integration, &announcement, is_in_group.then_some(&self.group_page.key));
+                    Self::announce(
+                        node,
+                        &announcement,
+                        Audience::Mesh,
+                        is_in_group.then(|| self.group_page.key()),
+                    );
                 }
                 Effect::Membership(membership) => {
                     let about = match membership.affected_nodes.as_slice() {
@@ -346,10 +368,12 @@ impl Reporter {
     }
 
     /// `paged_as` is the key of the alert that pages for this one.
-    fn announce(integration: &Integration, announcement: &Announcement, paged_as: Option<&str>) {
+    fn announce(node: &ReportingNode, announcement: &Announcement, audience: Audience, paged_as: Option<String>) {
         if announcement.change.is_alert() {
-            Self::alert(integration, announcement, paged_as);
+            Self::alert(&node.keeper(), announcement, audience, paged_as);
         }
+        let mut integration = node.integration();
+        integration.is_local = audience == Audience::Local;
         let Announcement {
             node, epoch, census, ..
         } = announcement;
@@ -368,30 +392,21 @@ impl Reporter {
         });
     }
 
-    fn alert(integration: &Integration, announcement: &Announcement, paged_as: Option<&str>) {
+    fn alert(keeper: &Keeper, announcement: &Announcement, audience: Audience, paged_as: Option<String>) {
         let Announcement {
             node, epoch, census, ..
         } = announcement;
-        let (alert_type, severity, message) = match announcement.change {
-            Change::Failed => (NODE_FAILURE, "critical", format!("Node {node} is down")),
-            _ => (RECOVERY, "info", format!("Node {node} is back")),
-        };
-        let _ = integration
-            .clone()
-            .about_node(node)
-            .broadcast_alert(alert_type, severity, &message, || {
-                let mut context = json!({
-                    "node": node, "epoch": epoch, "cluster_size": census.active.len(), "active_nodes": census.active,
-                });
-                match announcement.change {
-                    Change::Failed => context["failed_node"] = json!(node),
-                    _ => context[CLEARS_KEY] = json!(key(NODE_FAILURE, node.as_str())),
-                }
-                if let Some(key) = paged_as {
-                    context[PAGED_AS] = key.into();
-                }
-                context
-            });
+        let context =
+            json!({"node": node, "epoch": epoch, "cluster_size": census.active.len(), "active_nodes": census.active});
+        let problem = |state| Problem::new(Kind::NodeFailure, node, format!("Node {node} is {state}")).context(context);
+        if announcement.change != Change::Failed {
+            return keeper.announce_return(problem("back"), audience);
+        }
+        let mut failure = problem("down").context(json!({"failed_node": node}));
+        failure
+            .context
+            .extend(paged_as.map(|key| (PAGED_AS.to_owned(), key.into())));
+        keeper.announce_failure(&failure, audience);
     }
 }
 

@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer, Raw, Subject};
 use bellwether_message::views::ForeignNode;
-use bellwether_message::{Epoch, NodeId, Severity};
+use bellwether_message::{Epoch, NodeId};
+use bellwether_problems::{Kind, Problem};
 use bellwether_store::DiskHealth;
 use bellwether_store::states::MESH;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use crate::alerts::{Followed, OwnAlert, named};
+use super::peers::MAX_LISTED;
+use crate::alerts::named;
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
 use crate::rules::mesh_identity::MeshIdentity;
@@ -73,7 +75,6 @@ pub(super) async fn run(node: ReportingNode) {
     mesh.joined().await;
     let mut ticks = node.interval(PERIOD);
     let (mut epochs, mut members) = (BTreeMap::new(), BTreeMap::new());
-    let mut raised = Followed::new();
     loop {
         ticks.tick().await;
         // Questions would add to the overload, and their answers would come too late.
@@ -86,7 +87,7 @@ pub(super) async fn run(node: ReportingNode) {
             identity.update(node.id(), &members, node.uptime(), node.now());
             identity.clone()
         };
-        report(&node, &identity, &members, &mut raised);
+        report(&node, &identity, &members);
         if identity.id != written.id {
             // Members may have changed their ids at the same time, so all are asked again.
             members.clear();
@@ -126,31 +127,21 @@ async fn ask_members(
 }
 
 /// Raises an alert while nodes of another mesh are members of this one. The first node of the mesh does it.
-fn report(
-    node: &ReportingNode,
-    identity: &MeshIdentity,
-    members: &BTreeMap<NodeId, MeshIdentity>,
-    raised: &mut Followed,
-) {
+fn report(node: &ReportingNode, identity: &MeshIdentity, members: &BTreeMap<NodeId, MeshIdentity>) {
     let Some(id) = &identity.id else { return };
     let mut companions = members.iter().filter(|(_, member)| member.id.as_ref() == Some(id));
     let is_first = companions.all(|(other, _)| node.id() < other);
     let foreign = identity.foreign_nodes().map(|(node, _)| node);
     let present = foreign.filter(|node| members.contains_key(*node));
     let present: Vec<&str> = present.map(NodeId::as_str).collect();
-    let alert = OwnAlert {
-        alert_type: "meshes_joined".to_owned(),
-        subject: id.by.to_string(),
-        severity: Severity::Error,
-        message: format!("two meshes have joined: {} came from another one", named(&present)),
-        context: json!({"nodes": present}),
-    };
-    alert.follow(
-        node,
-        is_first && !present.is_empty(),
-        raised,
-        "no node of another mesh is left",
+    let words = format!("two meshes have joined: {} came from another one", named(&present));
+    let listed = present.get(..MAX_LISTED).unwrap_or(&present);
+    let problem = Problem::new(Kind::MeshesJoined, &id.by, words).context(json!({"nodes": listed}));
+    let (problem, is_over) = (
+        (is_first && !present.is_empty()).then_some(problem),
+        node.foreign_members() == 0,
     );
+    node.keeper().report(Kind::MeshesJoined, problem, |_| is_over);
 }
 
 fn read_identity(file: &Path) -> MeshIdentity {

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether_config::IntegrationSettings;
-use bellwether_mesh::{Mesh, Unlinked};
-use bellwether_message::{Instance, NodeId, Severity};
+use bellwether_mesh::{Life, Mesh, Unlinked};
+use bellwether_message::{Instance, NodeId};
+use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
 
-use crate::alerts::{Followed, OwnAlert, named};
+use crate::alerts::{OpenAlert, named};
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
 use crate::rules::peer_troubles::{self, PeerTroubles, turn};
@@ -21,14 +22,12 @@ const LEFT_TO_FIRST: Duration = Duration::from_secs(8);
 /// Time in which a node that has started finds the trouble that its previous epoch has reported.
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of nodes in the context of an alert, so that the list is not left out for its size.
-const MAX_LISTED: usize = 12;
-pub(crate) const LINK_MISSING: &str = "link_missing";
-pub(crate) const UNAVAILABLE: &str = "bus_instance_unavailable";
+pub(super) const MAX_LISTED: usize = 12;
 
 /// Reports running nodes without a link. Gossip reaches them by way of others, but messages do not.
 pub(super) async fn watch_links(node: ReportingNode, mesh: Mesh) {
     mesh.joined().await;
-    let (mut ticks, mut reporter) = (node.interval(LINK_PERIOD), Reporter::new(&node, LINK_MISSING));
+    let (mut ticks, mut reporter) = (node.interval(LINK_PERIOD), Reporter::new(&node, Kind::LinkMissing));
     loop {
         ticks.tick().await;
         let (unlinked, members) = (mesh.unlinked(), mesh.zone_members());
@@ -53,7 +52,10 @@ pub(super) async fn watch_links(node: ReportingNode, mesh: Mesh) {
 pub(super) async fn watch_interest(node: ReportingNode, settings: IntegrationSettings) {
     let Some(mesh) = node.mesh() else { return };
     let period = settings.instances_interval;
-    let (mut ticks, mut reporter) = (node.interval(period), Reporter::new(&node, UNAVAILABLE));
+    let (mut ticks, mut reporter) = (
+        node.interval(period),
+        Reporter::new(&node, Kind::BusInstanceUnavailable),
+    );
     loop {
         ticks.tick().await;
         let (peers, unlinked) = (mesh.unconfirmed_instances(), mesh.unlinked());
@@ -67,25 +69,23 @@ pub(super) async fn watch_interest(node: ReportingNode, settings: IntegrationSet
     }
 }
 
-/// Raises and ends the alerts of one type. A node has at most one of them.
+/// Finds the problems of one kind. A node has at most one of them.
 struct Reporter {
     node: ReportingNode,
-    alert_type: &'static str,
+    kind: Kind,
     troubles: PeerTroubles,
-    /// The alert of this node, with the peers that it is about.
-    own: Option<(OwnAlert, Vec<NodeId>)>,
-    raised: Followed,
+    /// The problem that this node reports, with the peers that it is about.
+    own: Option<(Problem, Vec<NodeId>)>,
     began_at: Duration,
 }
 
 impl Reporter {
-    fn new(node: &ReportingNode, alert_type: &'static str) -> Self {
+    fn new(node: &ReportingNode, kind: Kind) -> Self {
         Self {
             node: node.clone(),
-            alert_type,
+            kind,
             troubles: PeerTroubles::default(),
             own: None,
-            raised: Followed::new(),
             began_at: node.uptime(),
         }
     }
@@ -95,7 +95,7 @@ impl Reporter {
         &mut self,
         (troubled, well): (impl Iterator<Item = NodeId>, &BTreeSet<NodeId>),
         wait: impl FnOnce(&[NodeId]) -> Duration,
-        alert: impl FnOnce(&[NodeId]) -> Option<OwnAlert>,
+        alert: impl FnOnce(&[NodeId]) -> Option<Problem>,
     ) {
         let (node, now) = (&self.node, self.node.uptime());
         self.troubles.update(troubled, well, now);
@@ -103,44 +103,44 @@ impl Reporter {
             return self.troubles.start_over(now);
         }
         let peers = self.troubles.peers();
-        let open = node.state.alerts.of_type(self.alert_type, |alert| {
-            let named = alert.context.get("nodes").and_then(Value::as_array).into_iter();
-            let named = named.flatten().filter_map(|name| NodeId::new(name.as_str()?).ok());
-            Some((alert.key.to_owned(), alert.reporter.clone(), Vec::from_iter(named)))
-        });
+        self.own
+            .take_if(|(_, about)| !about.iter().any(|peer| peers.contains(peer)));
         if self.own.is_none() && !peers.is_empty() && self.troubles.is_due(wait(&peers), now) {
-            let named: Vec<Vec<NodeId>> = open.iter().map(|(_, _, named)| named.clone()).collect();
+            let named = Vec::from_iter(node.keeper().open(self.kind).iter().map(named_nodes));
             let involved = [&peers[..], std::slice::from_ref(node.id())].concat();
-            if !peer_troubles::covers(&named, &involved) {
-                self.own = alert(&peers).map(|alert| (alert, peers.clone()));
+            match peer_troubles::covers(&named, &involved) {
+                // So that the nodes take their turns again when the other alert has ended.
+                true => self.troubles.start_over(now),
+                false => self.own = alert(&peers).map(|alert| (alert, peers.clone())),
             }
         }
-        let followed = self.own.as_ref().map(|(alert, _)| alert.key());
-        for (key, reporter, named) in open.iter().filter(|(key, ..)| followed.as_ref() != Some(key)) {
-            if self.must_end(reporter, &peers) && !named.iter().any(|peer| peers.contains(peer)) {
-                OwnAlert::with_key(key).clear(node, &format!("{key} is over"));
-            }
-        }
-        if let Some((alert, about)) = self.own.take() {
-            let lasts = about.iter().any(|peer| peers.contains(peer));
-            let over = format!("the trouble of {} with {} is over", node.id(), named(&about));
-            alert.clone().follow(node, lasts, &mut self.raised, &over);
-            self.own = lasts.then_some((alert, about));
-        }
-    }
-
-    /// Whether this node ends an alert that it does not follow: of its previous epoch, or of a node that is gone. The
-    /// `troubled` peers run, although they may be no members here.
-    fn must_end(&self, reporter: &NodeId, troubled: &[NodeId]) -> bool {
-        let (node, members) = (&self.node, LivingMembers::of(&self.node));
-        let is_gone =
-            !members.has_node(reporter) && !troubled.contains(reporter) && !node.state.standing.is_smaller_side();
-        node.uptime() >= self.began_at + FOUND_WITHIN && (reporter == node.id() || (is_gone && members.rank() == 0))
+        let own = self.own.as_ref().map(|(problem, _)| problem.clone());
+        node.keeper().report(self.kind, own, |alert| {
+            let has_looked = alert.is_of_this_epoch || now >= self.began_at + FOUND_WITHIN;
+            has_looked
+                && !named_nodes(alert)
+                    .iter()
+                    .any(|peer| peers.contains(peer) || is_restarting(node, peer))
+        });
     }
 }
 
+fn named_nodes(alert: &OpenAlert) -> Vec<NodeId> {
+    let named = alert.context.get("nodes").and_then(Value::as_array).into_iter();
+    named
+        .flatten()
+        .filter_map(|name| NodeId::new(name.as_str()?).ok())
+        .collect()
+}
+
+/// Whether a peer has stopped, and is expected back. A peer that has failed or is overdue has an alert of its own.
+fn is_restarting(node: &ReportingNode, peer: &NodeId) -> bool {
+    let mut absent = node.mesh().into_iter().flat_map(Mesh::absent_lives);
+    absent.any(|member| member.node == *peer && member.life == Life::Stopped && !member.is_overdue(node.now()))
+}
+
 /// Both ends of a single link use the same key. `None` if gossip does not name the peer at the moment.
-fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked]) -> Option<OwnAlert> {
+fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked]) -> Option<Problem> {
     let (subject, message) = match peers {
         [peer] => {
             let other = unlinked.iter().find(|other| other.node == *peer)?;
@@ -152,13 +152,7 @@ fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked]) -> Option<O
             (own.to_string(), message)
         }
     };
-    Some(OwnAlert {
-        alert_type: LINK_MISSING.to_owned(),
-        subject,
-        severity: Severity::Critical,
-        message,
-        context: json!({"nodes": listed(own, peers)}),
-    })
+    Some(Problem::new(Kind::LinkMissing, subject, message).context(json!({"nodes": listed(own, peers)})))
 }
 
 fn link_problem(own: &NodeId, other: &Unlinked) -> String {
@@ -177,27 +171,23 @@ fn link_problem(own: &NodeId, other: &Unlinked) -> String {
 }
 
 /// The alert is about a single peer. If several fail this node, the cause is more likely here.
-fn interest_alert(own: &NodeId, peers: &[NodeId], mesh: &Mesh) -> Option<OwnAlert> {
+fn interest_alert(own: &NodeId, peers: &[NodeId], mesh: &Mesh) -> Option<Problem> {
     let instances = Instance::ALL.into_iter();
     let instances: Vec<Instance> = instances.filter(|of| !mesh.is_interest_confirmed(*of)).collect();
     let about = match peers {
         [peer] => peer,
         _ => own,
     };
-    Some(OwnAlert {
-        alert_type: UNAVAILABLE.to_owned(),
-        subject: about.to_string(),
-        severity: Severity::Critical,
-        message: format!(
-            "{own} does not get all that it wants of {} from {}",
-            named(&instances),
-            named(peers)
-        ),
-        context: json!({
-            "node": about, "nodes": listed(own, peers), "instance": instances.first()?, "instances": instances,
-            "rule": "instance_unavailable", "value": 1.0, "limit": 0.0,
-        }),
-    })
+    let words = format!(
+        "{own} does not get all that it wants of {} from {}",
+        named(&instances),
+        named(peers)
+    );
+    let problem = Problem::new(Kind::BusInstanceUnavailable, about, words).nodes(peers.to_vec());
+    Some(problem.context(json!({
+        "node": about, "nodes": listed(own, peers), "instance": instances.first()?, "instances": instances,
+        "rule": "instance_unavailable", "value": 1.0, "limit": 0.0,
+    })))
 }
 
 fn listed<'a>(own: &'a NodeId, peers: &'a [NodeId]) -> BTreeSet<&'a NodeId> {

@@ -5,27 +5,27 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether_mesh::{MemberState, Mesh};
+use bellwether_message::ZoneName;
 use bellwether_message::views::OtherZone;
-use bellwether_message::{Severity, ZoneName};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
-use crate::alerts::{Followed, OwnAlert};
+use crate::alerts::OpenAlert;
 use crate::node::ReportingNode;
 
 /// Interval at which the zones are looked at.
 const PERIOD: Duration = Duration::from_secs(2);
 /// Time for which a zone is away before that raises an alert, in milliseconds: longer than a change of both relays.
-const AWAY_MS: u64 = 10_000;
+const AWAY_MS: u64 = Kind::ZoneUnreachable.row().delay.as_millis() as u64;
 /// Further time for which zones leave that alert to the first of them, in milliseconds.
 const LEFT_TO_FIRST_MS: u64 = 6_000;
-const UNREACHABLE: &str = "zone_unreachable";
 /// Field of an alert's context that earlier versions lack: the zone was reached before.
 const REACHED: &str = "reached_before";
 
 /// Follows the other zones. The first living node of each zone raises the alerts.
 pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
     mesh.joined().await;
-    let (mut ticks, mut raised) = (node.interval(PERIOD), Followed::new());
+    let (mut ticks, keeper) = (node.interval(PERIOD), node.keeper());
     let mut known = BTreeSet::new();
     loop {
         ticks.tick().await;
@@ -35,104 +35,87 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
             .filter(|member| member.state != MemberState::Down);
         let first = living.find(|member| mesh.zone_of(&member.node).is_some());
         let is_first = first.is_some_and(|first| first.node == *node.id());
-        let mut zones = mesh.other_zones();
-        let is_isolated = follow_isolation(&node, (&own, is_first), &zones, &mut raised);
-        let is_first_zone = !zones.iter().any(|zone| zone.state == "up" && zone.zone < own);
-        let away_ms = AWAY_MS + if is_first_zone { 0 } else { LEFT_TO_FIRST_MS };
-        let before = std::mem::replace(&mut known, zones.iter().map(|zone| zone.zone.clone()).collect());
-        // The alerts about a zone that is forgotten end.
-        zones.extend(before.difference(&known).cloned().map(OtherZone::new));
-        for zone in &zones {
-            let name = &zone.zone;
-            // While a relay is dialing, it is not known whether the problems are over.
-            if zone.state == "connecting" && known.contains(name) {
-                continue;
-            }
-            let is_reported = |by: &ZoneName| node.alerts().is_raised(&format!("{UNREACHABLE}:{by}:{name}"));
-            let is_away =
-                zone.is_cut_off() && zone.away_ms >= away_ms && !is_isolated && !known.iter().any(is_reported);
-            for (alert_type, severity, lasts, what) in [
-                (UNREACHABLE, Severity::Critical, is_away, "is unreachable"),
-                ("zone_slow", Severity::Warning, !zone.slow.is_empty(), "is behind"),
-                (
-                    "zone_duplicate_names",
-                    Severity::Error,
-                    !zone.duplicates.is_empty(),
-                    "has names twice",
-                ),
-            ] {
-                // A node that has just started does not know for how long the zone has been away, nor whether others
-                // have reached it. Earlier versions have also reported zones that they never reached.
-                let is_mistaken = zone.never_reached && was_mistaken(&node, &format!("{UNREACHABLE}:{own}:{name}"));
-                if !lasts && zone.is_unreachable() && alert_type == UNREACHABLE && !is_mistaken {
-                    continue;
+        let zones = mesh.other_zones();
+        known.extend(zones.iter().map(|zone| zone.zone.to_string()));
+        // An alert stays with the node that has raised it, until its problem is over.
+        let problems = if is_first {
+            problems(&node, &own, &zones)
+        } else {
+            Vec::new()
+        };
+        let zone_named = |name: &str| zones.iter().find(|zone| zone.zone.as_str() == name);
+        let is_forgotten = |name: &str| zone_named(name).is_none() && known.contains(name);
+        for kind in [Kind::ZoneUnreachable, Kind::ZoneSlow, Kind::ZoneDuplicateNames] {
+            let of_kind = problems.iter().filter(|problem| problem.kind == kind).cloned();
+            keeper.report(kind, of_kind, |alert| {
+                match alert.text("from").zip(alert.text("zone")) {
+                    Some((from, _)) if from != own.as_str() => is_forgotten(from),
+                    Some((from, about)) if from == about => is_isolation_over(&zones),
+                    Some((_, about)) => {
+                        zone_named(about).map_or(is_forgotten(about), |zone| is_over(kind, alert, zone))
+                    }
+                    None => false,
                 }
-                let alert = OwnAlert {
-                    alert_type: alert_type.to_owned(),
-                    subject: format!("{own}:{name}"),
-                    severity,
-                    message: format!("zone {name} {what}, seen from {own}: {}", zone.problem),
-                    context: json!({
-                        "zone": name, "from": own, "reason": zone.reason, "nodes": zone.nodes,
-                        REACHED: !zone.never_reached,
-                    }),
-                };
-                // An alert stays with the node that has raised it, until its problem is over.
-                if is_first || !lasts {
-                    alert.follow(
-                        &node,
-                        lasts,
-                        &mut raised,
-                        &format!("{alert_type} of zone {name} is over"),
-                    );
-                }
-            }
+            });
         }
     }
 }
 
-/// Whether an earlier version has raised the open alert with this key about a zone of which it knew no member.
-fn was_mistaken(node: &ReportingNode, key: &str) -> bool {
-    if !node.alerts().is_raised(key) {
-        return false;
+fn problems(node: &ReportingNode, own: &ZoneName, zones: &[OtherZone]) -> Vec<Problem> {
+    let is_isolated = running(zones).count() > 1 && running(zones).all(OtherZone::is_unreachable);
+    let longest_away = running(zones).max_by_key(|zone| zone.away_ms);
+    // One alert takes the place of an alert for each zone.
+    let isolation = longest_away
+        .filter(|zone| is_isolated && zone.away_ms >= AWAY_MS)
+        .map(|zone| {
+            let words = format!("zone {own} reaches no other zone: {}", zone.problem);
+            Problem::new(Kind::ZoneUnreachable, own, words).context(json!({"zone": own, "from": own}))
+        });
+    let mut problems = Vec::from_iter(isolation);
+    let is_first_zone = !zones.iter().any(|zone| zone.state == "up" && zone.zone < *own);
+    let away_ms = AWAY_MS + if is_first_zone { 0 } else { LEFT_TO_FIRST_MS };
+    for zone in zones.iter().filter(|zone| zone.state != "connecting") {
+        let name = &zone.zone;
+        let is_reported = |by: &OtherZone| {
+            node.alerts()
+                .is_raised(&Kind::ZoneUnreachable.key(&format!("{}:{name}", by.zone)))
+        };
+        let is_away = zone.is_cut_off() && zone.away_ms >= away_ms && !is_isolated && !zones.iter().any(is_reported);
+        let found = [
+            is_away.then_some((Kind::ZoneUnreachable, "is unreachable")),
+            (!zone.slow.is_empty()).then_some((Kind::ZoneSlow, "is behind")),
+            (!zone.duplicates.is_empty()).then_some((Kind::ZoneDuplicateNames, "has names twice")),
+        ];
+        problems.extend(found.into_iter().flatten().map(|(kind, what)| {
+            let words = format!("zone {name} {what}, seen from {own}: {}", zone.problem);
+            Problem::new(kind, format!("{own}:{name}"), words).context(json!({
+                "zone": name, "from": own, "reason": zone.reason, "nodes": zone.nodes, REACHED: !zone.never_reached,
+            }))
+        }));
     }
-    let mut contexts = node
-        .alerts()
-        .open()
-        .into_iter()
-        .filter(|alert| alert.key == key)
-        .map(|alert| alert.context);
-    contexts.any(|context| !context.contains_key(REACHED) && context.get("nodes") == Some(&json!(0)))
+    problems
 }
 
-/// Follows the alert that this zone reaches no other, in place of one alert for each of them. Returns whether that is so.
-/// `is_first`: whether this node raises the alerts of its zone.
-fn follow_isolation(
-    node: &ReportingNode,
-    (own, is_first): (&ZoneName, bool),
-    zones: &[OtherZone],
-    raised: &mut Followed,
-) -> bool {
-    let running = || {
-        zones
-            .iter()
-            .filter(|zone| zone.state != "stopped" && !zone.never_reached)
-    };
-    let is_isolated = running().count() > 1 && running().all(OtherZone::is_unreachable);
-    let longest_away = running().max_by_key(|zone| zone.away_ms).filter(|_| is_isolated);
-    let lasts = longest_away.is_some_and(|zone| zone.away_ms >= AWAY_MS);
+fn is_over(kind: Kind, alert: &OpenAlert, zone: &OtherZone) -> bool {
+    // Earlier versions have also reported zones that they never reached, and of which they knew no member.
+    let was_mistaken = !alert.context.contains_key(REACHED) && alert.context.get("nodes") == Some(&json!(0));
+    match kind {
+        // While a relay is dialing, it is not known whether the problems are over.
+        _ if zone.state == "connecting" => false,
+        Kind::ZoneSlow => zone.slow.is_empty(),
+        Kind::ZoneDuplicateNames => zone.duplicates.is_empty(),
+        _ => !zone.is_unreachable() || (zone.never_reached && was_mistaken),
+    }
+}
+
+fn is_isolation_over(zones: &[OtherZone]) -> bool {
     // A node that has joined its zone during a cut has reached no other.
     let is_unsure = zones.iter().any(|zone| zone.never_reached);
-    if (lasts && is_first) || (running().count() <= 1 && !is_unsure) || running().any(|zone| zone.state == "up") {
-        let problem = longest_away.map_or("", |zone| &zone.problem);
-        let alert = OwnAlert {
-            alert_type: UNREACHABLE.to_owned(),
-            subject: own.to_string(),
-            severity: Severity::Critical,
-            message: format!("zone {own} reaches no other zone: {problem}"),
-            context: json!({"zone": own, "from": own}),
-        };
-        alert.follow(node, lasts, raised, &format!("zone {own} reaches other zones again"));
-    }
-    is_isolated
+    (running(zones).count() <= 1 && !is_unsure) || running(zones).any(|zone| zone.state == "up")
+}
+
+fn running(zones: &[OtherZone]) -> impl Iterator<Item = &OtherZone> {
+    zones
+        .iter()
+        .filter(|zone| zone.state != "stopped" && !zone.never_reached)
 }

@@ -300,20 +300,16 @@ impl AlertBook {
         self.entries_of(compared_key(key)).filter_map(|entry| entry.ongoing())
     }
 
-    /// The keys of the alerts that are not over and only affect nodes that are gone, each with one of these nodes.
-    pub fn only_about(&self, is_gone: impl Fn(&str) -> bool) -> BTreeMap<String, String> {
-        let ongoing = self.entries().filter(|entry| !entry.is_over());
-        let of_gone = ongoing.filter(|entry| entry.unrecovered().all(&is_gone));
-        of_gone
-            .filter_map(|entry| Some((entry.latest.alert.key.clone(), entry.unrecovered().next()?.to_owned())))
-            .collect()
+    /// The alerts that are not over, each with the nodes that still have its problem.
+    pub fn with_failing_nodes(&self) -> impl Iterator<Item = (Ongoing<'_>, Vec<&str>)> {
+        self.entries()
+            .filter_map(|entry| Some((entry.ongoing()?, entry.unrecovered().collect())))
     }
 
-    /// The keys with this beginning of the alerts that are not over at this node.
-    pub fn failing_at(&self, prefix: &str, node: &str) -> BTreeSet<String> {
-        let ongoing = self.entries_from(prefix).filter(|entry| !entry.is_over());
-        let at_node = ongoing.filter(|entry| entry.unrecovered().any(|failing| failing == node));
-        at_node.map(|entry| entry.latest.alert.key.clone()).collect()
+    /// Whether an alert with this key is not over at this node.
+    pub fn fails_at(&self, key: &str, node: &str) -> bool {
+        let mut ongoing = self.entries_of(compared_key(key)).filter(|entry| !entry.is_over());
+        ongoing.any(|entry| entry.unrecovered().any(|failing| failing == node))
     }
 
     /// Rises whenever an alert is raised, acknowledged, escalated or ended.

@@ -115,6 +115,11 @@ impl BusRules {
         }
     }
 
+    /// Replaces the limits. The usual rates stay.
+    pub fn set_settings(&mut self, settings: BusSettings) {
+        self.settings = settings;
+    }
+
     /// Checks the counters of an instance against the rules. The first sample is a baseline, and so is each sample in
     /// which a counter is lower than before, because the instance has restarted. Only the fill level of a baseline is
     /// checked. A sample that is not later than the previous one is ignored.

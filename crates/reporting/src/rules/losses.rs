@@ -21,6 +21,10 @@ const SETTLED_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::f
 const MAX_UNJUDGED: Duration = Duration::from_secs(15);
 /// When a cut ends, members come back one by one. Members that have not within this time of the last are really down.
 const BACK_WITHIN: Duration = Duration::from_secs(10);
+/// Interval of the checks for members that are down without an alert.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// Such a member is announced after this time. It is longer than the usual announcement takes, and than pauses of gossip.
+const UNREPORTED_FOR: Duration = Duration::from_secs(40);
 
 /// Members with their epochs.
 pub type Epochs = BTreeMap<NodeId, Epoch>;
@@ -167,6 +171,31 @@ impl Missed {
     /// The members that are missed.
     pub fn members(&self) -> &Epochs {
         &self.members
+    }
+}
+
+/// The members that are down, and have no alert.
+#[derive(Debug, Default)]
+pub struct Unreported {
+    since: BTreeMap<NodeId, Duration>,
+    checked_at: Duration,
+}
+
+impl Unreported {
+    /// Whether the next check is due.
+    pub fn is_due(&self, now: Duration) -> bool {
+        now >= self.checked_at + CHECK_EVERY
+    }
+
+    /// Takes all such members. Returns those that have just become overdue.
+    pub fn on_check(&mut self, mut members: Epochs, now: Duration) -> Epochs {
+        let checked_at = std::mem::replace(&mut self.checked_at, now);
+        self.since.retain(|member, _| members.contains_key(member));
+        members.retain(|member, _| {
+            let due_at = *self.since.entry(member.clone()).or_insert(now) + UNREPORTED_FOR;
+            checked_at < due_at && due_at <= now
+        });
+        members
     }
 }
 

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::NodeId;
+use bellwether_problems::Kind;
 
 /// Time for which trouble lasts before the first node raises the alert. Longer than any dial takes.
-const RAISE_AFTER: Duration = Duration::from_secs(10);
+const RAISE_AFTER: Duration = Kind::LinkMissing.row().delay;
 /// Longest time for which trouble is put down to other peers that are still getting well. In some meshes, nodes join all
 /// the time.
 const MAX_PATIENCE: Duration = Duration::from_secs(120);

@@ -82,6 +82,12 @@ impl ServiceTable {
         self.entries.values()
     }
 
+    /// Whether a service has an entry.
+    pub fn has(&self, service: &str) -> bool {
+        let mut from = self.entries.range((service.to_owned(), String::new())..);
+        from.next().is_some_and(|(_, entry)| entry.service == service)
+    }
+
     /// Adds the entries of an earlier epoch, except those that have reported since.
     pub fn restore(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries.into_iter().take(MAX_ENTRIES.saturating_sub(self.entries.len())) {

@@ -97,6 +97,24 @@ impl ThresholdEngine {
         self.rules.values()
     }
 
+    /// The series that are beyond their critical limits, each as its last change, and with the time of its last value.
+    pub fn critical(&self) -> impl Iterator<Item = (ThresholdChange, Duration)> {
+        let critical = self
+            .series
+            .iter()
+            .filter(|(_, series)| series.raised == Some(ThresholdSeverity::Critical));
+        critical.filter_map(|((rule, node, component), series)| {
+            let change = change_of(self.rules.get(rule)?, node, component, series.last, None, series.raised)?;
+            Some((change, series.seen_at))
+        })
+    }
+
+    /// Whether the last value of a series is within its critical limit. False if it has had no value.
+    pub fn is_within_critical(&self, rule: &str, node: NodeId, component: &str) -> bool {
+        let series = self.series.get(&(rule.to_owned(), node, component.to_owned()));
+        series.is_some_and(|series| series.beyond_critical == 0 && series.raised < Some(ThresholdSeverity::Critical))
+    }
+
     /// Checks a value of a metric; `component` may be empty. Returns at most one change for each rule on the metric.
     /// Values that are not finite are ignored, as are samples with names longer than [`MAX_TEXT_BYTES`].
     pub fn on_sample(

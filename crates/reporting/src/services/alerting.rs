@@ -1,131 +1,67 @@
 //! The alerts about services. Each node raises and ends its own part of a service's alert; the book of alerts joins them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use bellwether_catalogue::alert::{SERVICE_FAILURE, key};
-use bellwether_message::Severity;
+use bellwether_catalogue::alert::key;
 use bellwether_message::views::ServiceStatus;
-use serde_json::{Value, json};
+use bellwether_problems::{Kind, Problem};
+use serde_json::json;
 
-use crate::alerts::{OwnAlert, named};
+use crate::alerts::named;
 use crate::node::ReportingNode;
-use crate::rules::budget::Budget;
-use crate::rules::services::{Entry, MAX_ENTRIES, Report, Trouble};
+use crate::rules::services::{Entry, Report, ServiceTable, Trouble};
 
-const SERVICE_RECOVERED: &str = "service_health_recovered";
-/// Alerts that a node raises and ends. Further alerts wait for a later check.
-const PUBLISHING: Budget = Budget::new(Duration::from_secs(1), 32);
-/// After this time, an alert that an operator has resolved is raised again if the service still fails.
-const REMIND_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+const KIND: Kind = Kind::ServiceHealthFailure;
 
-#[derive(Debug)]
-pub(super) struct Alerting {
-    troubles: BTreeMap<String, Trouble>,
-    /// When this epoch has raised the alert of each service.
-    raised: BTreeMap<String, Duration>,
-    /// The services whose alert lists this node as failing, and the version of the alerts that says so.
-    listed: (BTreeSet<String>, Option<u64>),
-    budget: Budget,
-}
-
-impl Default for Alerting {
-    fn default() -> Self {
-        Self {
-            troubles: BTreeMap::new(),
-            raised: BTreeMap::new(),
-            listed: Default::default(),
-            budget: PUBLISHING,
-        }
-    }
-}
+/// The recent failures of this node's services.
+#[derive(Debug, Default)]
+pub(super) struct Alerting(BTreeMap<String, Trouble>);
 
 impl Alerting {
     pub(super) fn check(&mut self, node: &ReportingNode) {
-        let settings = node.state.integration.settings.borrow().alerting;
-        if !node.integration().enabled() || (settings.enabled && !node.state.alerts.is_up_to_date()) {
+        let keeper = node.keeper();
+        if !keeper.is_ready() {
             return;
         }
-        self.read_alerts(node);
-        let (grace, now) = (settings.service_after, node.uptime());
-        let mut failing: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
-        {
-            let table = node.state.services.table.lock();
-            // Without a service, or without alerts, there is no recovery to wait for.
-            if !self.troubles.is_empty() {
-                let known: BTreeSet<&String> = table.entries().map(|entry| &entry.service).collect();
-                self.troubles
-                    .retain(|service, trouble| known.contains(service) && !grace.is_zero() && !trouble.is_over(now));
-            }
-            for entry in table
-                .entries()
-                .filter(|entry| entry.status.is_failing() && !grace.is_zero())
-            {
-                failing.entry(entry.service.clone()).or_default().push(entry.clone());
-            }
+        let (grace, now) = (
+            node.state.integration.settings.borrow().alerting.service_after,
+            node.uptime(),
+        );
+        if grace.is_zero() {
+            self.0.clear();
+            return keeper.report(KIND, [], |_| true);
         }
+        let (table, mut failing) = (&node.state.services.table, BTreeMap::<String, Vec<Entry>>::new());
+        for entry in table.lock().entries().filter(|entry| entry.status.is_failing()) {
+            failing.entry(entry.service.clone()).or_default().push(entry.clone());
+        }
+        self.0
+            .retain(|service, trouble| table.lock().has(service) && !trouble.is_over(now));
         for service in failing.keys() {
-            let is_listed = self.listed.0.contains(service);
-            let new = || {
-                if is_listed {
-                    Trouble::alerted(now)
-                } else {
-                    Trouble::default()
-                }
+            let new = || match node.state.alerts.fails_at(&KIND.key(service), node.id().as_str()) {
+                true => Trouble::alerted(now),
+                false => Trouble::default(),
             };
-            self.troubles.entry(service.clone()).or_insert_with(new);
+            self.0.entry(service.clone()).or_insert_with(new);
         }
-        let mut over: BTreeSet<String> = self.listed.0.iter().chain(self.raised.keys()).cloned().collect();
-        for (service, trouble) in &mut self.troubles {
-            let entries = failing.get(service);
-            if !trouble.on_check(entries.is_some(), grace, now) {
-                continue;
-            }
-            over.remove(service);
-            let was_raised = self.raised.get(service).is_some_and(|at| now < *at + REMIND_AFTER);
-            let is_new = !was_raised && !self.listed.0.contains(service) && self.raised.len() < MAX_ENTRIES;
-            if let Some(entries) = entries.filter(|_| is_new && self.budget.take(1, now)) {
-                self.raised.insert(service.clone(), now);
-                failure(service, entries).publish_with_id(node, None);
-            }
-        }
-        for service in over {
-            // A second recovery would end the failure of another node.
-            let must_end = self.listed.0.contains(&service) || !settings.enabled;
-            if must_end && !self.budget.take(1, now) {
-                return;
-            }
-            self.raised.remove(&service);
-            if must_end {
-                let message = format!("{service} no longer fails on {}", node.id());
-                alert(SERVICE_RECOVERED, Severity::Info, message, json!({"service": service}))
-                    .publish_with_id(node, None);
-            }
-        }
-    }
-
-    fn read_alerts(&mut self, node: &ReportingNode) {
-        let version = Some(node.state.alerts.version().0);
-        if self.listed.1 != version {
-            let prefix = key(SERVICE_FAILURE, "");
-            let keys = node.state.alerts.failing_at(&prefix, node.id().as_str());
-            let services = keys.iter().filter_map(|key| key.strip_prefix(&prefix));
-            self.listed = (services.map(str::to_owned).collect(), version);
-        }
+        let is_due = |(service, trouble): (&String, &mut Trouble)| {
+            trouble
+                .on_check(failing.contains_key(service), grace, now)
+                .then(|| service.clone())
+        };
+        let due: BTreeSet<String> = self.0.iter_mut().filter_map(is_due).collect();
+        let problems = due
+            .iter()
+            .filter_map(|service| Some(failure(service, failing.get(service)?)));
+        // A service that this node has lost with its disk may still fail.
+        keeper.report(KIND, problems, |alert| {
+            let service = &alert.subject;
+            !due.contains(service) && !failing.contains_key(service) && table.lock().has(service)
+        });
     }
 }
 
-fn alert(alert_type: &str, severity: Severity, message: String, context: Value) -> OwnAlert {
-    OwnAlert {
-        alert_type: alert_type.to_owned(),
-        subject: String::new(),
-        severity,
-        message,
-        context,
-    }
-}
-
-fn failure(service: &str, entries: &[Entry]) -> OwnAlert {
+fn failure(service: &str, entries: &[Entry]) -> Problem {
     let status = entries
         .iter()
         .map(|entry| entry.status)
@@ -138,12 +74,28 @@ fn failure(service: &str, entries: &[Entry]) -> OwnAlert {
     if let Some(output) = checked.and_then(|entry| entry.details.get("output")) {
         context["output"] = output.clone();
     }
-    alert(
-        SERVICE_FAILURE,
-        Severity::Error,
-        format!("{service} is {status} on {hosts}"),
-        context,
-    )
+    let mut problem = Problem::new(KIND, service, format!("{service} is {status} on {hosts}")).context(context);
+    // Silence is observed all the time.
+    if entries.iter().all(|entry| entry.status != ServiceStatus::Silent) {
+        problem.observed_at = entries.iter().map(|entry| entry.last_report).max();
+    }
+    problem
+}
+
+/// Removes services on purpose, and ends their alerts at this node. So it does for the `named` service, even if the table has
+/// lost that.
+pub(super) fn removing<T>(node: &ReportingNode, named: Option<&str>, remove: impl FnOnce(&mut ServiceTable) -> T) -> T {
+    let mut table = node.state.services.table.lock();
+    let before = table.entries().map(|entry| entry.service.as_str()).chain(named);
+    let mut removed: BTreeSet<String> = before.map(str::to_owned).collect();
+    let result = remove(&mut table);
+    removed.retain(|service| !table.has(service));
+    drop(table);
+    for service in removed {
+        node.keeper()
+            .end(Problem::new(KIND, &service, "").context(json!({"service": service})));
+    }
+    result
 }
 
 /// Ends the alert `store_failure` of a store whose component is healthy again, at the node where it has failed.
@@ -176,9 +128,10 @@ pub(super) fn end_store_failure(node: &ReportingNode, report: &Report) {
     ];
     for (subject, context) in subjects {
         let key = key("store_failure", &subject);
-        if node.state.alerts.failing_at(&key, host).contains(&key) {
+        if node.state.alerts.fails_at(&key, host) {
             let message = format!("{component} of the store {store} is healthy on {host}");
-            alert("store_recovered", Severity::Info, message, context).publish_about(node, host);
+            node.keeper()
+                .publish_recovery("store_recovered", host, &message, context);
         }
     }
 }

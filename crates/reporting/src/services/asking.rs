@@ -84,7 +84,7 @@ fn own_state(node: &ReportingNode, wanted: &Wanted) -> NodeState {
 }
 
 fn forget_here(node: &ReportingNode, Forget { service, node: host }: &Forget) -> Vec<String> {
-    let mut hosts = node.state.services.table.lock().remove(service, host.as_deref());
+    let mut hosts = super::remove(node, service, host.as_deref());
     hosts.extend(node.state.services.cards.lock().remove(service, host.as_deref()));
     hosts
 }

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use bellwether_catalogue::families::raw::SubscriptionHealth as HealthReport;
 use bellwether_catalogue::word::Word;
-use bellwether_message::{Severity, Source};
+use bellwether_message::Source;
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use super::{CLIENT_SESSION, SESSION_ENDED};
-use crate::alerts::OwnAlert;
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
 use crate::rules::absences::{Absences, Absent};
 
-const ALERT: &str = "subscriber_absent";
+const KIND: Kind = Kind::SubscriberAbsent;
 /// How much longer each further member waits, so that the alert of the member before it has arrived. That member may
 /// have its integration disabled.
 const TURN: Duration = Duration::from_secs(6);
@@ -39,8 +39,10 @@ pub(super) fn on_event(
         return absences.on_disconnected(store, name, at, node.uptime());
     }
     absences.on_connected(store, name, at);
-    if is_own && is_raised(node, store, name) {
-        alert(store, name, String::new()).clear(node, &format!("the subscriber {name} of {store} is back"));
+    let over = problem(store, name, "is back");
+    match is_own {
+        true => node.keeper().end(over),
+        false => node.keeper().release(KIND, &over.subject),
     }
 }
 
@@ -58,31 +60,24 @@ pub(super) fn tick(node: &ReportingNode, absences: &mut Absences) {
         false => absent_after.max(node.health_monitoring_of(store).check_interval * 2) + turn,
     };
     for Absent { store, name, at } in absences.due(|at| members.has(&at.node, at.epoch), limit, node.uptime()) {
-        let message = format!(
-            "the subscriber {name} of {store} has disconnected from {} and has not come back",
-            at.node
-        );
-        let mut alert = alert(&store, &name, message);
-        let is_wanted = !absent_after.is_zero() && node.health_monitoring_of(&store).enabled;
-        if is_wanted && !is_raised(node, &store, &name) {
-            alert.context["node"] = json!(at.node);
-            alert.context["remedy"] =
-                "start the subscriber again; if it is gone for good, acknowledge this alert".into();
-            alert.raise(node);
+        if !absent_after.is_zero() && node.health_monitoring_of(&store).enabled {
+            let what = format!("has disconnected from {} and has not come back", at.node);
+            let absence = problem(&store, &name, &what).context(json!({"node": at.node, "remedy": KIND.row().remedy}));
+            // Observed once, so that a resolution gives the subscriber up.
+            node.keeper().hold(absence.nodes([at.node]).observed_at(node.now()));
         }
     }
 }
 
 fn is_raised(node: &ReportingNode, store: &str, name: &str) -> bool {
-    node.state.alerts.is_raised(&alert(store, name, String::new()).key())
+    node.state.alerts.is_raised(&KIND.key(&format!("{store}:{name}")))
 }
 
-fn alert(store: &str, name: &str, message: String) -> OwnAlert {
-    OwnAlert {
-        alert_type: ALERT.to_owned(),
-        subject: format!("{store}:{name}"),
-        severity: Severity::Warning,
-        message,
-        context: json!({"store_id": store, "subscription_name": name}),
-    }
+fn problem(store: &str, name: &str, what: &str) -> Problem {
+    Problem::new(
+        KIND,
+        format!("{store}:{name}"),
+        format!("the subscriber {name} of {store} {what}"),
+    )
+    .context(json!({"store_id": store, "subscription_name": name}))
 }

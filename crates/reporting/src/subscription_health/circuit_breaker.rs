@@ -10,15 +10,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_catalogue::alert::BREAKER_OPEN;
 use bellwether_catalogue::level;
 use bellwether_lock::Mutex;
-use bellwether_message::{Severity, Topic};
+use bellwether_message::Topic;
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 pub(super) use self::registry::Breakers;
 pub use self::registry::MAX_BREAKERS;
-use crate::alerts::OwnAlert;
 use crate::node::ReportingNode;
 use crate::rules::breaker::{BreakerSettings, BreakerState, BreakerStatistics, CircuitBreaker, Permit};
 use crate::rules::subscription_health::HealthEvent;
@@ -203,7 +202,7 @@ impl BreakerHandle {
     pub(crate) fn forget(&self) {
         if self.state() != BreakerState::Closed {
             let message = format!("the circuit breaker of {} is gone", self.service());
-            self.alert().clear(&self.node, &message);
+            self.node.keeper().end(self.problem(message));
         }
         self.node.state.health.breakers.forget(&self.breaker);
     }
@@ -220,16 +219,11 @@ impl BreakerHandle {
         result
     }
 
-    /// The alert while the breaker is open.
-    fn alert(&self) -> OwnAlert {
+    /// The problem that the breaker is open, or its end.
+    fn problem(&self, words: String) -> Problem {
         let (service, node) = (self.service(), self.node.id());
-        OwnAlert {
-            alert_type: BREAKER_OPEN.to_owned(),
-            subject: format!("{node}:{service}"),
-            severity: Severity::Warning,
-            message: format!("{service} fails: its circuit breaker on {node} refuses calls"),
-            context: json!({"node": node, "service": service}),
-        }
+        Problem::new(Kind::CircuitBreakerOpen, format!("{node}:{service}"), words)
+            .context(json!({"node": node, "service": service}))
     }
 
     fn report_change(&self, rules: &CircuitBreaker) {
@@ -242,17 +236,19 @@ impl BreakerHandle {
         match state {
             BreakerState::Open => {
                 tracing::warn!(service, "circuit breaker opened");
-                let alert = self.alert();
-                // It opens again after each attempt that fails.
-                if !self.node.state.alerts.is_raised(&alert.key()) {
-                    alert.raise(&self.node);
-                }
+                let words = format!(
+                    "{service} fails: its circuit breaker on {} refuses calls",
+                    self.node.id()
+                );
+                self.node
+                    .keeper()
+                    .hold(self.problem(words).observed_at(self.node.now()));
             }
             _ => tracing::info!(service, state = state.name(), "circuit breaker changed state"),
         }
         if state == BreakerState::Closed {
             let message = format!("the circuit breaker of {service} has closed");
-            self.alert().clear(&self.node, &message);
+            self.node.keeper().end(self.problem(message));
         }
         let statistics = rules.statistics();
         if let Ok(topic) = Topic::new(&format!("circuit_breaker_status:{}", level(service))) {

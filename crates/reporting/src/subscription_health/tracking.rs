@@ -11,12 +11,12 @@ use bellwether_catalogue::store_health::{DuplicateFilter, store_of};
 use bellwether_catalogue::tree::skimmed;
 use bellwether_catalogue::word::Word;
 use bellwether_mesh::{ReplayFrom, Subscription};
-use bellwether_message::{Envelope, Instance, Severity};
+use bellwether_message::{Envelope, Instance};
+use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use super::summary_duty::SummaryDuty;
 use super::{absent_subscribers, published_settings};
-use crate::alerts::OwnAlert;
 use crate::living_members::LivingMembers;
 use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
 use crate::rules::absences::Absences;
@@ -38,8 +38,6 @@ const TOPICS: [&str; 5] = [
 const REASON_KEYS: [&str; 3] = ["error", "crash_reason", "reason"];
 /// Minimum interval between two checks, whatever the settings are.
 const MIN_PERIOD: Duration = Duration::from_millis(10);
-/// Type of the alert about a subscription that has failed.
-const FAILED: &str = "subscription_failed";
 
 pub(crate) fn spawn(node: &ReportingNode) {
     let supervisor = &node.state.supervisor;
@@ -200,27 +198,19 @@ impl Listener<'_> {
         for change in std::mem::take(&mut self.changes).into_values() {
             let (store, subscription) = (&change.store, &change.subscription);
             let event = change.event.as_ref().map_or("silence", HealthEvent::name);
-            let alert = OwnAlert {
-                alert_type: FAILED.to_owned(),
-                subject: format!("{store}:{subscription}"),
-                severity: Severity::Error,
-                message: format!("the subscription {subscription} of {store} has failed ({event}): deliveries wait"),
-                context: json!({
+            let problem = |what: &str| {
+                let words = format!("the subscription {subscription} of {store} {what}");
+                Problem::new(Kind::SubscriptionFailed, format!("{store}:{subscription}"), words).context(json!({
                     "store_id": store, "subscription_name": subscription, "event": event, "reason": change.reason,
-                }),
+                }))
             };
-            let is_raised = self.node.state.alerts.is_raised(&alert.key());
             match change.to {
-                // It fails again with each attempt to register. A proxy that has stopped may be intended.
-                HealthState::Failed if !is_raised && change.event != Some(HealthEvent::ProxyStopped) => {
-                    alert.raise(self.node);
+                // A proxy that has stopped may be intended.
+                HealthState::Failed if change.event != Some(HealthEvent::ProxyStopped) => {
+                    let failure = problem(&format!("has failed ({event}): deliveries wait"));
+                    self.node.keeper().hold(failure.observed_at(self.node.now()));
                 }
-                HealthState::Healthy | HealthState::Unknown if change.from == HealthState::Failed || is_raised => {
-                    alert.clear(
-                        self.node,
-                        &format!("the subscription {subscription} of {store} goes on"),
-                    );
-                }
+                HealthState::Healthy | HealthState::Unknown => self.node.keeper().end(problem("goes on")),
                 _ => {}
             }
         }

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::{NodeId, Severity};
-use serde_json::{Value, json};
+use bellwether_problems::{Kind, Problem};
+use serde_json::json;
 
 use super::examining::Examination;
-use crate::rules::{ProblemKind, ProblemLevel, StreamProblem};
+use crate::rules::{ProblemKind, ProblemLevel, StreamProblem, majority};
 
-/// Checks in a row after which a stream that cannot be used is reported, and after which a stream counts as clear of a
-/// limit. A restart is quicker, and a queue that fills and empties keeps one alert.
+/// Checks in a row after which a stream counts as clear of a limit, so that a queue that fills and empties keeps one alert.
 const STEADY_AFTER: usize = 3;
 /// Most checks by which a node lets nodes with lower names go first. These may have alerts switched off.
 const MAX_TURN: usize = 3;
@@ -23,157 +23,156 @@ const MAX_SINGLE: usize = 5;
 const OF_HOME: &str = "node:";
 
 /// The kind of a problem, and the subject of its alert.
-type Key = (ProblemKind, String);
+type Key = (Kind, String);
 
-/// An alert about a problem, or its end.
-#[derive(Debug)]
-pub struct ProblemAlert {
-    /// `stream_` and the kind of the problem.
-    pub alert_type: String,
-    /// The stream, or the home of several.
-    pub subject: String,
-    /// False if the problem is over.
-    pub is_open: bool,
-    /// How urgent it is.
-    pub severity: Severity,
-    /// The problem and its remedy, or that it is over.
-    pub message: String,
-    /// The same for programs.
-    pub context: Value,
-}
-
-/// What a node knows about alerts.
-pub trait KnownAlerts {
-    /// The subjects of the alerts of this type that the node follows, or has to end.
-    fn own_subjects(&self, alert_type: &str) -> Vec<String>;
-    /// Whether any node has raised the alert with this key.
-    fn is_raised(&self, key: &str) -> bool;
+/// What a check says about the problem of an open alert.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sight {
+    /// It holds, or this node cannot tell.
+    MayHold,
+    /// This node no longer has it. Another node that has raised the alert may see more.
+    OverHere,
+    /// It is over, as this node knows since it is the home.
+    Over,
 }
 
 /// For how many checks in a row each problem has been there, and has been gone.
 #[derive(Debug, Default)]
 pub struct ProblemWatch {
-    seen: BTreeMap<Key, usize>,
-    gone: BTreeMap<Key, usize>,
+    checks: usize,
+    /// The recent problems, with the number of checks in a row that have found each, and the last of these checks.
+    seen: BTreeMap<Key, (usize, usize)>,
 }
 
 impl ProblemWatch {
     /// Time between two checks.
     pub const PERIOD: Duration = Duration::from_secs(5);
 
-    /// The alerts that a node has to keep raised, or to end.
+    /// The kinds of problems that it finds.
+    pub fn kinds() -> impl Iterator<Item = Kind> {
+        ProblemKind::ALL.into_iter().map(kind_of)
+    }
+
+    /// The problems that are due for an alert. The rule of replication knows when missing copies are, and has named these
+    /// streams as `short_of_copies`.
     pub fn check(
         &mut self,
         streams: &[Examination],
         (node, living): (&NodeId, &BTreeSet<NodeId>),
-        known: &impl KnownAlerts,
-    ) -> Vec<ProblemAlert> {
-        let (found, own, mut alerts) = (alerts_of(streams), own_alerts(known), Vec::new());
+        short_of_copies: &BTreeSet<String>,
+    ) -> Vec<Problem> {
         let turn = living.iter().take(MAX_TURN).filter(|member| *member < node).count();
-        self.seen = counted(&self.seen, found.keys());
-        let is_over = |key: &&Key| !found.contains_key(key) && is_decided(key, streams, node, living);
-        self.gone = counted(&self.gone, own.iter().filter(is_over));
-        for (key, alert) in found {
-            let due = match key.0 {
-                ProblemKind::Away | ProblemKind::NoMajority => STEADY_AFTER + turn,
-                ProblemKind::Lost | ProblemKind::Failed => STEADY_AFTER,
-                _ => 1,
+        self.checks += 1;
+        self.seen.retain(|_, (_, last)| self.checks - *last < STEADY_AFTER);
+        let mut found = problems_of(streams, living);
+        found.retain(|problem| {
+            let (in_a_row, last) = self.seen.entry((problem.kind, problem.subject.clone())).or_default();
+            *in_a_row = if *last + 1 == self.checks { *in_a_row + 1 } else { 1 };
+            *last = self.checks;
+            let lasts_for = |checks: usize| Self::PERIOD.saturating_mul(checks as u32) >= problem.kind.row().delay;
+            match problem.kind {
+                Kind::StreamCopiesMissing => short_of_copies.contains(&problem.subject),
+                Kind::StreamAway | Kind::StreamNoMajority => lasts_for(in_a_row.saturating_sub(turn)),
+                _ => lasts_for(*in_a_row),
+            }
+        });
+        found
+    }
+
+    /// What the last check says about an alert. A stream stays damaged while its home is away or is opening it.
+    pub fn sight(
+        &self,
+        (kind, subject): (Kind, &str),
+        streams: &[Examination],
+        (node, living): (&NodeId, &BTreeSet<NodeId>),
+    ) -> Sight {
+        let last = self.seen.get(&(kind, subject.to_owned())).map_or(0, |(_, last)| *last);
+        let is_of_limit = matches!(kind, Kind::StreamNearLimit | Kind::StreamLowSpace);
+        if self.checks - last < if is_of_limit { STEADY_AFTER } else { 1 } {
+            return Sight::MayHold;
+        }
+        let is_meant = |stream: &&Examination| match subject.strip_prefix(OF_HOME) {
+            Some(home) => stream.info.home.as_str() == home,
+            None => stream.info.name.as_str() == subject,
+        };
+        let of_stream = |stream: &Examination| {
+            let (home, voters) = (&stream.info.home, &stream.info.voters);
+            let running = voters.iter().filter(|voter| living.contains(*voter)).count();
+            let is_over = match kind {
+                Kind::StreamAway => living.contains(home) || stream.problems.is_some(),
+                Kind::StreamNoMajority if home == node => stream.problems.is_some(),
+                Kind::StreamNoMajority => voters.is_empty() || running >= majority(voters.len()),
+                _ if stream.figures.is_some() => return Sight::Over,
+                // A home of an earlier release raises the alert again once the former home has ended it.
+                _ => stream.has_earlier_home && living.contains(home),
             };
-            // After a move, the former home ends its alert first.
-            let is_of_former_home =
-                key.0 != ProblemKind::Away && !own.contains(&key) && known.is_raised(&alert_key(&key));
-            if self.seen.get(&key).is_some_and(|seen| *seen >= due) && !is_of_former_home {
-                alerts.push(alert);
-            }
-        }
-        for ((kind, subject), gone) in &self.gone {
-            if *gone >= STEADY_AFTER || !matches!(kind, ProblemKind::NearLimit | ProblemKind::LowSpace) {
-                let alert_type = alert_type(*kind);
-                alerts.push(ProblemAlert {
-                    message: format!("{alert_type} of {subject} is over"),
-                    alert_type,
-                    subject: subject.clone(),
-                    is_open: false,
-                    severity: Severity::Info,
-                    context: json!({}),
-                });
-            }
-        }
-        alerts
+            if is_over { Sight::OverHere } else { Sight::MayHold }
+        };
+        streams
+            .iter()
+            .filter(is_meant)
+            .map(of_stream)
+            .min()
+            .unwrap_or(Sight::OverHere)
     }
 }
 
-fn own_alerts(known: &impl KnownAlerts) -> BTreeSet<Key> {
-    let kinds = ProblemKind::ALL.into_iter().filter(|kind| is_reported_here(*kind));
-    let of_kind = |kind| {
-        known
-            .own_subjects(&alert_type(kind))
-            .into_iter()
-            .map(move |subject| (kind, subject))
-    };
-    kinds.flat_map(of_kind).collect()
+fn kind_of(kind: ProblemKind) -> Kind {
+    match kind {
+        ProblemKind::Lost => Kind::StreamLost,
+        ProblemKind::Failed => Kind::StreamFailed,
+        ProblemKind::Away => Kind::StreamAway,
+        ProblemKind::NoMajority => Kind::StreamNoMajority,
+        ProblemKind::Damaged => Kind::StreamDamaged,
+        ProblemKind::LowSpace => Kind::StreamLowSpace,
+        ProblemKind::NearLimit => Kind::StreamNearLimit,
+        ProblemKind::CopiesMissing => Kind::StreamCopiesMissing,
+    }
 }
 
-/// The rule of replication knows when missing copies are overdue, and raises that alert itself.
-fn is_reported_here(kind: ProblemKind) -> bool {
-    kind != ProblemKind::CopiesMissing
-}
-
-fn alert_type(kind: ProblemKind) -> String {
-    format!("stream_{}", kind.name())
-}
-
-fn alert_key((kind, subject): &Key) -> String {
-    format!("{}:{subject}", alert_type(*kind))
-}
-
-/// Counts one more check for these keys, and forgets all others.
-fn counted<'a>(before: &BTreeMap<Key, usize>, keys: impl Iterator<Item = &'a Key>) -> BTreeMap<Key, usize> {
-    let count = |key: &Key| before.get(key).map_or(1, |count| count.saturating_add(1));
-    keys.map(|key| (key.clone(), count(key))).collect()
-}
-
-/// Whether a problem that was not found is over. A stream stays damaged while its home is away or is opening it.
-fn is_decided((kind, subject): &Key, streams: &[Examination], own: &NodeId, living: &BTreeSet<NodeId>) -> bool {
-    let is_meant = |stream: &&Examination| match subject.strip_prefix(OF_HOME) {
-        Some(home) => stream.info.home.as_str() == home,
-        None => stream.info.name.as_str() == subject,
-    };
-    let is_known = |stream: &Examination| match stream.info.home == *own {
-        true => stream.problems.is_some(),
-        false => living.contains(&stream.info.home),
-    };
-    *kind == ProblemKind::Away || streams.iter().filter(is_meant).all(is_known)
-}
-
-/// The alerts that the problems of these streams call for.
-fn alerts_of(streams: &[Examination]) -> BTreeMap<Key, ProblemAlert> {
+/// The problems of these streams, one for each alert.
+fn problems_of(streams: &[Examination], living: &BTreeSet<NodeId>) -> Vec<Problem> {
     let mut alike: BTreeMap<_, Vec<(&Examination, &StreamProblem)>> = BTreeMap::new();
+    let mut found = Vec::new();
     for stream in streams {
-        let problems = stream.problems.iter().flatten();
-        for problem in problems.filter(|problem| is_reported_here(problem.kind)) {
-            let of_home = alike.entry((problem.kind, &stream.info.home));
-            of_home.or_default().push((stream, problem));
+        for problem in stream.problems.iter().flatten() {
+            match stream.figures.filter(|_| problem.kind == ProblemKind::CopiesMissing) {
+                Some(figures) => found.push(
+                    stream
+                        .info
+                        .examined()
+                        .shortage(figures.measured().missing_copies, living),
+                ),
+                None => alike
+                    .entry((problem.kind, &stream.info.home))
+                    .or_default()
+                    .push((stream, problem)),
+            }
         }
     }
-    let mut alerts = BTreeMap::new();
     for ((kind, home), mut affected) in alike {
         let size = |stream: &Examination| stream.figures.map(|figures| figures.file_bytes);
         affected.sort_by_key(|(stream, problem)| std::cmp::Reverse((problem.level, size(stream))));
         let is_of_home = affected.len() > MAX_SINGLE || kind == ProblemKind::LowSpace;
-        for (stream, problem) in affected.iter().take(if is_of_home { 1 } else { MAX_SINGLE }) {
-            let (subject, others) = match is_of_home {
-                true => (format!("{OF_HOME}{home}"), affected.len() - 1),
-                false => (stream.info.name.to_string(), 0),
+        for together in affected.chunks(if is_of_home { affected.len() } else { 1 }) {
+            let [(stream, problem), others @ ..] = together else {
+                continue;
             };
-            alerts.insert((kind, subject.clone()), alert(subject, stream, problem, others));
+            let subject = match is_of_home {
+                true => format!("{OF_HOME}{home}"),
+                false => stream.info.name.to_string(),
+            };
+            let voters = together.iter().flat_map(|(stream, _)| &stream.info.voters);
+            let needed = voters.filter(|_| kind == ProblemKind::NoMajority).chain([home]);
+            let absent = BTreeSet::from_iter(needed.filter(|node| !living.contains(*node)).cloned());
+            found.push(alert(&subject, stream, problem, others.len()).nodes(absent));
         }
     }
-    alerts
+    found
 }
 
 /// The alert about a stream, and about this number of others of its home.
-fn alert(subject: String, stream: &Examination, problem: &StreamProblem, others: usize) -> ProblemAlert {
+fn alert(subject: &str, stream: &Examination, problem: &StreamProblem, others: usize) -> Problem {
     let StreamProblem { words, remedy, .. } = problem;
     let mut context = json!({"node": stream.info.home, "stream": stream.info.name, "remedy": remedy});
     let (kind, name) = stream.info.known_as();
@@ -192,16 +191,12 @@ fn alert(subject: String, stream: &Examination, problem: &StreamProblem, others:
         true => String::new(),
         false => format!(" (home: {home})"),
     };
-    ProblemAlert {
-        alert_type: alert_type(problem.kind),
-        subject,
-        is_open: true,
-        severity: match (problem.kind, problem.level) {
-            (ProblemKind::Lost | ProblemKind::Damaged, _) => Severity::Critical,
-            (_, ProblemLevel::Critical) => Severity::Error,
-            (_, ProblemLevel::Warning) => Severity::Warning,
-        },
-        message: format!("{words}{at_home}{likewise}. To do: {remedy}"),
-        context,
-    }
+    let kind = kind_of(problem.kind);
+    let severity = match problem.level {
+        ProblemLevel::Critical => kind.row().severity.max(Severity::Error),
+        ProblemLevel::Warning => Severity::Warning,
+    };
+    Problem::new(kind, subject, format!("{words}{at_home}{likewise}. To do: {remedy}"))
+        .severity(severity)
+        .context(context)
 }

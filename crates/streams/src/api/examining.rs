@@ -20,6 +20,8 @@ pub struct Examination {
     pub figures: Option<StreamFigures>,
     /// `None` if its home is another running node, or is still opening it.
     pub problems: Option<Vec<StreamProblem>>,
+    /// Whether its home is of a release that leaves the alerts of a former home to that node.
+    pub has_earlier_home: bool,
 }
 
 impl Streams {
@@ -112,6 +114,7 @@ impl Streams {
             };
             let state = figures.map(|figures| Ok(figures.measured())).or(outage.map(Err));
             Examination {
+                has_earlier_home: node.lacks(&info.home, Feature::KeptAlerts),
                 problems: state.map(|state| info.examined().problems(state)),
                 info,
                 figures,

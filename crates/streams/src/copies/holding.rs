@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_mesh::{BoxFuture, on_disk};
+use bellwether_problems::Kind;
 use bellwether_store::states::StateFolder;
 use bellwether_store::{Journal, StreamLog, StreamScan};
 use bytes::Bytes;
@@ -554,7 +555,7 @@ impl Copies {
                 let message = format!(
                     "{saved} messages of the stream {name} that its new home lacked are in {branch}; their senders may have appended them again"
                 );
-                self.node.host().raise_alert("stream_branched", &branch, &message);
+                self.node.host().on_event(branch.problem(Kind::StreamBranched, message));
             }
             Ok(())
         })

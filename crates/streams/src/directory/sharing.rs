@@ -6,6 +6,7 @@ use std::time::Duration;
 use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
 use bellwether_mesh::{Feature, Mesh, on_disk};
 use bellwether_message::{Digest, NodeId, Source};
+use bellwether_problems::Kind;
 use tokio::time::Instant;
 
 use super::Directory;
@@ -119,7 +120,7 @@ impl Directory {
                     "a stream was created on both sides of a partition: that of {} is now {name}",
                     self.node.own()
                 );
-                self.node.host().raise_alert("stream_renamed", &name, &message);
+                self.node.host().on_event(name.problem(Kind::StreamRenamed, message));
             }
             // The stream was changed meanwhile. The next exchange of definitions finds the clash of names again.
             Ok(false) => {}

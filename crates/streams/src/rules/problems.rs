@@ -1,7 +1,11 @@
 //! What is wrong with a stream, and what an operator does about it. Alerts, lists and metrics all use this rule.
 
+use std::collections::BTreeSet;
+
 use bellwether_message::{NodeId, named};
+use bellwether_problems::{Kind, Problem};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::rules::{Bucket, StreamName, StreamSettings, Usage, WhenDone, WhenFull, majority};
 
@@ -55,6 +59,14 @@ pub struct StreamProblem {
     pub words: String,
     /// What to do.
     pub remedy: String,
+}
+
+impl StreamName {
+    /// A problem of this stream, or its end.
+    #[doc(hidden)]
+    pub fn problem(&self, kind: Kind, words: impl Into<String>) -> Problem {
+        Problem::new(kind, self, words).context(json!({"stream": self}))
+    }
 }
 
 /// A stream, as operators know it.
@@ -160,7 +172,20 @@ impl Examined<'_> {
         Some(self.nearest_limit(usage)?.part())
     }
 
-    pub(crate) fn copies_missing(&self, missing: usize) -> StreamProblem {
+    /// The problem that copies have been missing for long.
+    pub(crate) fn shortage(&self, missing: usize, running: &BTreeSet<NodeId>) -> Problem {
+        let StreamProblem { words, remedy, .. } = self.copies_missing(missing);
+        let absent = Vec::from_iter(self.holders.iter().filter(|holder| !running.contains(*holder)).cloned());
+        let problem = self
+            .name
+            .problem(Kind::StreamCopiesMissing, format!("{words}. To do: {remedy}"));
+        match absent.len() >= missing {
+            true => problem.nodes(absent),
+            false => problem,
+        }
+    }
+
+    fn copies_missing(&self, missing: usize) -> StreamProblem {
         let copies = if missing == 1 { "copy is" } else { "copies are" };
         let (noun, home) = (self.noun(), self.home);
         let fewer = self.change_copies("N");

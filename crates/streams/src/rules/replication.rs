@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bellwether_message::NodeId;
 use bellwether_message::planted::{Planted, is_planted};
+use bellwether_problems::Kind;
 
 use crate::rules::election::{FIRST_TERM, next_change, shrunk};
 use crate::rules::outlook::{Crowding, Going, Leave, Outlook, Situation};
@@ -19,7 +20,7 @@ const LAST_COMMIT_WITHIN: Duration = Duration::from_secs(1);
 /// Pause before a list of holders is stored again after an error.
 const STORE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Missing copies are reported after this time. By then, a holder that is away has been replaced.
-const REPORT_AFTER: Duration = Duration::from_secs(90);
+const REPORT_AFTER: Duration = Kind::StreamCopiesMissing.row().delay;
 /// A hand-over fails when the successor has been away this long. A restart takes about a second.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(3);
 

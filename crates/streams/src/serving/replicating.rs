@@ -5,17 +5,15 @@ use std::sync::Arc;
 
 use bellwether_mesh::Mesh;
 use bellwether_message::NodeId;
+use bellwether_problems::Kind;
 use tokio_util::sync::DropGuard;
 
 use super::Serving;
 use crate::copies::{at, changed};
 use crate::directory::info;
 use crate::log::Stream;
+use crate::rules::Definition;
 use crate::rules::replication::{Event, Step};
-use crate::rules::{Definition, StreamProblem};
-
-/// Type of the alert about missing copies.
-const MISSING: &str = "stream_copies_missing";
 
 /// Takes the steps of the rule until the stream ends.
 pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
@@ -23,7 +21,7 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
     let mut members = serving.node.mesh.as_ref().map(Mesh::watch_members);
     let mut definition = copying.definition.subscribe();
     let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
-    let (mut has_alert, mut lacked_majority) = (false, false);
+    let mut lacked_majority = false;
     look_at_members(&serving, &stream);
     while !stream.stored.borrow().has_ended {
         let lacks_majority = copying.confirmed.borrow().lacks_majority;
@@ -56,14 +54,14 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
                     let Some(info) = info(&copying.definition.borrow()) else {
                         continue;
                     };
-                    let StreamProblem { words, remedy, .. } = info.examined().copies_missing(missing);
-                    host.raise_alert(MISSING, &info.name, &format!("{words}. To do: {remedy}"));
-                    has_alert = true;
+                    host.on_problem(info.examined().shortage(missing, &serving.node.running()));
                 }
                 Step::EndAlert => {
                     let name = stream.name();
-                    host.end_alert(MISSING, &name, &format!("the stream {name} has all its copies"));
-                    has_alert = false;
+                    host.on_over(name.problem(
+                        Kind::StreamCopiesMissing,
+                        format!("the stream {name} has all its copies"),
+                    ));
                 }
             }
         }
@@ -75,9 +73,6 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
             () = changed(&mut members), if follows_members => look_at_members(&serving, &stream),
             () = at(tick_at), if tick_at.is_some() => copying.on(Event::Tick),
         }
-    }
-    if has_alert && serving.directory.home_of(stream.id).is_none() {
-        host.end_alert(MISSING, &stream.name(), "the stream is deleted");
     }
 }
 

@@ -9,7 +9,7 @@ use bellwether_catalogue::{Message, NodeName};
 use bellwether_message::{Envelope, Epoch, NodeId};
 use serde_json::Value;
 
-use super::RECOVERY;
+use crate::alerts::NODE_RECOVERED;
 use crate::rules::cluster_watch::{Census, Change, Membership, ReceivedAnnouncement};
 
 /// Healthy if no member is down, degraded if one is, unhealthy without a quorum.
@@ -55,7 +55,7 @@ pub(super) fn read_report(envelope: &Envelope) -> Option<ReceivedAnnouncement> {
     let payload: Value = serde_json::from_slice(&skimmed(envelope.payload())).ok()?;
     let (change, details) = match (envelope.topic(), payload["event"].as_str()) {
         (NODE_FAILURE, _) => (Change::Failed, "context"),
-        (RECOVERY, _) => (Change::Recovered, "context"),
+        (NODE_RECOVERED, _) => (Change::Recovered, "context"),
         (_, Some("joined")) => (Change::Joined, "metadata"),
         (_, Some("left")) => (Change::Left, "metadata"),
         (_, Some("reconnected")) => (Change::Returned, "metadata"),

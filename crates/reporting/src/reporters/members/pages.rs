@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bellwether_catalogue::alert::{ALERT_KEY, NODE_FAILURE, OBSERVED, PAGED_AS, key, mark_as_end};
+use bellwether_catalogue::alert::{NODE_FAILURE, OBSERVED, PAGED_AS, key};
 use bellwether_mesh::Mesh;
-use bellwether_message::{NodeId, Severity};
-use serde_json::{Value, json};
+use bellwether_message::NodeId;
+use bellwether_problems::{Kind, Problem};
+use serde_json::json;
 
-use super::{CUT_OFF, NODES_LOST};
-use crate::alerts::{OwnAlert, named};
+use crate::alerts::named;
 use crate::living_members::LivingMembers;
 use crate::node::ReportingNode;
 use crate::rules::alert_book::Ongoing;
@@ -37,7 +37,10 @@ impl SidePage {
         match side {
             [] => None,
             [alone] => Some(key(NODE_FAILURE, alone.as_str())),
-            _ => Some(key(CUT_OFF, &Vec::from_iter(side.iter().map(NodeId::as_str)).join(","))),
+            _ => Some(key(
+                Kind::NodeCutOff.name(),
+                &Vec::from_iter(side.iter().map(NodeId::as_str)).join(","),
+            )),
         }
     }
 
@@ -56,21 +59,18 @@ impl SidePage {
             return;
         };
         let (own, missing) = (node.id(), Vec::from_iter(missed.keys()));
-        let mut context = json!({ALERT_KEY: key, "node": own, "nodes": side, "missing": missing});
-        let (mut who, mut id_from) = (format!("Nodes {} are", named(&side)), None);
+        let mut context = json!({"node": own, "nodes": side, "missing": missing});
+        let mut who = format!("Nodes {} are", named(&side));
         if side.len() == 1 {
             context["epoch"] = json!(node.epoch());
             context[OBSERVED] = format!("{own}/{}", node.epoch()).into();
-            (who, id_from) = (
-                format!("Node {own} is"),
-                node.state.alerts.id_of_failure(own, node.epoch()),
-            );
+            who = format!("Node {own} is");
         }
         let message = format!(
             "{who} cut off from {}, unless those have all failed. Only subscribers on this side get an alert for each",
             named(&missing)
         );
-        alert(CUT_OFF, Severity::Critical, message, context).publish_with_id(node, id_from);
+        node.keeper().happened(of_side(&key, message).context(context));
         self.raised.insert(key);
     }
 
@@ -90,7 +90,10 @@ impl SidePage {
         let alone = alerts.of_type(NODE_FAILURE, |alert| {
             read(Some(alert).filter(|it| it.key == own_failure)?)
         });
-        let (key, missing) = alone.into_iter().chain(alerts.of_type(CUT_OFF, read)).next()?;
+        let (key, missing) = alone
+            .into_iter()
+            .chain(alerts.of_type(Kind::NodeCutOff.name(), read))
+            .next()?;
         self.raised.insert(key.clone());
         Some((key, missing))
     }
@@ -101,16 +104,14 @@ impl SidePage {
         self.due = None;
         let mut over = std::mem::take(&mut self.raised);
         let of_others = |alert: Ongoing<'_>| Some((alert.key.to_owned(), alert.reporter.clone()));
-        for (key, reporter) in node.state.alerts.of_type(CUT_OFF, of_others) {
+        for (key, reporter) in node.state.alerts.of_type(Kind::NodeCutOff.name(), of_others) {
             let members = LivingMembers::of(node);
             over.extend((members.rank() == 0 && !members.has_node(&reporter)).then_some(key));
         }
         for key in over {
-            let (message, context) = (
-                format!("Node {} is not cut off any more", node.id()),
-                json!({"node": node.id()}),
-            );
-            alert(CUT_OFF, Severity::Info, message, mark_as_end(context, &key)).publish_with_id(node, None);
+            let words = format!("Node {} is not cut off any more", node.id());
+            node.keeper()
+                .end(of_side(&key, words).context(json!({"node": node.id()})));
         }
     }
 }
@@ -118,7 +119,7 @@ impl SidePage {
 /// The alert about many members. The alert `node_failure` of each names it as [`PAGED_AS`].
 #[derive(Debug)]
 pub(super) struct GroupPage {
-    pub(super) key: String,
+    subject: String,
     /// Since when the alert is open although no failure names it.
     unneeded_since: Option<Duration>,
 }
@@ -127,44 +128,54 @@ impl GroupPage {
     /// There is one key for the zone, because observers may differ on which members they have lost.
     pub(super) fn new(mesh: &Mesh) -> Self {
         Self {
-            key: key(NODES_LOST, mesh.zone().map_or("mesh", |zone| zone.as_str())),
+            subject: mesh.zone().map_or("mesh", |zone| zone.as_str()).to_owned(),
             unneeded_since: None,
         }
     }
 
-    pub(super) fn raise(&self, node: &ReportingNode, lost: &BTreeSet<NodeId>) {
-        let (count, names) = (lost.len(), named(&Vec::from_iter(lost)));
-        let context = json!({
-            ALERT_KEY: self.key, "node": names, "nodes": lost,
-            "remedy": "start them; if they are gone for good, run `bellwether forget --down`",
-        });
-        let message = format!("{count} nodes were lost together: {names}");
-        alert(NODES_LOST, Severity::Critical, message, context).publish_with_id(node, None);
+    pub(super) fn key(&self) -> String {
+        Kind::NodesLost.key(&self.subject)
     }
 
-    /// Ends the alert when its members are back or forgotten. Returns whether any of them is still missing.
-    pub(super) fn check(&mut self, node: &ReportingNode) -> bool {
-        let is_part = |alert: Ongoing<'_>| (*alert.context.get(PAGED_AS)? == *self.key).then_some(());
-        let is_needed = !node.state.alerts.of_type(NODE_FAILURE, is_part).is_empty();
-        if is_needed || !node.state.alerts.is_raised(&self.key) || node.doubts_itself() {
+    pub(super) fn raise(&self, node: &ReportingNode, lost: &BTreeSet<NodeId>) {
+        node.keeper().happened(self.problem(lost));
+    }
+
+    /// Holds the alert while its members are missing, and ends it when they are back or forgotten.
+    pub(super) fn check(&mut self, node: &ReportingNode) {
+        let (alerts, key) = (&node.state.alerts, self.key());
+        let part = |alert: Ongoing<'_>| (*alert.context.get(PAGED_AS)? == *key).then(|| alert.failed_member())?;
+        let lost = BTreeSet::from_iter(alerts.of_type(NODE_FAILURE, part).into_iter().map(|(member, _)| member));
+        match (lost.is_empty(), alerts.is_raised(&key)) {
+            (true, _) => node.keeper().release(Kind::NodesLost, &self.subject),
+            (false, true) => node.keeper().hold(self.problem(&lost)),
+            // The alert is on its way from the node that has announced the failures.
+            (false, false) => {}
+        }
+        if !lost.is_empty() || !alerts.is_raised(&key) || node.doubts_itself() {
             self.unneeded_since = None;
-            return is_needed;
+            return;
         }
         let since = *self.unneeded_since.get_or_insert(node.uptime());
         if node.uptime() >= since + END_AFTER + turn(LivingMembers::of(node).rank(), TURN_TIMEOUT) {
-            OwnAlert::with_key(&self.key).clear(node, "The nodes that were lost together are back, or forgotten");
+            let words = "The nodes that were lost together are back, or forgotten";
+            node.keeper().end(Problem::new(Kind::NodesLost, &self.subject, words));
         }
-        false
+    }
+
+    fn problem(&self, lost: &BTreeSet<NodeId>) -> Problem {
+        let (kind, count, names) = (Kind::NodesLost, lost.len(), named(&Vec::from_iter(lost)));
+        Problem::new(
+            kind,
+            &self.subject,
+            format!("{count} nodes were lost together: {names}"),
+        )
+        .context(json!({"node": names, "nodes": lost, "remedy": kind.row().remedy}))
     }
 }
 
-/// The key is in the context.
-fn alert(alert_type: &str, severity: Severity, message: String, context: Value) -> OwnAlert {
-    OwnAlert {
-        alert_type: alert_type.to_owned(),
-        subject: String::new(),
-        severity,
-        message,
-        context,
-    }
+/// The problem with the [key of a side](SidePage::key_of).
+fn of_side(key: &str, words: String) -> Problem {
+    let (alert_type, subject) = key.split_once(':').unwrap_or_default();
+    Problem::new(Kind::from_name(alert_type).unwrap_or(Kind::NodeCutOff), subject, words)
 }

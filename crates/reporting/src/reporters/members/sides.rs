@@ -3,11 +3,13 @@
 
 use bellwether_catalogue::alert::{NODE_FAILURE, key};
 use bellwether_mesh::{Life, Mesh};
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, Source};
 
 use super::Reporter;
 use super::pages::SidePage;
+use crate::alerts::Audience;
 use crate::node::ReportingNode;
+use crate::reporters::lives::OTHERS_START_WITHIN;
 use crate::rules::cluster_watch::{Announcement, Change, HEARTBEAT, Liveness};
 use crate::rules::losses::{Epochs, Verdict};
 
@@ -23,9 +25,57 @@ impl Reporter {
             return;
         };
         self.watch.hold(verdict_at.max(now));
-        let Some(Verdict::SmallerSide(lost)) = self.losses.judge(now) else {
+        if let Some(Verdict::SmallerSide(lost)) = self.losses.judge(now) {
+            self.on_smaller_side(node, lost);
+        }
+    }
+
+    /// Has the failures announced that no node has seen or reported, such as that of a host which stays off after a power cut.
+    pub(super) fn check_unreported(&mut self, node: &ReportingNode, mesh: &Mesh) {
+        let now = self.now();
+        if !self.unreported.is_due(now) {
             return;
+        }
+        let can_tell = node.keeper().is_ready()
+            && node.state.alerts.is_up_to_date()
+            && !node.doubts_itself()
+            && !mesh.is_ephemeral(node.id())
+            && !self.missed.is_smaller_side();
+        let mut down = if can_tell {
+            unreported(node, down_members(mesh, node.id()))
+        } else {
+            Epochs::new()
         };
+        if !down.is_empty() {
+            let (unlinked, others) = (mesh.unlinked(), of_other_zones(mesh));
+            let had_time = |member: &NodeId| {
+                node.uptime() >= OTHERS_START_WITHIN || self.lasting.iter().any(|seen| seen.node == *member)
+            };
+            down.retain(|member, epoch| {
+                let is_retired = node.state.alerts.is_retired(&Source {
+                    node: member.clone(),
+                    epoch: *epoch,
+                });
+                let runs = unlinked.iter().any(|other| other.node == *member);
+                had_time(member) && !(runs || is_retired || others.contains(member))
+            });
+        }
+        let overdue = self.unreported.on_check(down, now);
+        let living = self.lasting.iter().filter(|member| member.state != Liveness::Down);
+        match living.count() < overdue.len() {
+            true => self.on_smaller_side(node, overdue),
+            false => self.announce_late(overdue),
+        }
+    }
+
+    fn announce_late(&mut self, failed: Epochs) {
+        self.losses.on_left_over(&failed);
+        for (member, epoch) in failed {
+            self.watch.resume_failure(&member, epoch, self.now());
+        }
+    }
+
+    fn on_smaller_side(&mut self, node: &ReportingNode, lost: Epochs) {
         let side = self.lasting.iter().filter(|member| member.state != Liveness::Down);
         let side: Vec<NodeId> = side.map(|member| member.node.clone()).collect();
         node.state.standing.side.lock().key = SidePage::key_of(&side);
@@ -54,11 +104,9 @@ impl Reporter {
         let left_over = self.missed.take_left_over(|member| down.contains_key(member), now);
         // An ephemeral node may have been away for long, and leaves that to the lasting nodes.
         if !mesh.is_ephemeral(node.id()) {
-            let left_over = unreported(node, left_over);
-            self.losses.on_left_over(&left_over);
-            for (member, epoch) in left_over {
-                self.watch.resume_failure(&member, epoch, now);
-            }
+            let mut left_over = unreported(node, left_over);
+            left_over.retain(|member, _| mesh.unlinked().iter().all(|other| other.node != *member));
+            self.announce_late(left_over);
         }
         let mut side = node.state.standing.side.lock();
         side.is_smaller = self.missed.is_smaller_side();
@@ -80,26 +128,23 @@ impl Reporter {
         if !self.missed.is_smaller_side() {
             self.side_page.end(node);
         }
-        if self.group_page.check(node) || self.missed.is_smaller_side() {
-            node.state.standing.side.lock().troubled_at = node.uptime();
-        }
+        self.group_page.check(node);
     }
 
     fn tell_locally(&self, node: &ReportingNode, change: Change, members: Epochs) {
         if members.is_empty() {
             return;
         }
-        let (mut local, census) = (node.integration(), self.watch.census());
-        local.is_local = true;
-        for (node, epoch) in members {
+        let census = self.watch.census();
+        for (member, epoch) in members {
             let census = census.clone();
             let announcement = Announcement {
                 change,
-                node,
+                node: member,
                 epoch,
                 census,
             };
-            Self::announce(&local, &announcement, None);
+            Self::announce(node, &announcement, Audience::Local, None);
         }
     }
 }
@@ -122,4 +167,19 @@ fn down_members(mesh: &Mesh, own: &NodeId) -> Epochs {
         };
     }
     down
+}
+
+/// The members of other zones, which these zones report.
+fn of_other_zones(mesh: &Mesh) -> Vec<NodeId> {
+    let remembered = mesh
+        .missing_members()
+        .into_iter()
+        .map(|(member, _)| (member.node, member.zone));
+    let all = mesh
+        .lives()
+        .into_iter()
+        .map(|member| (member.node, member.zone))
+        .chain(remembered);
+    let others = all.filter(|(_, zone)| zone.is_some() && zone.as_ref() != mesh.zone());
+    others.map(|(member, _)| member).collect()
 }

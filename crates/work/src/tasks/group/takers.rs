@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether_message::Source;
+use bellwether_message::{NodeId, Source};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -59,6 +59,17 @@ impl Group {
                 answered: Vec::new(),
             });
         });
+    }
+
+    /// The nodes whose workers take the jobs of this node, which is `own`.
+    pub(crate) fn nodes_with_workers(&self, own: &NodeId) -> Vec<NodeId> {
+        let state = self.lock();
+        let others = state
+            .takers
+            .iter()
+            .filter(|taker| taker.has_workers)
+            .map(|taker| &taker.source.node);
+        others.chain(state.pool.has_workers().then_some(own)).cloned().collect()
     }
 
     /// A node has no more workers. It still gets the jobs that it has asked for, or the notice that it gets none.

@@ -1,0 +1,64 @@
+//! Finds the alert that explains a problem, among the kinds that its row names.
+
+use bellwether_catalogue::alert::PAGED_AS;
+use bellwether_mesh::Mesh;
+use bellwether_message::NodeId;
+use bellwether_problems::{Kind, Problem};
+use serde_json::Value;
+
+use super::{Keeper, blames_others};
+use crate::rules::alert_book::Ongoing;
+use crate::rules::keeping::Cause;
+
+impl Keeper {
+    pub(super) fn cause(&self, problem: &Problem) -> Cause {
+        let side = self.node.state.standing.side.lock().key.clone();
+        if let Some(key) = side.filter(|_| blames_others(problem.kind)) {
+            return Cause::Paged(key);
+        }
+        let of_node = |node| {
+            let causes = problem.kind.row().explained_by.iter();
+            causes.map(|kind| self.loss_of(*kind, node)).max().unwrap_or_default()
+        };
+        Cause::of_all(problem.nodes.iter().map(of_node))
+    }
+
+    /// Whether an alert of this kind says why a node does not answer.
+    fn loss_of(&self, kind: Kind, node: &NodeId) -> Cause {
+        let alerts = &self.node.state.alerts;
+        let first = |is_meant: &dyn Fn(&Ongoing<'_>) -> bool| {
+            let found = alerts.of_type(kind.name(), |alert| is_meant(&alert).then(|| paged(&alert)));
+            found.into_iter().next()
+        };
+        let cause = match kind {
+            Kind::NodeFailure => {
+                let (book, key) = (alerts.book.lock(), kind.key(node.as_str()));
+                book.ongoing_of(&key).next().as_ref().map(paged)
+            }
+            // One alert stands for several missing links, and need not name this node.
+            Kind::LinkMissing if self.is_unlinked(node) => first(&|_| true).or(Some(Cause::Pending)),
+            Kind::ZoneUnreachable => self.node.mesh().and_then(|mesh| {
+                let (own, theirs) = (mesh.zone()?, mesh.zone_of(node)?);
+                let mut others = mesh.other_zones().into_iter();
+                others.find(|other| other.zone == theirs && other.is_cut_off())?;
+                // The alert names the own zone if that reaches no other.
+                let is_meant = |zone: &Value| *zone == theirs.as_str() || *zone == own.as_str();
+                first(&|alert| alert.context.get("zone").is_some_and(is_meant)).or(Some(Cause::Pending))
+            }),
+            _ => None,
+        };
+        cause.unwrap_or_default()
+    }
+
+    /// Whether a node runs, as its gossip shows, and lacks a link with this node.
+    pub(super) fn is_unlinked(&self, node: &NodeId) -> bool {
+        let mut unlinked = self.node.mesh().into_iter().flat_map(Mesh::unlinked);
+        unlinked.any(|other| other.node == *node)
+    }
+}
+
+/// The alert itself, or the alert that pages in its place.
+fn paged(alert: &Ongoing<'_>) -> Cause {
+    let other = alert.context.get(PAGED_AS).and_then(Value::as_str);
+    Cause::Paged(other.unwrap_or(alert.key).to_owned())
+}

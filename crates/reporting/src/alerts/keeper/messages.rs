@@ -1,0 +1,166 @@
+//! The messages by which the keeper raises and ends alerts. Subscribers and nodes of earlier releases rely on their forms.
+
+use bellwether_catalogue::alert::{ALERT_KEY, CLEARS_KEY, mark_as_end};
+use bellwether_message::{Epoch, NodeId, Severity};
+use bellwether_problems::{Kind, Problem};
+use serde_json::{Value, json};
+
+use super::Keeper;
+use crate::alerts::collection::apply_own;
+use crate::integration::{Integration, Sent};
+
+/// Types of the alerts that a node or a service is back. The types are also the topics.
+pub(crate) const NODE_RECOVERED: &str = "node_recovered";
+pub(super) const SERVICE_RECOVERED: &str = "service_health_recovered";
+
+/// Who gets a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Audience {
+    Mesh,
+    /// Only the subscribers of this node. No book lists the alert.
+    Local,
+}
+
+impl Keeper {
+    /// Publishes at once that a member has failed. The [watch](crate::rules::cluster_watch) has chosen this node for that.
+    pub(crate) fn announce_failure(&self, failure: &Problem, audience: Audience) {
+        self.publish_alert(failure, audience);
+    }
+
+    /// Publishes at once that a member is back, although the book may know that already.
+    pub(crate) fn announce_return(&self, over: Problem, audience: Audience) {
+        let (integration, key) = (self.integration_for(audience).about_node(&*over.subject), over.key());
+        let over = over.context(json!({CLEARS_KEY: key}));
+        self.send(
+            integration,
+            (NODE_RECOVERED, Severity::Info),
+            &over.words,
+            over.context.into(),
+        );
+    }
+
+    /// Publishes the recovery of one host from a problem that several hosts can have. The context names the subject.
+    pub(crate) fn publish_recovery(&self, alert_type: &str, host: &str, words: &str, context: Value) {
+        let integration = self.node.integration().about_node(host);
+        self.send(integration, (alert_type, Severity::Info), words, context);
+    }
+
+    /// Returns whether the alert was published.
+    pub(super) fn publish_alert(&self, problem: &Problem, audience: Audience) -> bool {
+        let (mut integration, mut context) = (self.integration_for(audience), self.with_tags(problem));
+        let alert_type = self.type_of(problem);
+        if problem.kind == Kind::NodeFailure && audience == Audience::Mesh {
+            let member = NodeId::new(&problem.subject).ok().zip(context["epoch"].as_u64());
+            integration.id_from =
+                member.and_then(|(node, epoch)| self.node.state.alerts.id_of_failure(&node, Epoch(epoch)));
+        }
+        match alert_type {
+            // Their keys come from the context. Only then does the book tell the hosts of a service apart.
+            Kind::NodeFailure => integration = integration.about_node(&*problem.subject),
+            Kind::ServiceHealthFailure => {}
+            _ => context[ALERT_KEY] = problem.key().into(),
+        }
+        let title = title(problem, self.node.id());
+        self.send(integration, (alert_type.name(), problem.severity), &title, context)
+    }
+
+    pub(super) fn publish_end(&self, over: &Problem) {
+        let (own, context) = (self.node.id(), self.with_tags(over));
+        if over.kind == Kind::ServiceHealthFailure {
+            let words = format!("{} no longer fails on {own}", over.subject);
+            return self.publish_recovery(SERVICE_RECOVERED, own.as_str(), &words, context);
+        }
+        let (alert_type, context) = (self.type_of(over).name(), mark_as_end(context, &over.key()));
+        self.send(
+            self.node.integration(),
+            (alert_type, Severity::Info),
+            &over.words,
+            context,
+        );
+    }
+
+    /// A single node that is cut off uses the key that the other side gives to its failure.
+    fn type_of(&self, problem: &Problem) -> Kind {
+        match problem.kind {
+            Kind::NodeFailure if problem.subject == self.node.id().as_str() => Kind::NodeCutOff,
+            kind => kind,
+        }
+    }
+
+    /// The context, with the tags of this node unless the problem is another node's.
+    fn with_tags(&self, problem: &Problem) -> Value {
+        let (mut context, tags) = (Value::from(problem.context.clone()), self.node.tags());
+        if !tags.is_empty() && named_node(problem).is_none_or(|named| named == self.node.id().as_str()) {
+            context["tags"] = json!(tags);
+        }
+        context
+    }
+
+    fn integration_for(&self, audience: Audience) -> Integration {
+        let mut integration = self.node.integration();
+        integration.is_local = audience == Audience::Local;
+        integration
+    }
+
+    /// Returns whether the message was published. A failure has already been logged.
+    pub(super) fn send(
+        &self,
+        mut integration: Integration,
+        (alert_type, severity): (&str, Severity),
+        words: &str,
+        context: Value,
+    ) -> bool {
+        integration.is_for_own_alerts = true;
+        let Ok(Sent::Published(id)) = integration.broadcast_alert(alert_type, severity.name(), words, context) else {
+            return false;
+        };
+        if !integration.is_local {
+            apply_own(&self.node, id.seq);
+        }
+        true
+    }
+}
+
+fn named_node(problem: &Problem) -> Option<&str> {
+    problem.context.get("node")?.as_str()
+}
+
+/// A pager shows only the title. So the title of an alert that pages by default must name the node that has the problem, or
+/// else the `reporter`.
+fn title(problem: &Problem, reporter: &NodeId) -> String {
+    let name = named_node(problem).unwrap_or(reporter.as_str());
+    let mut words = problem.words.split([' ', ',', ':', ';', '`', '(', ')']);
+    // A name may have dots, and so may the end of a sentence.
+    let is_named = words.any(|word| word == name || word.strip_suffix('.') == Some(name));
+    let lists_hosts = matches!(
+        problem.kind,
+        Kind::NodeCutOff | Kind::NodesLost | Kind::ServiceHealthFailure
+    );
+    match problem.severity < Severity::Error || is_named || lists_hosts {
+        true => problem.words.clone(),
+        false => format!("{} (at {name})", problem.words),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bellwether_message::Severity::{Critical, Error, Warning};
+
+    use super::*;
+
+    #[test]
+    fn a_title_that_can_page_names_its_node_once() {
+        for (severity, about, words, added) in [
+            (Error, None, "mail has no worker", " (at web1)"),
+            (Error, None, "web10 is slow", " (at web1)"),
+            (Error, None, "it fails at web1: no space", ""),
+            (Critical, Some("db.eu"), "orders is lost", " (at db.eu)"),
+            (Critical, Some("db.eu"), "orders is lost with db.eu. To do: restore", ""),
+            (Warning, None, "mail has no worker", ""),
+        ] {
+            let problem = Problem::new(Kind::StreamLost, "orders", words).severity(severity);
+            let title = title(&problem.context(json!({"node": about})), &NodeId::new("web1").unwrap());
+            assert_eq!(title, format!("{words}{added}"));
+        }
+    }
+}
