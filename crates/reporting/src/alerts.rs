@@ -7,6 +7,7 @@ mod keeper;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::context::{LivingMembers, Part};
 #[doc(inline)]
 pub use crate::rules::alert_book::{AffectedNode, AlertState, AlertView, Level, MAX_ALERT_ID_BYTES, Severity};
 use crate::rules::alert_book::{AlertBook, AlertSettings, KEEP_ENDS, Ongoing, SharedRecord};
@@ -25,8 +26,6 @@ pub(crate) use self::keeper::{Audience, NODE_RECOVERED};
 #[doc(hidden)]
 pub use self::keeper::{Keeper, OpenAlert};
 use crate::integration::PublishTypedError;
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
 pub(crate) use crate::rules::alert_book::named;
 use crate::rules::budget::Budget;
 
@@ -41,8 +40,10 @@ const SHARING: Budget = Budget::new(Duration::from_millis(10), 0);
 /// `node_failure:b`. See [`alert`](bellwether_catalogue::alert) for that, and for the end of an alert.
 #[derive(Debug, Clone)]
 pub struct Alerts {
-    node: ReportingNode,
+    node: AlertsPart,
 }
+
+pub(crate) type AlertsPart = Part<AlertsState>;
 
 /// State of the alerts, kept while the node runs.
 #[derive(Debug)]
@@ -185,33 +186,35 @@ fn book_settings(alerting: &Alerting) -> AlertSettings {
     }
 }
 
-impl ReportingNode {
-    /// Members that have failed and not returned, also those that are no longer listed. An alert `node_failure` that was
-    /// acknowledged with a resolution does not count.
-    #[doc(hidden)]
-    pub fn missing_nodes(&self) -> Vec<NodeId> {
+impl AlertsPart {
+    pub(crate) fn missing_nodes(&self) -> Vec<NodeId> {
         let members = LivingMembers::of(self);
-        let failed = self.state.alerts.failed_members().into_iter();
-        let missing = failed.map(|(node, _)| node).chain(self.state.standing.missed());
+        let failed = self.state.failed_members().into_iter();
+        let missing = failed.map(|(node, _)| node).chain(self.standing.missed());
         let missing: BTreeSet<NodeId> = missing.filter(|node| !members.has_node(node)).collect();
         missing.into_iter().collect()
     }
 
-    /// How long a subscriber or the workers of a group may be away without an alert; zero: for ever.
-    #[doc(hidden)]
-    pub fn absent_after(&self) -> Duration {
-        self.state.integration.settings.borrow().alerting.absent_after
+    pub(crate) fn absent_after(&self) -> Duration {
+        self.integration.settings.borrow().alerting.absent_after
     }
 
-    /// Raises and ends the alerts of this node.
-    #[doc(hidden)]
-    pub fn keeper(&self) -> Keeper {
+    pub(crate) fn keeper(&self) -> Keeper {
         Keeper { node: self.clone() }
     }
 
-    /// The alerts known to this node.
-    pub fn alerts(&self) -> Alerts {
+    pub(crate) fn alerts(&self) -> Alerts {
         Alerts { node: self.clone() }
+    }
+}
+
+impl<S> Part<S, AlertsPart> {
+    pub(crate) fn keeper(&self) -> Keeper {
+        self.uses.keeper()
+    }
+
+    pub(crate) fn known_alerts(&self) -> &AlertsState {
+        &self.uses.state
     }
 }
 
@@ -292,6 +295,6 @@ impl Alerts {
     }
 
     fn state(&self) -> &AlertsState {
-        &self.node.state.alerts
+        &self.node.state
     }
 }

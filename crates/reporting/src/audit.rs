@@ -3,13 +3,11 @@
 use bellwether_catalogue::Message;
 use bellwether_catalogue::families::audit::DataChange;
 use bellwether_message::copy::NAMES_TOPIC;
-use bellwether_message::{Draft, Headers, Instance, Pattern};
+use bellwether_message::{Headers, Instance, Pattern};
 use serde_json::{Map, Value, json};
 
+use crate::context::Context;
 use crate::integration::PublishTypedError;
-use crate::integration::intervals;
-use crate::node::ReportingNode;
-use crate::subscription_health::published_settings;
 
 /// Largest value in a record, in bytes of JSON. Only schemas are larger; such a value is replaced by its size, so that
 /// the record fits into a message.
@@ -90,10 +88,8 @@ pub fn changed_fields(before: &Value, after: &Value) -> Map<String, Value> {
     changed.collect()
 }
 
-impl ReportingNode {
-    /// Records on `audit` who has changed something, even while the integration is disabled.
-    #[doc(hidden)]
-    pub fn audit(&self, by: &str, Change(mut change, headers): Change) {
+impl Context {
+    pub(crate) fn audit(&self, by: &str, Change(mut change, headers): Change) {
         by.clone_into(&mut change.user_id);
         let publish = |change: &DataChange| {
             let mut draft = self.draft_payload(DataChange::TYPE, json!(change), None)?;
@@ -110,20 +106,6 @@ impl ReportingNode {
                 %err, by, resource = %change.resource_type, id = %change.resource_id, action = %change.action,
                 "a change is missing on `audit`"
             );
-        }
-    }
-
-    /// The change of a setting that a message is about to make: log filters and the settings of stores are published.
-    #[doc(hidden)]
-    #[inline]
-    pub fn change_by(&self, instance: Instance, draft: &Draft) -> Option<Box<Change>> {
-        match instance {
-            Instance::Logging => self.change_of_log_filter(draft).map(Box::new),
-            Instance::Health => {
-                let change = published_settings::change_by(self, draft);
-                change.or_else(|| intervals::change_by(self, draft)).map(Box::new)
-            }
-            _ => None,
         }
     }
 }

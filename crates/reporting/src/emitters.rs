@@ -42,8 +42,10 @@ mod worker_buffer;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use crate::context::Part;
 use crate::rules::breaker::BreakerState;
 use crate::rules::emission::Emission;
+use crate::subscription_health::HealthPart;
 #[doc(inline)]
 pub use bellwether_catalogue::EventRecord;
 #[doc(inline)]
@@ -57,7 +59,6 @@ pub use self::registry::MAX_POOLS;
 pub use self::selector::SelectorError;
 pub use self::settings::{EmitterSettings, StartPoolError};
 pub use self::subscriber::Subscriber;
-use crate::node::ReportingNode;
 
 /// Maximum number of workers in a pool.
 pub const MAX_WORKERS: usize = 64;
@@ -144,25 +145,22 @@ pub struct PoolInfo {
     pub breaker: BreakerState,
 }
 
-impl ReportingNode {
-    /// The running emitter pools of this node, by topic.
-    pub fn emitter_pools(&self) -> Vec<PoolInfo> {
-        self.state.emitter_pools.all().iter().map(|core| info(core)).collect()
+pub(crate) type EmittersPart = Part<EmitterPools, HealthPart>;
+
+impl EmittersPart {
+    pub(crate) fn emitter_pools(&self) -> Vec<PoolInfo> {
+        self.state.all().iter().map(|core| info(core)).collect()
     }
 }
 
 impl EmitterPool {
-    /// Starts a pool on the current tokio runtime. `node` is a `&Node`.
-    ///
-    /// # Errors
-    /// [`StartPoolError`]; no task is left behind.
-    pub fn start(node: &ReportingNode, settings: EmitterSettings) -> Result<Self, StartPoolError> {
+    pub(crate) fn start_at(node: &EmittersPart, settings: EmitterSettings) -> Result<Self, StartPoolError> {
         settings.check()?;
         if tokio::runtime::Handle::try_current().is_err() {
             return Err(StartPoolError::NoRuntime);
         }
         let core = Arc::new(Core::new(node.clone(), settings)?);
-        if let Err(err) = node.state.emitter_pools.add(&core) {
+        if let Err(err) = node.state.add(&core) {
             // If the topic is taken, the breaker belongs to the running pool.
             if err == StartPoolError::TooMany {
                 core.breaker.forget();
@@ -170,7 +168,7 @@ impl EmitterPool {
             return Err(err);
         }
         reports::pool_started(&core);
-        let supervisor = &node.state.supervisor;
+        let supervisor = &node.supervisor;
         let (alive, workers) = mpsc::channel(1);
         for index in 0..core.buffers.len() {
             let worker = worker::run(core.clone(), index, alive.clone());

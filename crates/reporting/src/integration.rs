@@ -2,10 +2,9 @@
 
 mod broadcasts;
 mod compatibility;
-pub(crate) mod intervals;
-mod state;
 mod typed_messages;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bellwether_broker::PublishError;
@@ -16,9 +15,8 @@ use serde::Serialize;
 
 pub use self::broadcasts::{BatchCounts, Details};
 pub use self::compatibility::Compatibility;
-pub(crate) use self::state::IntegrationState;
 pub use self::typed_messages::PublishTypedError;
-use crate::node::ReportingNode;
+use crate::context::{Context, IntegrationState};
 
 /// Broadcasts the typed messages of a node: `node.integration().broadcast_…`. Cheap to clone.
 ///
@@ -35,7 +33,7 @@ use crate::node::ReportingNode;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Integration {
-    node: ReportingNode,
+    node: Arc<Context>,
     options: Options,
     numbers: LongNumbers,
     headers: Headers,
@@ -73,9 +71,8 @@ pub enum Sent {
     Disabled,
 }
 
-impl ReportingNode {
-    /// The broadcasts of this node, and the switch that enables them.
-    pub fn integration(&self) -> Integration {
+impl Context {
+    pub(crate) fn integration(self: &Arc<Self>) -> Integration {
         Integration {
             node: self.clone(),
             options: Options::default(),
@@ -239,7 +236,7 @@ impl Integration {
     }
 
     fn state(&self) -> &IntegrationState {
-        &self.node.state.integration
+        &self.node.integration
     }
 }
 

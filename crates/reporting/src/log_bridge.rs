@@ -30,14 +30,14 @@ pub use crate::rules::log_filter::{LogRule, LogRuleError, RuleAction, RuleBy};
 use self::attached::Attached;
 pub(crate) use self::entries::{LogEntries, run as filter_entries};
 use self::layer::Recorder;
-pub(crate) use self::published_filters::{PublishedFilters, check as check_filter};
+pub(crate) use self::published_filters::{LOG_FILTERS, PublishedFilters, check as check_filter};
 use self::publisher::Attachment;
 use self::reentry_guard::ReentryGuard;
 pub use self::settings::LogBridgeSettings;
 pub use self::shared::LogBridgeCounts;
 use self::shared::Shared;
+use crate::context::Part;
 use crate::integration::Outcome;
-use crate::node::ReportingNode;
 
 /// A `tracing` layer that publishes a program's log records on the instance `logging`: each record as a
 /// [`LogEntry`](bellwether_catalogue::families::logging::LogEntry) on `logs:{service}:{level}`. A subscription to
@@ -105,6 +105,15 @@ pub struct LogBridge {
     shared: Arc<Shared>,
 }
 
+pub(crate) type LogsPart = Part<LogsState>;
+
+/// The log filters of a node, for its bridges and for the entries of its programs.
+#[derive(Debug)]
+pub(crate) struct LogsState {
+    pub(crate) log_entries: LogEntries,
+    pub(crate) published_filters: PublishedFilters,
+}
+
 impl LogBridge {
     /// Creates the layer, for a [`Registry`](tracing_subscriber::Registry) or a subscriber built on one, and the
     /// bridge, to be attached to a node. The layer's filter does not affect other layers.
@@ -117,12 +126,7 @@ impl LogBridge {
         (layer, Self { shared })
     }
 
-    /// Starts publishing on this node, a `&Node`, beginning with the buffered records, until it stops. After that the
-    /// bridge may be attached to another node. Must be called on a tokio runtime.
-    ///
-    /// # Errors
-    /// [`AttachError`]; nothing has changed.
-    pub fn attach(&self, node: &ReportingNode) -> Result<(), AttachError> {
+    pub(crate) fn attach_to(&self, node: &LogsPart) -> Result<(), AttachError> {
         if tokio::runtime::Handle::try_current().is_err() {
             return Err(AttachError::NoRuntime);
         }
@@ -134,7 +138,7 @@ impl LogBridge {
             shared: self.shared.clone(),
             attached,
         };
-        let supervisor = &node.state.supervisor;
+        let supervisor = &node.supervisor;
         supervisor.spawn_forever("publish log records", publisher::run(attachment));
         let shared = self.shared.clone();
         let following = published_filters::follow(node.clone(), move |filters| shared.admission.lock().follow(filters));

@@ -16,7 +16,8 @@ use bellwether_problems::{Kind, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::node::ReportingNode;
+use crate::alerts::AlertsPart;
+use crate::context::Part;
 use crate::rules::threshold::{ThresholdChange, ThresholdEngine, ThresholdSeverity};
 
 /// Maximum number of metrics kept. Further metrics are counted, but not kept.
@@ -56,6 +57,8 @@ pub enum GaugeKind {
     /// Percent, from a `ResourceUsage`.
     Resource,
 }
+
+pub(crate) type MetricsPart = Part<Metrics, AlertsPart>;
 
 /// Thresholds and last values, kept while the node runs.
 #[derive(Debug)]
@@ -103,10 +106,9 @@ impl Metrics {
     }
 }
 
-impl ReportingNode {
-    /// The last values of metrics published on this node.
-    pub fn gauges(&self) -> Vec<Gauge> {
-        let gauges = self.state.metrics.gauges.lock();
+impl MetricsPart {
+    pub(crate) fn gauges(&self) -> Vec<Gauge> {
+        let gauges = self.state.gauges.lock();
         let gauge = |(key, value): (&(GaugeKind, String, String, String), &f64)| Gauge {
             kind: key.0,
             name: key.1.clone(),
@@ -117,14 +119,12 @@ impl ReportingNode {
         gauges.values.iter().map(gauge).collect()
     }
 
-    /// How often a metric was not kept because there were too many.
-    pub fn gauges_refused(&self) -> u64 {
-        self.state.metrics.gauges.lock().refused
+    pub(crate) fn gauges_refused(&self) -> u64 {
+        self.state.gauges.lock().refused
     }
 
-    /// Adds a threshold rule, or replaces the one with the same id.
-    pub fn add_threshold(&self, rule: ThresholdRule) -> Result<(), AddRuleError> {
-        let replaced = self.state.metrics.engine.lock().add(rule.clone())?;
+    pub(crate) fn add_threshold(&self, rule: ThresholdRule) -> Result<(), AddRuleError> {
+        let replaced = self.state.engine.lock().add(rule.clone())?;
         // The alert of a value that the new rule finds critical, too, stays until the next value.
         let stays = |change: &&ThresholdChange| {
             rule.applies_to(&change.metric_name, &change.component)
@@ -137,9 +137,8 @@ impl ReportingNode {
         Ok(())
     }
 
-    /// Removes a threshold rule. Returns `false` if there was none with this id.
-    pub fn remove_threshold(&self, id: &str) -> bool {
-        let mut engine = self.state.metrics.engine.lock();
+    pub(crate) fn remove_threshold(&self, id: &str) -> bool {
+        let mut engine = self.state.engine.lock();
         let existed = engine.rules().any(|rule| rule.id == id);
         let cleared = engine.remove(id);
         drop(engine);
@@ -149,9 +148,8 @@ impl ReportingNode {
         existed
     }
 
-    /// The threshold rules, by id.
-    pub fn thresholds(&self) -> Vec<ThresholdRule> {
-        self.state.metrics.engine.lock().rules().cloned().collect()
+    pub(crate) fn thresholds(&self) -> Vec<ThresholdRule> {
+        self.state.engine.lock().rules().cloned().collect()
     }
 
     /// Applies the differences between two lists of rules. Rules that were added at run time stay, unless the newer
@@ -177,15 +175,15 @@ impl ReportingNode {
             return;
         };
         let now = self.now();
-        for change in self.state.metrics.evaluate(&gauge, self.id(), now) {
+        for change in self.state.evaluate(&gauge, self.id(), now) {
             self.alert(&change, now);
         }
-        self.state.metrics.store(gauge);
+        self.state.store(gauge);
     }
 
     /// Tells the keeper which series are critical. The alert of an earlier epoch waits for the next value of its series.
     pub(crate) fn check_thresholds(&self) {
-        let engine = self.state.metrics.engine.lock();
+        let engine = self.state.engine.lock();
         let observed = |(change, seen_at)| critical(&change).observed_at(Timestamp::from_millis(0).after(seen_at));
         self.keeper()
             .report(Kind::MetricCritical, engine.critical().map(observed), |alert| {

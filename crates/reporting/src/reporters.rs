@@ -6,6 +6,7 @@
 mod bus;
 mod clock;
 mod duplicates;
+mod expiries;
 mod health;
 mod lives;
 mod members;
@@ -15,21 +16,37 @@ mod peers;
 pub(crate) mod system;
 mod zones;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_config::IntegrationSettings;
+use bellwether_lock::Mutex;
 use bellwether_mesh::Mesh;
+use bellwether_message::Timestamp;
 use bellwether_problems::Kind;
 
-use crate::node::ReportingNode;
+use crate::alerts::AlertsPart;
+use crate::context::ticks::if_any;
+use crate::context::{Part, measure_lateness};
 use crate::rules::bus_rules::BusRule;
-use crate::standing;
-use crate::ticks::if_any;
+use crate::rules::mesh_identity::MeshIdentity;
+
+pub(crate) type ReportersPart = Part<Findings, AlertsPart>;
+
+/// What the reporters have found, as far as others ask for it.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// When the certificate of the listeners expires.
+    certificate: Mutex<Option<Timestamp>>,
+    /// How far this node's clock is ahead of the clocks of most nodes, in milliseconds.
+    pub(crate) clock_ahead_ms: Mutex<Option<i64>>,
+    mesh_identity: Mutex<MeshIdentity>,
+}
 
 /// Runs the reporters that the settings enable. Each is restarted when a setting that it uses changes.
-pub(crate) fn spawn(node: &ReportingNode) {
-    let settings = node.state.integration.settings.borrow().clone();
-    let supervisor = &node.state.supervisor;
+pub(crate) fn spawn(node: &ReportersPart) {
+    let settings = node.integration.settings.borrow().clone();
+    let supervisor = &node.supervisor;
     if settings.report_system {
         supervisor.spawn_forever("report system", system::run(node.clone()));
     }
@@ -39,12 +56,12 @@ pub(crate) fn spawn(node: &ReportingNode) {
     supervisor.spawn_forever("watch the node", watch_node(node.clone()));
     if let Some(mesh) = node.mesh() {
         members::answer_nodes(mesh);
-        supervisor.spawn_forever("measure lateness", standing::measure_lateness(node.clone()));
+        supervisor.spawn_forever("measure lateness", measure_lateness(Arc::clone(node)));
         supervisor.spawn_forever("watch the mesh", watch_mesh(node.clone(), mesh.clone()));
     }
 }
 
-async fn watch_node(node: ReportingNode) {
+async fn watch_node(node: ReportersPart) {
     let health = |s: &IntegrationSettings| {
         let settings = (s.health_interval, s.resource_warning, s.resource_critical);
         s.report_health.then_some(settings)
@@ -57,7 +74,7 @@ async fn watch_node(node: ReportingNode) {
     );
 }
 
-async fn watch_mesh(node: ReportingNode, mesh: Mesh) {
+async fn watch_mesh(node: ReportersPart, mesh: Mesh) {
     let zones = mesh
         .zone()
         .map(|zone| zones::run(node.clone(), mesh.clone(), zone.clone()));
@@ -77,10 +94,10 @@ fn instances_interval(settings: &IntegrationSettings) -> Option<Duration> {
 }
 
 /// Ends this node's alerts of the reporters that an operator has turned off.
-pub(crate) fn end_alerts_of_disabled(node: &ReportingNode) {
+pub(crate) fn end_alerts_of_disabled(node: &ReportersPart) {
     let mut kinds = Vec::new();
     {
-        let settings = node.state.integration.settings.borrow();
+        let settings = node.integration.settings.borrow();
         if !settings.report_health {
             kinds.extend([Kind::ResourceWarning, Kind::ResourceCritical]);
         }
@@ -96,14 +113,14 @@ pub(crate) fn end_alerts_of_disabled(node: &ReportingNode) {
 
 /// Runs a reporter while `part` returns the settings that it uses, and restarts it when they change.
 async fn restart_on_change<K, F>(
-    node: ReportingNode,
+    node: ReportersPart,
     part: impl Fn(&IntegrationSettings) -> Option<K>,
-    run: impl Fn(ReportingNode, IntegrationSettings) -> F,
+    run: impl Fn(ReportersPart, IntegrationSettings) -> F,
 ) where
     K: PartialEq,
     F: Future<Output = ()>,
 {
-    let mut settings = node.state.integration.settings.subscribe();
+    let mut settings = node.integration.settings.subscribe();
     loop {
         let now = settings.borrow_and_update().clone();
         let before = part(&now);

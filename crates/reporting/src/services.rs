@@ -25,13 +25,16 @@ pub use self::asking::Forgotten;
 use self::deputies::Deputies;
 use self::file::ServicesFile;
 pub(crate) use self::file::write_last;
-use crate::node::ReportingNode;
+use crate::alerts::AlertsPart;
+use crate::context::Part;
 use crate::rules::budget::Budget;
 use crate::rules::services::{Cards, MAX_ENTRIES, Report, ServiceTable, stopped_service};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Log lines about reports that the table refuses.
 const LOGGING: Budget = Budget::new(Duration::from_secs(600), 0);
+
+pub(crate) type ServicesPart = Part<ServicesState, AlertsPart>;
 
 /// What a node knows of services. No other lock is taken while one of its locks is held.
 #[derive(Debug)]
@@ -40,8 +43,6 @@ pub(crate) struct ServicesState {
     cards: Mutex<Cards>,
     /// The names of this node's checks; `None` until the program has said them.
     checks: Mutex<Option<BTreeSet<String>>>,
-    /// Use of the processors and of the memory at the last health report, in percent.
-    pub(crate) usage: Mutex<(Option<f64>, Option<f64>)>,
     file: Mutex<ServicesFile>,
     logging: Mutex<Budget>,
 }
@@ -52,7 +53,6 @@ impl Default for ServicesState {
             table: Mutex::default(),
             cards: Mutex::default(),
             checks: Mutex::default(),
-            usage: Mutex::default(),
             file: Mutex::default(),
             logging: Mutex::new(LOGGING),
         }
@@ -62,17 +62,12 @@ impl Default for ServicesState {
 /// The services of the mesh, as one node finds them. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Services {
-    node: ReportingNode,
+    node: ServicesPart,
 }
 
-impl ReportingNode {
-    /// The services of the mesh.
-    pub fn services(&self) -> Services {
+impl ServicesPart {
+    pub(crate) fn services(&self) -> Services {
         Services { node: self.clone() }
-    }
-
-    pub(crate) fn tags(&self) -> Tags {
-        self.state.integration.settings.borrow().tags.clone()
     }
 
     /// Keeps what a message that this node has published on `health` says about a service.
@@ -81,7 +76,7 @@ impl ReportingNode {
             return;
         };
         alerting::end_store_failure(self, &report);
-        let state = &self.state.services;
+        let state = &self.state;
         let is_named = |checks: &BTreeSet<String>| checks.contains(&report.service);
         let is_check = report.node == self.id().as_str() && state.checks.lock().as_ref().is_some_and(is_named);
         let (at, now) = (self.now(), self.uptime());
@@ -105,7 +100,7 @@ impl ReportingNode {
 impl Services {
     /// The services that report through this node, by name. No other node is asked.
     pub fn here(&self) -> Vec<(String, ServiceHost)> {
-        let table = self.node.state.services.table.lock();
+        let table = self.node.state.table.lock();
         let entries = table.entries();
         entries
             .map(|entry| (entry.service.clone(), entry.view(self.node.id())))
@@ -114,13 +109,13 @@ impl Services {
 
     /// How many reports this node has not kept because it had 1,024 services.
     pub fn refused(&self) -> u64 {
-        self.node.state.services.table.lock().refused
+        self.node.state.table.lock().refused
     }
 
     /// Names the checks that the program runs for this node. The services of its earlier checks are removed.
     #[doc(hidden)]
     pub fn set_checks(&self, names: BTreeSet<String>) {
-        let state = &self.node.state.services;
+        let state = &self.node.state;
         *state.checks.lock() = Some(names.clone());
         removing(&self.node, None, |table| table.keep_checks(&names));
     }
@@ -136,14 +131,14 @@ impl Services {
 }
 
 /// Removes a service, on one host or on all. Returns the hosts on which it was known.
-fn remove(node: &ReportingNode, service: &str, host: Option<&str>) -> Vec<String> {
+fn remove(node: &ServicesPart, service: &str, host: Option<&str>) -> Vec<String> {
     let here = host.is_none_or(|host| host == node.id().as_str()).then_some(service);
     removing(node, here, |table| table.remove(service, host))
 }
 
 /// Finds silent services, raises their alerts, and keeps the table on disk and its names at other nodes.
-pub(crate) async fn run(node: ReportingNode) {
-    let state = &node.state.services;
+pub(crate) async fn run(node: ServicesPart) {
+    let state = &node.state;
     asking::answer_nodes(&node);
     deputies::answer_nodes(&node);
     file::restore(&node).await;
@@ -156,7 +151,7 @@ pub(crate) async fn run(node: ReportingNode) {
         loop {
             ticks.tick().await;
             let (at, now) = (node.now(), node.uptime());
-            node.state.integration.apply_intervals(now);
+            node.integration.apply_intervals(now);
             // The reports of a suspended host have not arrived yet.
             if !node.doubts_itself() {
                 state.table.lock().on_tick(at, now);

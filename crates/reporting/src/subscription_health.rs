@@ -32,8 +32,9 @@ pub use self::emission_watch::EmissionWatch;
 pub use self::state::HISTORY;
 pub(crate) use self::state::SubscriptionHealthState;
 pub(crate) use self::tracking::spawn;
+use crate::alerts::AlertsPart;
+use crate::context::Part;
 use crate::integration::{Details, Outcome};
-use crate::node::ReportingNode;
 
 /// The `target` in the metadata of the events about a named subscriber of a listener.
 #[doc(hidden)]
@@ -55,37 +56,32 @@ pub const SESSION_ENDED: &str = "proxy_released";
 /// ```
 #[derive(Debug, Clone)]
 pub struct SubscriptionHealthTracker {
-    node: ReportingNode,
+    node: HealthPart,
 }
 
-impl ReportingNode {
-    /// The settings in force for monitoring and protecting subscriptions.
-    pub fn health_monitoring(&self) -> HealthMonitoring {
-        self.state.integration.settings.borrow().health_monitoring
+pub(crate) type HealthPart = Part<SubscriptionHealthState, AlertsPart>;
+
+impl HealthPart {
+    pub(crate) fn health_monitoring(&self) -> HealthMonitoring {
+        self.integration.settings.borrow().health_monitoring
     }
 
-    /// The settings in force for the subscriptions of one store.
-    pub fn health_monitoring_of(&self, store: &str) -> HealthMonitoring {
-        let own = self.state.health.health.lock().store_settings.of(store);
+    pub(crate) fn health_monitoring_of(&self, store: &str) -> HealthMonitoring {
+        let own = self.state.health.lock().store_settings.of(store);
         own.over(self.health_monitoring())
     }
 
-    /// The interval at which this node reports metrics; `None` if it reports none.
-    #[doc(hidden)]
-    pub fn metrics_interval(&self) -> Option<Duration> {
-        let settings = self.state.integration.settings.borrow();
+    pub(crate) fn metrics_interval(&self) -> Option<Duration> {
+        let settings = self.integration.settings.borrow();
         settings.report_metrics.then_some(settings.metrics_interval)
     }
 
-    /// Publishes the metrics of a named subscriber or a work group. A failure has been logged.
-    #[doc(hidden)]
-    pub fn report_subscription_metrics(&self, store: &str, name: &str, metrics: impl Details) {
+    pub(crate) fn report_subscription_metrics(&self, store: &str, name: &str, metrics: impl Details) {
         let message = || SubscriptionMetrics::new(store, name, "periodic_report").metadata(metrics.object());
         let _ = self.integration().publish(message);
     }
 
-    /// The health of store subscriptions.
-    pub fn subscription_health(&self) -> SubscriptionHealthTracker {
+    pub(crate) fn subscription_health(&self) -> SubscriptionHealthTracker {
         SubscriptionHealthTracker { node: self.clone() }
     }
 }
@@ -157,6 +153,6 @@ impl SubscriptionHealthTracker {
     }
 
     fn state(&self) -> &SubscriptionHealthState {
-        &self.node.state.health
+        &self.node.state
     }
 }

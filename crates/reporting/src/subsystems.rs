@@ -13,9 +13,7 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::agreement;
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::context::{LivingMembers, Part};
 use crate::reporters::system::SYSTEM;
 use crate::rules::subsystems::SubsystemBook;
 #[doc(inline)]
@@ -23,13 +21,15 @@ pub use crate::rules::subsystems::{MAX_NAME_BYTES, Subsystem};
 
 /// Interval at which a wait looks whether the node of a ready subsystem has come back.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Name of the list in which nodes share subsystems.
+pub(crate) const SUBSYSTEMS: &str = "subsystems";
 
-pub(crate) type SubsystemsState = watch::Sender<SubsystemBook>;
+pub(crate) type SubsystemsPart = Part<watch::Sender<SubsystemBook>>;
 
 /// The subsystems that a node knows of. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Subsystems {
-    node: ReportingNode,
+    node: SubsystemsPart,
 }
 
 /// Subsystems that did not become ready in time.
@@ -49,9 +49,8 @@ struct Event {
     version: Option<String>,
 }
 
-impl ReportingNode {
-    /// The subsystems that this node knows of.
-    pub fn subsystems(&self) -> Subsystems {
+impl SubsystemsPart {
+    pub(crate) fn subsystems(&self) -> Subsystems {
         Subsystems { node: self.clone() }
     }
 
@@ -73,11 +72,9 @@ impl ReportingNode {
             since: self.now(),
         };
         let mut recorded = None;
-        self.state
-            .subsystems
-            .send_modify(|book| recorded = book.on_published(subsystem));
+        self.state.send_modify(|book| recorded = book.on_published(subsystem));
         if let Some(subsystem) = recorded {
-            agreement::share_subsystem(self, subsystem);
+            self.share_now(SUBSYSTEMS, vec![subsystem]);
         }
     }
 }
@@ -86,7 +83,7 @@ impl Subsystems {
     /// The subsystems at the nodes that are not down, by name and node.
     pub fn list(&self) -> Vec<Subsystem> {
         let members = LivingMembers::of(&self.node);
-        let book = self.node.state.subsystems.borrow();
+        let book = self.node.state.borrow();
         let living = book.all().filter(|subsystem| members.has_node(&subsystem.node));
         living.cloned().collect()
     }
@@ -97,7 +94,7 @@ impl Subsystems {
     /// # Errors
     /// [`NotReady`] when the time is over.
     pub async fn until_ready(&self, names: &[impl AsRef<str>], within: Duration) -> Result<(), NotReady> {
-        let (mut changes, began) = (self.node.state.subsystems.subscribe(), Instant::now());
+        let (mut changes, began) = (self.node.state.subscribe(), Instant::now());
         loop {
             let known = self.list();
             let names = names.iter().map(AsRef::as_ref);

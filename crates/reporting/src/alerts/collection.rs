@@ -15,10 +15,10 @@ use serde_json::Value;
 
 use super::file::AlertsFile;
 use super::{AlertsState, OwnMessages};
-use crate::living_members::LivingMembers;
-use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
+use crate::alerts::AlertsPart;
+use crate::context::ticks::if_any;
+use crate::context::{LivingMembers, RESUBSCRIBE_AFTER};
 use crate::rules::alert_book::{Acknowledgement, Alert, AlertBook, Escalation, Level, Moment};
-use crate::ticks::if_any;
 
 /// Age of the oldest alerts that are read when a node starts. Alerts of the last hour are in the backlogs; for nodes
 /// that keep alerts on disk, a day is enough even if their clocks differ by hours.
@@ -27,10 +27,10 @@ const READ_BACK: Duration = Duration::from_secs(24 * 60 * 60);
 const TICK: Duration = Duration::from_secs(1);
 
 /// Collects the alerts of the mesh, from when the integration is first enabled.
-pub(crate) async fn run(node: ReportingNode) {
-    node.state.integration.until_enabled().await;
-    let mut file = AlertsFile::new(&node.state.data_dir, node.state.disk_health.clone());
-    node.state.alerts.learn(file.read().await);
+pub(crate) async fn run(node: AlertsPart) {
+    node.integration.until_enabled().await;
+    let mut file = AlertsFile::new(&node.data_dir, node.disk_health.clone());
+    node.state.learn(file.read().await);
     loop {
         collect_alerts(&node, &mut file).await;
         // Either the node is stopping, or the subscription was ended because it was read too slowly. Messages that are
@@ -40,14 +40,14 @@ pub(crate) async fn run(node: ReportingNode) {
 }
 
 /// Collects alerts until the subscription ends.
-async fn collect_alerts(node: &ReportingNode, file: &mut AlertsFile) {
+async fn collect_alerts(node: &AlertsPart, file: &mut AlertsFile) {
     let from = ReplayFrom::Time(node.now().before(READ_BACK));
     let Some(mut alerts) = node.subscribe(Instance::Alerts, &["*"], from).await else {
         return;
     };
     let mut reports: Option<Subscription> = None;
     let mut own_seq = 0;
-    let state = &node.state.alerts;
+    let state = &node.state;
     let mut ticks = node.interval(TICK);
     if let own @ OwnMessages::Ignored = &mut *state.own.lock() {
         *own = OwnMessages::Replayed;
@@ -68,7 +68,7 @@ async fn collect_alerts(node: &ReportingNode, file: &mut AlertsFile) {
                 None => return,
             },
             delivery = if_any(reports.as_mut().map(|reports| reports.next())) => match delivery {
-                Some(Delivery::Message(report)) => apply_report(&node.state.alerts, &report),
+                Some(Delivery::Message(report)) => apply_report(&node.state, &report),
                 Some(_) => {}
                 None => reports = None,
             },
@@ -87,7 +87,7 @@ async fn collect_alerts(node: &ReportingNode, file: &mut AlertsFile) {
 }
 
 /// Does not wait for other nodes: reports come at intervals.
-fn subscribe_to_health(node: &ReportingNode) -> Option<Subscription> {
+fn subscribe_to_health(node: &AlertsPart) -> Option<Subscription> {
     let pattern = Pattern::new(NodeHealth::TYPE.topic).into_iter();
     node.broker().subscribe(Instance::Health, pattern).ok()
 }
@@ -101,8 +101,8 @@ fn apply_report(state: &AlertsState, envelope: &Envelope) {
 
 /// From now on, applies the messages of this node in the order of its feed. Messages after `replayed` may or may not
 /// have been applied.
-fn follow_own(node: &ReportingNode, replayed: u64) {
-    let state = &node.state.alerts;
+fn follow_own(node: &AlertsPart, replayed: u64) {
+    let state = &node.state;
     let mut own = state.own.lock();
     if let OwnMessages::Replayed = *own {
         let head = node.broker().head(Instance::Alerts);
@@ -112,8 +112,8 @@ fn follow_own(node: &ReportingNode, replayed: u64) {
 }
 
 /// Applies the messages of this node up to a seq, so that the next query shows them before they have come back.
-pub(super) fn apply_own(node: &ReportingNode, seq: u64) {
-    match &mut *node.state.alerts.own.lock() {
+pub(super) fn apply_own(node: &AlertsPart, seq: u64) {
+    match &mut *node.state.own.lock() {
         OwnMessages::Ignored => {}
         OwnMessages::Replayed => apply_feed(node, seq, seq, false),
         OwnMessages::Followed { next } => {
@@ -124,12 +124,12 @@ pub(super) fn apply_own(node: &ReportingNode, seq: u64) {
 }
 
 /// Applies the messages of this node from `first` to `last`.
-fn apply_feed(node: &ReportingNode, first: u64, last: u64, is_own: bool) {
+fn apply_feed(node: &AlertsPart, first: u64, last: u64, is_own: bool) {
     let count = usize::try_from((last + 1).saturating_sub(first)).unwrap_or(usize::MAX);
     let mut published = Vec::new();
     node.broker().read_feed(Instance::Alerts, first, count, &mut published);
     for envelope in published.iter().filter(|envelope| envelope.seq() <= last) {
-        apply(&node.state.alerts, envelope, is_own);
+        apply(&node.state, envelope, is_own);
     }
 }
 
@@ -222,8 +222,8 @@ fn acknowledgement(ack: AlertAck, at: Moment) -> Acknowledgement {
     }
 }
 
-fn tick(node: &ReportingNode, members: &LivingMembers) {
-    let state = &node.state.alerts;
+fn tick(node: &AlertsPart, members: &LivingMembers) {
+    let state = &node.state;
     let now = state.now();
     state.book.lock().expire(now);
     let has_later_epoch = |node: &_, epoch| members.has_later(node, epoch);
@@ -240,7 +240,7 @@ fn tick(node: &ReportingNode, members: &LivingMembers) {
 }
 
 /// Publishes an escalation. Ignores the result: a failed broadcast has already been logged.
-fn escalate(node: &ReportingNode, escalation: &Escalation) {
+fn escalate(node: &AlertsPart, escalation: &Escalation) {
     let reason = "it was not acknowledged in time";
     let _ = node.integration().publish(|| {
         AlertEscalation::new(

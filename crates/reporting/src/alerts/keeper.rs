@@ -15,8 +15,8 @@ use bellwether_problems::{About, Course, Kind, Problem};
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::messages::{Audience, NODE_RECOVERED};
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::alerts::AlertsPart;
+use crate::context::LivingMembers;
 use crate::rules::alert_book::{MAX_ALERTS, MAX_KEY_BYTES, Ongoing};
 use crate::rules::budget::Budget;
 use crate::rules::keeping::{Cause, Held, Listed, Situation, Step};
@@ -36,7 +36,7 @@ const KNOWS_MESH_AFTER: Duration = Duration::from_secs(10);
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Keeper {
-    pub(super) node: ReportingNode,
+    pub(super) node: AlertsPart,
 }
 
 /// An alert of any node that is not over.
@@ -157,7 +157,7 @@ impl Keeper {
 
     /// The alerts of a kind that are not over. For services: those that fail at this node.
     pub fn open(&self, kind: Kind) -> Vec<OpenAlert> {
-        let (alerts, prefix) = (&self.node.state.alerts, kind.key(""));
+        let (alerts, prefix) = (&self.node.state, kind.key(""));
         if !alerts.are_collected {
             return self.with(kind, |kept| kept.published.values().cloned().collect());
         }
@@ -178,7 +178,7 @@ impl Keeper {
     /// Publishes what has had to wait, and what has become due. Call it once a second.
     pub(crate) fn tick(&self) {
         let members = LazyCell::new(|| LivingMembers::of(&self.node));
-        for (kind, kept) in self.node.state.alerts.kept.lock().iter_mut() {
+        for (kind, kept) in self.node.state.kept.lock().iter_mut() {
             if self.is_ready() {
                 for over in std::mem::take(&mut kept.ended).into_values() {
                     self.end_if_listed(kept, &over);
@@ -192,12 +192,12 @@ impl Keeper {
 
     /// Whether this node publishes, and knows which alerts are open.
     pub(crate) fn is_ready(&self) -> bool {
-        let alerts = &self.node.state.alerts;
+        let alerts = &self.node.state;
         self.node.integration().enabled() && (!alerts.are_collected || alerts.is_up_to_date())
     }
 
     fn with<T>(&self, kind: Kind, change: impl FnOnce(&mut Kept) -> T) -> T {
-        change(self.node.state.alerts.kept.lock().entry(kind).or_default())
+        change(self.node.state.kept.lock().entry(kind).or_default())
     }
 
     fn observe(&self, problem: Problem, is_news: bool) {
@@ -256,7 +256,7 @@ impl Keeper {
             if let Cause::Paged(key) = situation.cause {
                 problem.context.insert(PAGED_AS.to_owned(), key.into());
             }
-            if !self.node.state.alerts.are_collected && kept.published.len() < MAX_OF_KIND {
+            if !self.node.state.are_collected && kept.published.len() < MAX_OF_KIND {
                 let alert = self.own_alert(subject, problem.severity, problem.context.clone());
                 kept.published.insert(subject.to_owned(), alert);
             }
@@ -278,14 +278,14 @@ impl Keeper {
     }
 
     fn listed(&self, kept: &Kept, kind: Kind, subject: &str) -> Option<OpenAlert> {
-        match self.node.state.alerts.are_collected {
+        match self.node.state.are_collected {
             true => self.in_book(kind, &kind.key(subject)),
             false => kept.published.get(subject).cloned(),
         }
     }
 
     fn in_book(&self, kind: Kind, key: &str) -> Option<OpenAlert> {
-        let (book, (_, subject)) = (self.node.state.alerts.book.lock(), key.split_once(':')?);
+        let (book, (_, subject)) = (self.node.state.book.lock(), key.split_once(':')?);
         if kind == Kind::ServiceHealthFailure {
             // Each node raises and ends its own part of that alert.
             let context = Map::from_iter([("service".to_owned(), json!(subject))]);
@@ -317,14 +317,14 @@ impl Keeper {
     /// Whether this node has raised an alert, or stands in for the node that has. Behind a cut, that node only seems absent.
     fn is_ours(&self, kind: Kind, alert: &OpenAlert, members: &Members<impl FnOnce() -> LivingMembers>) -> bool {
         let (node, reporter) = (&self.node, &alert.reporter);
-        let knows_mesh = || node.uptime() >= KNOWS_MESH_AFTER && !node.state.standing.is_smaller_side();
+        let knows_mesh = || node.uptime() >= KNOWS_MESH_AFTER && !node.standing.is_smaller_side();
         reporter == node.id()
             || (is_seen_by_others(kind) && !members.has_node(reporter) && knows_mesh() && !self.is_unlinked(reporter))
     }
 
     /// The delay of the table, unless a setting takes its place.
     fn delay(&self, kind: Kind) -> Duration {
-        let settings = self.node.state.integration.settings.borrow();
+        let settings = self.node.integration.settings.borrow();
         match kind {
             Kind::ServiceHealthFailure => settings.alerting.service_after,
             Kind::SubscriberAbsent | Kind::WorkersAbsent => settings.alerting.absent_after,

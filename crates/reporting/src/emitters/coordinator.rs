@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::core::{Core, value};
 use super::{PoolEnd, reports};
-use crate::ticks::{every, if_any};
+use crate::context::ticks::{every, if_any};
 
 /// How long a stopped pool may take to deliver its waiting events.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -17,7 +17,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs until all workers have ended, which closes `workers`.
 pub(super) async fn run(core: Arc<Core>, mut workers: mpsc::Receiver<()>, ended: watch::Sender<Option<PoolEnd>>) {
     let settings = &core.settings;
-    let health = core.node.subscription_health();
+    let health = core.node.uses.subscription_health();
     let mut emission = settings
         .health_aware
         .then(|| health.watch(&settings.store, &settings.name));
@@ -60,7 +60,7 @@ pub(super) async fn run(core: Arc<Core>, mut workers: mpsc::Receiver<()>, ended:
     };
     reports::pool_stopped(&core, &end, is_failure);
     core.breaker.forget();
-    core.node.state.emitter_pools.remove(&core);
+    core.node.state.remove(&core);
     ended.send_replace(Some(end));
 }
 
@@ -88,6 +88,6 @@ impl RateMeter {
         core.counts
             .events_per_1000_s
             .store((per_second * 1_000.0) as u64, Ordering::Relaxed);
-        reports::metrics(core, emitted, seconds, core.node.state.emitter_pools.totals(core));
+        reports::metrics(core, emitted, seconds, core.node.state.totals(core));
     }
 }

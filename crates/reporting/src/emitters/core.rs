@@ -16,7 +16,7 @@ use super::report_limiter::{PendingReports, ReportLimiter};
 use super::selector::Selector;
 use super::worker_buffer::WorkerBuffer;
 use super::{Emitted, EmitterSettings, MAX_STREAMS, StartPoolError, Subscriber, reports};
-use crate::node::ReportingNode;
+use crate::emitters::EmittersPart;
 use crate::rules::emission::Emission;
 use crate::rules::subscription_health::HealthState;
 use crate::subscription_health::BreakerState;
@@ -25,7 +25,7 @@ use crate::subscription_health::circuit_breaker::{BreakerHandle, BreakerOptions}
 /// The shared state of a pool.
 #[derive(Debug)]
 pub(super) struct Core {
-    pub(super) node: ReportingNode,
+    pub(super) node: EmittersPart,
     /// The settings without the subscriber, which is in the field below.
     pub(super) settings: EmitterSettings,
     pub(super) selector: Selector,
@@ -67,7 +67,7 @@ pub(super) struct Counts {
 }
 
 impl Core {
-    pub(super) fn new(node: ReportingNode, mut settings: EmitterSettings) -> Result<Self, StartPoolError> {
+    pub(super) fn new(node: EmittersPart, mut settings: EmitterSettings) -> Result<Self, StartPoolError> {
         let selector = Selector::new(settings.subscription, &settings.selector)?;
         let sub_topic = settings.subscription.sub_topic(&settings.name, &settings.selector);
         let topic = store_topic(&settings.store, &sub_topic)?;
@@ -75,8 +75,8 @@ impl Core {
         let share = settings.emission_per_worker();
         let workers = 0..settings.pool_size.get();
         Ok(Self {
-            number: node.state.emitter_pools.next_number(),
-            breaker: node.circuit_breaker(&format!("emitter:{topic}"), options),
+            number: node.state.next_number(),
+            breaker: node.uses.circuit_breaker(&format!("emitter:{topic}"), options),
             selector,
             sub_topic,
             topic,
@@ -246,7 +246,7 @@ impl Core {
     /// has reported a problem that only a success may end. While this pool's own breaker is open it is sent, because
     /// silence would make the subscription unknown.
     fn should_send_heartbeat(&self) -> bool {
-        let health = self.node.subscription_health();
+        let health = self.node.uses.subscription_health();
         let record = health.record(&self.settings.store, &self.settings.name);
         let is_healthy =
             record.is_none_or(|record| matches!(record.current_status, HealthState::Healthy | HealthState::Unknown));

@@ -174,7 +174,7 @@ fn log_event(core: &Core, component: &str, event: &str, pid: &str, message: &str
 }
 
 fn health(core: &Core, event: HealthEvent, metadata: Value) {
-    let (health, settings) = (core.node.subscription_health(), &core.settings);
+    let (health, settings) = (core.node.uses.subscription_health(), &core.settings);
     let _ = health.report(&settings.store, &settings.name, event, metadata);
 }
 

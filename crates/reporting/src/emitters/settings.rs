@@ -8,7 +8,7 @@ use bellwether_catalogue::topics::{StoreSubscription, TopicsError};
 use bellwether_message::MAX_TOPIC_BYTES;
 
 use super::{MAX_POOLS, MAX_STREAMS, MAX_WORKERS, SelectorError, Subscriber};
-use crate::node::ReportingNode;
+use crate::emitters::EmittersPart;
 use crate::rules::breaker::BreakerSettings;
 use crate::rules::emission::EmissionSettings;
 use crate::rules::subscription_health::MAX_NAME_BYTES;
@@ -72,7 +72,7 @@ pub struct EmitterSettings {
 
 impl EmitterSettings {
     /// Settings for a pool of one worker that publishes on `events`, with the defaults given above.
-    /// [`ReportingNode::emitter_settings`] uses the configuration of the node instead.
+    /// [`Node::emitter_settings`](crate::ReportingNode::emitter_settings) uses the configuration of the node instead.
     pub fn new(
         store: impl Into<String>,
         subscription: StoreSubscription,
@@ -143,9 +143,8 @@ impl EmitterSettings {
     }
 }
 
-impl ReportingNode {
-    /// Settings for a pool, with limits from the node's configuration (`[health_monitoring]`).
-    pub fn emitter_settings(
+impl EmittersPart {
+    pub(crate) fn emitter_settings(
         &self,
         store: impl Into<String>,
         subscription: StoreSubscription,
@@ -153,7 +152,7 @@ impl ReportingNode {
         selector: impl Into<String>,
     ) -> EmitterSettings {
         let store = store.into();
-        let monitoring = self.health_monitoring_of(&store);
+        let monitoring = self.uses.health_monitoring_of(&store);
         let mut settings = EmitterSettings::new(store, subscription, name, selector);
         settings.breaker = monitoring.breaker();
         settings.emission.throttle_per_second = monitoring.throttle_per_second;

@@ -14,9 +14,9 @@ use super::core::{Core, Stop};
 use super::reports;
 use super::subscriber::{DeliveryFuture, Subscriber};
 use super::worker_buffer::WorkerBuffer;
+use crate::context::ticks::if_any;
 use crate::rules::breaker::Permit;
 use crate::rules::emission::Next;
-use crate::ticks::if_any;
 
 /// Delay before the second delivery attempt. It doubles with each further one.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(50);

@@ -6,8 +6,7 @@ use bellwether_catalogue::{Addressed, BroadcastError, Message, MessageType, Stam
 use bellwether_message::{Draft, MessageId, NodeId, Topic};
 use serde_json::Value;
 
-use crate::log_bridge::check_filter;
-use crate::node::ReportingNode;
+use crate::context::Context;
 
 /// Why a typed message was not published. Nothing was published.
 #[derive(Debug, thiserror::Error)]
@@ -32,9 +31,12 @@ pub enum PublishTypedError {
     Publish(#[from] PublishError),
 }
 
-impl ReportingNode {
-    /// Publishes a typed message, even while the integration is disabled.
-    pub fn publish_typed<M: Message>(&self, message: &M, topic: Option<Topic>) -> Result<MessageId, PublishTypedError> {
+impl Context {
+    pub(crate) fn publish_typed<M: Message>(
+        &self,
+        message: &M,
+        topic: Option<Topic>,
+    ) -> Result<MessageId, PublishTypedError> {
         // Numbers that are not finite become null, and are refused as missing.
         let payload = serde_json::to_value(message).unwrap_or_default();
         self.publish_payload(M::TYPE, payload, topic)
@@ -50,8 +52,7 @@ impl ReportingNode {
         Ok(self.publish_admitted(M::TYPE.instance, &draft)?)
     }
 
-    /// Publishes a typed message given as JSON.
-    pub fn publish_payload(
+    pub(crate) fn publish_payload(
         &self,
         message_type: &'static MessageType,
         payload: Value,
@@ -61,8 +62,7 @@ impl ReportingNode {
         Ok(self.publish(message_type.instance, &draft)?)
     }
 
-    /// Validates a typed message given as JSON and fills in missing fields, but does not publish it.
-    pub fn draft_payload(
+    pub(crate) fn draft_payload(
         &self,
         message_type: &'static MessageType,
         payload: Value,
@@ -72,8 +72,7 @@ impl ReportingNode {
         self.draft(&addressed)
     }
 
-    /// The values that this node fills into typed messages: its id, the time and a random number.
-    pub fn stamp(&self) -> Stamp {
+    pub(crate) fn stamp(&self) -> Stamp {
         Stamp {
             node: self.id().into(),
             now: self.now(),
@@ -88,7 +87,8 @@ impl ReportingNode {
             return Err(PublishTypedError::Reserved);
         }
         if addressed.message_type.tag == LogFilter::TYPE.tag {
-            check_filter(&addressed.payload)?;
+            let checked = self.parts()?.check_log_filter(&addressed.payload);
+            checked.map_err(|(field, problem)| PublishTypedError::LogFilter { field, problem })?;
         }
         let mut draft =
             Draft::new(addressed.topic.clone(), addressed.message_type.tag).json(addressed.payload.to_string());

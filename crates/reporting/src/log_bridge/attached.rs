@@ -11,20 +11,20 @@ use tokio::time::Instant;
 use super::record::Record;
 use super::shared::LogBridgeCounts;
 use crate::integration::Integration;
-use crate::node::ReportingNode;
+use crate::log_bridge::LogsPart;
 use crate::rules::log_level::LogLevel;
 
 /// The attached node, with the topics of its records.
 #[derive(Debug)]
 pub(super) struct Attached {
-    pub(super) node: ReportingNode,
+    pub(super) node: LogsPart,
     pub(super) integration: Integration,
     topics: BTreeMap<LogLevel, Topic>,
 }
 
 impl Attached {
     /// Fails if the name of the service is too long for a topic.
-    pub(super) fn new(node: &ReportingNode, service: Option<&str>) -> Result<Self, TopicError> {
+    pub(super) fn new(node: &LogsPart, service: Option<&str>) -> Result<Self, TopicError> {
         let service = level(service.unwrap_or(node.id().as_str()));
         let topic = |level: LogLevel| {
             let topic = Topic::new(&format!("logs:{service}:{}", level.name()));

@@ -8,7 +8,7 @@ use bellwether_broker::PublishError;
 use bellwether_catalogue::Message;
 use bellwether_catalogue::families::logging::LogEntry;
 use bellwether_lock::Mutex;
-use bellwether_message::{Draft, Instance};
+use bellwether_message::Draft;
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -16,11 +16,11 @@ use super::admission::Admission;
 use super::published_filters;
 use super::publisher::summary;
 use super::settings::LogBridgeSettings;
-use crate::node::ReportingNode;
+use crate::context::ticks::every;
+use crate::log_bridge::LogsPart;
 use crate::rules::log_filter::Admit;
 use crate::rules::log_level::LogLevel;
 use crate::rules::log_record::LogRecord;
-use crate::ticks::every;
 
 /// Interval of the summaries; none is published for an interval without entries.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
@@ -42,7 +42,7 @@ impl LogEntries {
 }
 
 /// Keeps the published filters up to date, applies them, and publishes the summaries.
-pub(crate) async fn run(node: ReportingNode) {
+pub(crate) async fn run(node: LogsPart) {
     let filters = published_filters::follow(node.clone(), |filters| {
         node.state.log_entries.admission.lock().follow(filters)
     });
@@ -62,22 +62,9 @@ pub(crate) async fn run(node: ReportingNode) {
     tokio::join!(filters, messages, summaries);
 }
 
-impl ReportingNode {
-    /// Counts a message if it is a log entry, and checks whether the published filters admit it. They apply while the
-    /// integration is enabled.
-    ///
-    /// # Errors
-    /// [`PublishError::Excluded`]: the message must not be published.
-    #[inline]
-    pub fn admit_log_entry(node: &Self, instance: Instance, draft: &Draft) -> Result<(), PublishError> {
-        match instance {
-            Instance::Logging => node.admit_to_logging(draft),
-            _ => Ok(()),
-        }
-    }
-
+impl LogsPart {
     /// Asks the log filters about a message in `logging`.
-    fn admit_to_logging(&self, draft: &Draft) -> Result<(), PublishError> {
+    pub(crate) fn admit_to_logging(&self, draft: &Draft) -> Result<(), PublishError> {
         #[derive(Deserialize)]
         struct Fields<'a> {
             #[serde(borrow)]

@@ -1,7 +1,7 @@
 //! Log filters that are published for the whole mesh.
 //!
-//! A node takes filters that are published on it from the messages, and shares them with the other nodes by the
-//! [agreement]. So no node has to subscribe to `logging`, which would open a lane to every other.
+//! A node takes filters that are published on it from the messages, and shares them with the other nodes beside
+//! its alerts. So no node has to subscribe to `logging`, which would open a lane to every other.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -17,15 +17,16 @@ use bellwether_message::{Draft, Instance, Pattern, Timestamp};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::agreement;
 use crate::audit::Change;
-use crate::integration::PublishTypedError;
-use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
+use crate::context::RESUBSCRIBE_AFTER;
+use crate::log_bridge::LogsPart;
 use crate::rules::alert_book::Moment;
 use crate::rules::log_filter::{
     FilterBook, LogRule, LogRuleError, MAX_RULE_ID_BYTES, MAX_RULES, PublishedFilter, RuleAction, RuleBy,
 };
 
+/// Name of the list in which nodes share the filters.
+pub(crate) const LOG_FILTERS: &str = "log_filters";
 /// Number of messages that are read again: as many as there can be filters in force.
 const REPLAYED: u32 = 256;
 const _: () = assert!(MAX_RULES == REPLAYED as usize);
@@ -75,7 +76,7 @@ impl PublishedFilters {
     }
 }
 
-impl ReportingNode {
+impl LogsPart {
     /// If a message that this node has published in `logging` is a log filter, applies it here and on the other nodes.
     pub(crate) fn apply_log_filter(&self, draft: &Draft, seq: u64) {
         if !is_filter(draft.topic.as_str(), &draft.event) {
@@ -86,18 +87,12 @@ impl ReportingNode {
             seq,
         };
         match self.state.published_filters.publish(&draft.payload, at, true) {
-            Ok(changes) => agreement::share_filters(self, changes),
+            Ok(changes) => self.share_now(LOG_FILTERS, changes),
             Err(err) => tracing::warn!(%err, "log filter ignored"),
         }
     }
-}
 
-/// # Log filters
-impl ReportingNode {
-    /// The published filters that are in force, in the order of their publication: the fields of the [`LogFilter`]
-    /// that has set each.
-    #[doc(hidden)]
-    pub fn log_filters(&self) -> Vec<Value> {
+    pub(crate) fn log_filters(&self) -> Vec<Value> {
         let in_force = self.state.published_filters.0.borrow().in_force();
         in_force.iter().map(fields_of).collect()
     }
@@ -135,7 +130,7 @@ impl ReportingNode {
 
 /// Passes the published filters that are in force to `apply`, now and whenever they change. `apply` returns the filters
 /// that it refuses.
-pub(super) async fn follow(node: ReportingNode, apply: impl Fn(Vec<PublishedFilter>) -> Vec<(String, LogRuleError)>) {
+pub(super) async fn follow(node: LogsPart, apply: impl Fn(Vec<PublishedFilter>) -> Vec<(String, LogRuleError)>) {
     let mut filters = node.state.published_filters.0.subscribe();
     loop {
         let in_force = filters.borrow_and_update().in_force();
@@ -151,7 +146,7 @@ pub(super) async fn follow(node: ReportingNode, apply: impl Fn(Vec<PublishedFilt
 
 /// Reads the filters that other nodes cannot share: filters that this node has published before its start and still
 /// has, and filters of nodes of the first release, while there are any.
-pub(super) async fn read_messages(node: &ReportingNode) {
+pub(super) async fn read_messages(node: &LogsPart) {
     let broker = node.broker();
     if broker.head(Instance::Logging) > 0 || broker.store(Instance::Logging).is_some() {
         read_from(node, None).await;
@@ -181,11 +176,11 @@ async fn until_first_release(mesh: &Mesh, is_there: bool) {
 
 /// Reads the messages about filters: of all nodes until the subscription ends, or without a mesh the messages that this
 /// node has kept.
-async fn read_from(node: &ReportingNode, mesh: Option<&Mesh>) {
+async fn read_from(node: &LogsPart, mesh: Option<&Mesh>) {
     let Ok(pattern) = Pattern::new(LogFilter::TYPE.topic) else {
         return;
     };
-    let (broker, supervisor) = (node.broker(), &node.state.supervisor);
+    let (broker, supervisor) = (node.broker(), &node.supervisor);
     let from = ReplayFrom::Last(REPLAYED);
     let subscribed =
         bellwether_mesh::subscribe(broker, mesh, supervisor, Instance::Logging, vec![pattern], None, from).await;
@@ -222,12 +217,9 @@ fn read(payload: &[u8]) -> Result<LogRule, PublishedFilterError> {
 }
 
 /// Checks that a filter can take effect, before it is published.
-pub(crate) fn check(payload: &Value) -> Result<(), PublishTypedError> {
+pub(crate) fn check(payload: &Value) -> Result<(), (&'static str, String)> {
     let checked = read(payload.to_string().as_bytes()).and_then(|rule| Ok(rule.check()?));
-    checked.map_err(|err| PublishTypedError::LogFilter {
-        field: err.field(),
-        problem: err.to_string(),
-    })
+    checked.map_err(|err| (err.field(), err.to_string()))
 }
 
 /// The rule that a message describes.

@@ -12,10 +12,10 @@ use super::attached::Attached;
 use super::record::Record;
 use super::reentry_guard::ReentryGuard;
 use super::shared::Shared;
+use crate::context::ticks::every;
 use crate::integration::Details;
 use crate::rules::log_level::LogLevel;
 use crate::rules::log_summary::LogTotals;
-use crate::ticks::every;
 
 /// Minimum interval between two reports of omitted records.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);

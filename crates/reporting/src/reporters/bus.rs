@@ -6,22 +6,22 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::instance_info::InstanceInfo;
-use crate::node::ReportingNode;
+use crate::context::InstanceInfo;
+use crate::context::ticks::every;
+use crate::reporters::ReportersPart;
 use crate::rules::bus_rules::{BusChange, BusRule, BusRules, BusSample, BusSettings};
-use crate::ticks::every;
 
 /// Number of samples after which the rules have found what an earlier epoch has reported.
 const FOUND_WITHIN: u64 = 3;
 
 /// Samples the instances while the node runs, so that their usual rates are known.
-pub(super) async fn run(node: ReportingNode, settings: IntegrationSettings) {
+pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
     let (mut rules, keeper, began) = (BusRules::new(limits(&settings)), node.keeper(), Instant::now());
     let (mut ticks, kinds) = (every(settings.instances_interval), BusRule::ALL.map(kind_of));
     kinds.into_iter().for_each(|kind| keeper.report(kind, [], |_| false));
     for samples in 1.. {
         ticks.tick().await;
-        rules.set_settings(limits(&node.state.integration.settings.borrow()));
+        rules.set_settings(limits(&node.integration.settings.borrow()));
         for info in &node.instances() {
             let changes = rules.on_sample(info.instance, &sample(&node, info), began.elapsed());
             changes.iter().for_each(|change| report(&node, change));
@@ -49,7 +49,7 @@ fn limits(settings: &IntegrationSettings) -> BusSettings {
     }
 }
 
-fn sample(node: &ReportingNode, info: &InstanceInfo) -> BusSample {
+fn sample(node: &ReportersPart, info: &InstanceInfo) -> BusSample {
     let dropped = |reason: DropReason| info.dropped.get(reason.name()).copied().unwrap_or_default();
     BusSample {
         published: info.published,
@@ -62,7 +62,7 @@ fn sample(node: &ReportingNode, info: &InstanceInfo) -> BusSample {
 }
 
 /// The client that reads too slowly. `None` if the problem is another, or no client has the subscription.
-fn slow_client(node: &ReportingNode, change: &BusChange) -> Option<String> {
+fn slow_client(node: &ReportersPart, change: &BusChange) -> Option<String> {
     let client = match change.rule {
         BusRule::ConsumerLagging if change.value > change.limit => {
             let subscriptions = node.broker().subscriptions(change.instance).into_iter();
@@ -75,7 +75,7 @@ fn slow_client(node: &ReportingNode, change: &BusChange) -> Option<String> {
     client.map(|client| client.to_string())
 }
 
-fn report(node: &ReportingNode, change: &BusChange) {
+fn report(node: &ReportersPart, change: &BusChange) {
     let BusChange { instance, value, .. } = *change;
     let percent = value * 100.0;
     let client = slow_client(node, change).filter(|_| change.raised);

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 
 /// Asks for the time of another node: milliseconds since 1970, as i64 LE. Nodes that answer late do not count.
 pub(super) const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).within(Duration::from_secs(2));
@@ -42,7 +42,7 @@ impl Offset {
 }
 
 /// Answers other nodes, and asks them in turn.
-pub(super) async fn run(node: ReportingNode) {
+pub(super) async fn run(node: ReportersPart) {
     let Some(mesh) = node.mesh() else {
         return std::future::pending().await;
     };
@@ -98,7 +98,7 @@ pub(super) async fn run(node: ReportingNode) {
 }
 
 /// Asks some other nodes for their time.
-async fn ask_others(node: &ReportingNode) -> Vec<Offset> {
+async fn ask_others(node: &ReportersPart) -> Vec<Offset> {
     let others = node.zone_members().into_iter().filter(|member| {
         let is_other = member.state != MemberState::Own && member.state != MemberState::Down;
         is_other && member.outbound
@@ -110,7 +110,7 @@ async fn ask_others(node: &ReportingNode) -> Vec<Offset> {
     asked.join_all().await.into_iter().flatten().collect()
 }
 
-async fn ask(node: ReportingNode, other: NodeId) -> Option<Offset> {
+async fn ask(node: ReportersPart, other: NodeId) -> Option<Offset> {
     let (sent_at, sent) = (Instant::now(), node.now().as_millis());
     let Raw(answer) = node.mesh()?.ask(&CLOCK, &other, &Raw::default()).await.ok()?;
     let theirs = i64::from_le_bytes(answer.try_into().ok()?);

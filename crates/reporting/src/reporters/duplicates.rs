@@ -11,14 +11,14 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::AlertsState;
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
+pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
     // The mesh reads the alerts themselves: a copy would let the second node in until the next tick.
-    let state = Arc::downgrade(&node.state);
-    mesh.refuse_duplicates_in(move || state.upgrade().map(|state| reported(&state.alerts)).unwrap_or_default());
+    let state = Arc::downgrade(&node.uses.state);
+    mesh.refuse_duplicates_in(move || state.upgrade().map(|state| reported(&state)).unwrap_or_default());
     let mut ticks = node.interval(PERIOD);
     loop {
         ticks.tick().await;

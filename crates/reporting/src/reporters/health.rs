@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 use self::sampler::{Sample, Sampler};
 use crate::alerts::OpenAlert;
+use crate::context::LivingMembers;
+use crate::context::ticks::every;
 use crate::integration::Integration;
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 use crate::rules::resources::{Resource, ResourceLimits, ResourceWatch, SAMPLES};
 use crate::rules::threshold::ThresholdSeverity;
-use crate::ticks::every;
 
 /// Name of the component in the health messages.
 const CHECKER: &str = "health_checker";
@@ -38,9 +38,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PAUSES: u32 = 5;
 
 /// Reports shortly after the start, and then at every interval.
-pub(super) async fn run(node: ReportingNode, settings: IntegrationSettings) {
+pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
     let integration = node.integration();
-    let mut sampler = Sampler::new(&node.state.data_dir);
+    let mut sampler = Sampler::new(&node.data_dir);
     let mut watch = ResourceWatch::new(ResourceLimits {
         warning: settings.resource_warning,
         critical: settings.resource_critical,
@@ -88,7 +88,7 @@ async fn delay() -> Duration {
 
 /// Tells the keeper which alert a resource calls for, and which alerts about it are over.
 async fn report_resource(
-    node: &ReportingNode,
+    node: &ReportersPart,
     settings: &IntegrationSettings,
     watch: &ResourceWatch,
     sample: &Sample,
@@ -137,7 +137,7 @@ async fn report_resource(
 }
 
 /// Nodes on one host observe the same, so only one of them raises the alert. If several have, the first by name keeps its alert.
-async fn hold_once_for_host(node: &ReportingNode, problem: Problem, observed: Option<&str>) {
+async fn hold_once_for_host(node: &ReportersPart, problem: Problem, observed: Option<&str>) {
     let keeper = node.keeper();
     let first_other = || {
         let others = [problem.kind, Kind::ResourceCritical].map(|kind| of_neighbours(node, kind, observed));
@@ -157,14 +157,14 @@ async fn hold_once_for_host(node: &ReportingNode, problem: Problem, observed: Op
 }
 
 /// The alerts of other nodes about the same resource of the same host.
-fn of_neighbours(node: &ReportingNode, kind: Kind, observed: Option<&str>) -> Vec<OpenAlert> {
+fn of_neighbours(node: &ReportersPart, kind: Kind, observed: Option<&str>) -> Vec<OpenAlert> {
     let mut open = node.keeper().open(kind);
     open.retain(|alert| observed.is_some() && alert.observed.as_deref() == observed && alert.reporter != *node.id());
     open
 }
 
 /// Number of living members before this node that may be on the same host, by their address.
-fn nodes_before(node: &ReportingNode) -> u32 {
+fn nodes_before(node: &ReportersPart) -> u32 {
     let members = node.zone_members();
     let own = members.iter().find(|member| member.state == MemberState::Own);
     let Some(own) = own.map(|own| own.address.ip()) else {
@@ -180,7 +180,7 @@ fn nodes_before(node: &ReportingNode) -> u32 {
 
 /// Publishes the health messages and metrics of one sample. Ignores the results: a failed broadcast has already been
 /// logged.
-fn report(node: &ReportingNode, integration: &Integration, watch: &ResourceWatch, sample: &Sample, checks: u64) {
+fn report(node: &ReportersPart, integration: &Integration, watch: &ResourceWatch, sample: &Sample, checks: u64) {
     let status = match watch.worst_level() {
         None => NodeStatus::Healthy,
         Some(ThresholdSeverity::Warning) => NodeStatus::Degraded,
@@ -190,7 +190,7 @@ fn report(node: &ReportingNode, integration: &Integration, watch: &ResourceWatch
         "cpu_usage": sample.cpu_usage, "memory_usage": sample.memory_usage(), "disk_usage": sample.disk_usage(),
         "load_avg": sample.load_avg, "check_duration_ms": sample.took_ms, "check_count": checks,
     });
-    *node.state.services.usage.lock() = (sample.cpu_usage, sample.memory_usage());
+    *node.usage.lock() = (sample.cpu_usage, sample.memory_usage());
     let _ = integration
         .for_own_parts()
         .broadcast_health_update(CHECKER, &status.to_string(), details);

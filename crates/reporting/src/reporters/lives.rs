@@ -9,7 +9,7 @@ use bellwether_message::{NodeId, Source, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 use crate::rules::budget::Budget;
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const SEARCH_UNKNOWN_EVERY: Duration = Duration::from_secs(60);
 /// Time in which a node has counted the crashes of a member itself.
 const CRASHES_COUNTED_WITHIN: Duration = Duration::from_secs(600);
 
-pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
+pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
     mesh.joined().await;
     let (mut ticks, mut checked, mut search_at) = (node.interval(PERIOD), None, OTHERS_START_WITHIN);
     let (mut searching, mut ephemeral, mut members) = (SEARCHING, Ephemeral::default(), mesh.watch_zone_members());
@@ -60,15 +60,15 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh) {
             ephemeral
                 .gone
                 .keys()
-                .filter(|_| !node.state.standing.is_smaller_side())
+                .filter(|_| !node.standing.is_smaller_side())
                 .cloned(),
         );
-        if !forgotten.first().is_some_and(|member| mesh.reports_on(member)) || !node.state.alerts.is_up_to_date() {
+        if !forgotten.first().is_some_and(|member| mesh.reports_on(member)) || !node.known_alerts().is_up_to_date() {
             checked = None;
             continue;
         }
         // Looking at all alerts takes long, so that is done only when there is something new.
-        let (version, records) = node.state.alerts.version();
+        let (version, records) = node.known_alerts().version();
         let present = (forgotten, version);
         if checked.as_ref() != Some(&present) && searching.take(records, node.uptime()) {
             node.keeper()
@@ -97,7 +97,7 @@ impl Ephemeral {
     }
 }
 
-fn report_stopped(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]) {
+fn report_stopped(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
     let now = node.now();
     let started_at = now.before(node.uptime());
     let had_time = |member: &MemberLife| member.since >= Some(started_at) || node.uptime() >= OTHERS_START_WITHIN;
@@ -116,7 +116,7 @@ fn report_stopped(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]) {
     });
 }
 
-fn report_crashing(node: &ReportingNode, mesh: &Mesh) {
+fn report_crashing(node: &ReportersPart, mesh: &Mesh) {
     let crashing = mesh.crashing();
     let problems = crashing.iter().filter(|member| mesh.reports_on(member)).map(|member| {
         let words =
@@ -133,7 +133,7 @@ fn report_crashing(node: &ReportingNode, mesh: &Mesh) {
 }
 
 /// Forgets the members whose alert `node_failure` an operator has acknowledged with a resolution.
-async fn forget_retired(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]) {
+async fn forget_retired(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
     for member in absent.iter().filter(|member| member.life == Life::Down) {
         let source = Source {
             node: member.node.clone(),
@@ -141,7 +141,7 @@ async fn forget_retired(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]
         };
         // As with released nodes, it stays in the list of members for its five minutes.
         let is_listed = || mesh.members().iter().any(|listed| listed.node == member.node);
-        if node.state.alerts.is_retired(&source) && mesh.reports_on(&member.node) && !is_listed() {
+        if node.known_alerts().is_retired(&source) && mesh.reports_on(&member.node) && !is_listed() {
             // Fails only if the member is back.
             let _ = mesh.forget(&member.node).await;
         }
@@ -150,14 +150,18 @@ async fn forget_retired(node: &ReportingNode, mesh: &Mesh, absent: &[MemberLife]
 
 /// Lasting members are known until they are forgotten. So a node that sees the whole mesh, and has no trace of another node,
 /// knows that the other node has gone for good.
-fn end_alerts_of_unknown(node: &ReportingNode, mesh: &Mesh) {
+fn end_alerts_of_unknown(node: &ReportersPart, mesh: &Mesh) {
     let lives = mesh.lives();
     let first = lives.iter().find(|member| member.life.runs() && !member.is_ephemeral);
-    let sees_all = !node.state.standing.is_smaller_side() && mesh.other_zones().iter().all(|zone| zone.state == "up");
+    let sees_all = !node.standing.is_smaller_side() && mesh.other_zones().iter().all(|zone| zone.state == "up");
     if first.is_none_or(|first| first.node != *node.id()) || !sees_all || !node.keeper().is_ready() {
         return;
     }
-    let failed = node.state.alerts.failed_members().into_iter().map(|(member, _)| member);
+    let failed = node
+        .known_alerts()
+        .failed_members()
+        .into_iter()
+        .map(|(member, _)| member);
     let known = lives
         .into_iter()
         .map(|member| member.node)

@@ -27,12 +27,12 @@ use self::pages::{GroupPage, SidePage};
 use self::witnesses::Witnesses;
 pub(super) use self::witnesses::answer_nodes;
 use crate::alerts::{Audience, Keeper, NODE_RECOVERED};
+use crate::context::ticks::if_any;
 use crate::integration::Integration;
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 use crate::rules::cluster_watch::{self, Announcement, Change, ClusterWatch, Effect, Liveness, ObservedMember};
 use crate::rules::losses::{Losses, Missed, Unreported};
 use crate::rules::stale_failures::{Failure, Seen, StaleFailures};
-use crate::ticks::if_any;
 
 /// Name of a member as a component in health messages.
 const CLUSTER_NODE: &str = "cluster_node";
@@ -46,11 +46,11 @@ const LIFECYCLE: [&str; 1] = [NodeLifecycle::TYPE.topic];
 
 /// Starts when the integration is first enabled, and then runs until the node stops. Events during a time when the
 /// integration is disabled are recorded, but not reported.
-pub(super) async fn run(node: ReportingNode) {
+pub(super) async fn run(node: ReportersPart) {
     let Some(mesh) = node.mesh().cloned() else {
         return std::future::pending().await;
     };
-    node.state.integration.until_enabled().await;
+    node.integration.until_enabled().await;
     Reporter::new(&node, &mesh).run(&node, &mesh).await;
 }
 
@@ -70,7 +70,7 @@ async fn found_all(mesh: &Mesh) {
 }
 
 /// Tells the mesh of missing members whose alert an operator has resolved, so that no first join waits for them.
-fn note_retired(node: &ReportingNode, mesh: &Mesh) {
+fn note_retired(node: &ReportersPart, mesh: &Mesh) {
     for (
         KnownMember {
             node: member, epoch, ..
@@ -79,7 +79,7 @@ fn note_retired(node: &ReportingNode, mesh: &Mesh) {
     ) in mesh.missing_members()
     {
         let source = Source { node: member, epoch };
-        if node.state.alerts.is_retired(&source) {
+        if node.known_alerts().is_retired(&source) {
             mesh.on_retired(&source);
         }
     }
@@ -132,7 +132,7 @@ struct Reporter {
 }
 
 impl Reporter {
-    fn new(node: &ReportingNode, mesh: &Mesh) -> Self {
+    fn new(node: &ReportersPart, mesh: &Mesh) -> Self {
         Self {
             integration: node.integration(),
             own: node.id().clone(),
@@ -152,7 +152,7 @@ impl Reporter {
 
     /// Observes the membership from the start, while its subscriptions are still being set up. Reports of other nodes
     /// in that time are missed, so an event may be reported twice.
-    async fn run(mut self, node: &ReportingNode, mesh: &Mesh) {
+    async fn run(mut self, node: &ReportersPart, mesh: &Mesh) {
         let mut subscribing = pin!(async {
             tokio::join!(
                 node.subscribe(Instance::Alerts, &ALERTS, ReplayFrom::Live),
@@ -210,7 +210,7 @@ impl Reporter {
                         self.losses.on_members(&self.lasting, self.now());
                         self.judge_losses(node);
                     }
-                    for (failed, epoch) in node.state.alerts.failed_members() {
+                    for (failed, epoch) in node.known_alerts().failed_members() {
                         self.watch.adopt_failure(&failed, epoch, self.now());
                     }
                     self.report_suspects(&seen, node);
@@ -220,7 +220,7 @@ impl Reporter {
                     has_found_all = true;
                     seen = observed_members(mesh, &members.borrow_and_update());
                     self.report_suspects(&seen, node);
-                    let announced = node.state.alerts.failed_members();
+                    let announced = node.known_alerts().failed_members();
                     let before = before_failures(&seen, &std::mem::take(&mut were_up), &announced);
                     self.ask_about_losses(mesh, &before, &seen);
                     // Until it has joined, the watch reports nothing.
@@ -265,8 +265,8 @@ impl Reporter {
     }
 
     /// Ends the alerts `node_failure` that are [stale](crate::rules::stale_failures).
-    fn check_failures(&mut self, node: &ReportingNode, mesh: &Mesh) {
-        let reported = node.state.alerts.reported_failures();
+    fn check_failures(&mut self, node: &ReportersPart, mesh: &Mesh) {
+        let reported = node.known_alerts().reported_failures();
         let members = if reported.is_empty() {
             Vec::new()
         } else {
@@ -299,7 +299,7 @@ impl Reporter {
 
     /// Reports suspected members as degraded components, and as healthy again when they recover. This raises no alert.
     /// Only the living member with the lowest id reports it.
-    fn report_suspects(&mut self, view: &[ObservedMember], node: &ReportingNode) {
+    fn report_suspects(&mut self, view: &[ObservedMember], node: &ReportersPart) {
         let in_state = |liveness: Liveness| {
             view.iter()
                 .filter(move |member| member.state == liveness)
@@ -336,7 +336,7 @@ impl Reporter {
     }
 
     /// Publishes the results of the watch. Failed broadcasts have already been logged.
-    fn publish(&self, node: &ReportingNode, effects: Vec<Effect>) {
+    fn publish(&self, node: &ReportersPart, effects: Vec<Effect>) {
         let mut has_group = false;
         for effect in effects {
             match effect {
@@ -368,7 +368,7 @@ impl Reporter {
     }
 
     /// `paged_as` is the key of the alert that pages for this one.
-    fn announce(node: &ReportingNode, announcement: &Announcement, audience: Audience, paged_as: Option<String>) {
+    fn announce(node: &ReportersPart, announcement: &Announcement, audience: Audience, paged_as: Option<String>) {
         if announcement.change.is_alert() {
             Self::alert(&node.keeper(), announcement, audience, paged_as);
         }

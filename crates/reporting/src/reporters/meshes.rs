@@ -20,8 +20,8 @@ use tokio::task::spawn_blocking;
 
 use super::peers::MAX_LISTED;
 use crate::alerts::named;
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::context::LivingMembers;
+use crate::reporters::ReportersPart;
 use crate::rules::mesh_identity::MeshIdentity;
 
 /// Asks what another node knows about its mesh.
@@ -31,11 +31,8 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// Maximum number of nodes that are asked at once. The others follow one period later.
 const MAX_ASKED: usize = 32;
 
-impl ReportingNode {
-    /// The nodes that came from another mesh, also those that have left within a week. Empty in a mesh that was not
-    /// joined with another one.
-    #[doc(hidden)]
-    pub fn foreign_nodes(&self) -> Vec<ForeignNode> {
+impl ReportersPart {
+    pub(crate) fn foreign_nodes(&self) -> Vec<ForeignNode> {
         let identity = self.state.mesh_identity.lock();
         let foreign = identity.foreign_nodes().map(|(node, other)| ForeignNode {
             node: node.clone(),
@@ -45,9 +42,7 @@ impl ReportingNode {
         foreign.collect()
     }
 
-    /// Number of living members that came from another mesh.
-    #[doc(hidden)]
-    pub fn foreign_members(&self) -> usize {
+    pub(crate) fn foreign_members(&self) -> usize {
         let living = LivingMembers::of(self);
         let identity = self.state.mesh_identity.lock();
         identity
@@ -58,12 +53,12 @@ impl ReportingNode {
 }
 
 /// Answers other nodes, and asks them in turn. Starts when the integration is first enabled.
-pub(super) async fn run(node: ReportingNode) {
+pub(super) async fn run(node: ReportersPart) {
     let Some(mesh) = node.mesh() else {
         return std::future::pending().await;
     };
-    node.state.integration.until_enabled().await;
-    let file = node.state.data_dir.join(MESH);
+    node.integration.until_enabled().await;
+    let file = node.data_dir.join(MESH);
     let read = file.clone();
     let stored = spawn_blocking(move || read_identity(&read)).await.unwrap_or_default();
     let mut written = stored.clone();
@@ -94,7 +89,7 @@ pub(super) async fn run(node: ReportingNode) {
         }
         if identity.differs_on_disk(&written) {
             written = identity.clone();
-            let (file, health) = (file.clone(), node.state.disk_health.clone());
+            let (file, health) = (file.clone(), node.disk_health.clone());
             let _ = spawn_blocking(move || write_identity(&file, &identity, &health)).await;
         }
     }
@@ -103,7 +98,7 @@ pub(super) async fn run(node: ReportingNode) {
 /// Asks the living members that are new, or were of no mesh or of another one when they were last asked. Sets `epochs`
 /// to the epochs of the living members.
 async fn ask_members(
-    node: &ReportingNode,
+    node: &ReportersPart,
     mesh: &Mesh,
     epochs: &mut BTreeMap<NodeId, Epoch>,
     known: &mut BTreeMap<NodeId, MeshIdentity>,
@@ -127,7 +122,7 @@ async fn ask_members(
 }
 
 /// Raises an alert while nodes of another mesh are members of this one. The first node of the mesh does it.
-fn report(node: &ReportingNode, identity: &MeshIdentity, members: &BTreeMap<NodeId, MeshIdentity>) {
+fn report(node: &ReportersPart, identity: &MeshIdentity, members: &BTreeMap<NodeId, MeshIdentity>) {
     let Some(id) = &identity.id else { return };
     let mut companions = members.iter().filter(|(_, member)| member.id.as_ref() == Some(id));
     let is_first = companions.all(|(other, _)| node.id() < other);

@@ -10,10 +10,10 @@ use bellwether_message::Instance;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::instance_info::InstanceInfo;
+use crate::context::InstanceInfo;
+use crate::context::ticks::every;
 use crate::integration::Integration;
-use crate::node::ReportingNode;
-use crate::ticks::every;
+use crate::reporters::ReportersPart;
 
 /// The instances on which nodes publish at intervals: reports, on `system` their records of alerts and their addresses
 /// for NATS clients, and on `diagnostics` snapshots. Up to a message per second on them is that, and is not reported: a
@@ -26,7 +26,7 @@ const REPORTED_ON: [Instance; 4] = [
 ];
 
 /// Reports at every interval. An instance without any activity, unread messages or drops is left out.
-pub(super) async fn run(node: ReportingNode, settings: IntegrationSettings) {
+pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
     let integration = node.integration();
     let mut before = node.instances();
     let mut measured_at = Instant::now();
@@ -109,7 +109,7 @@ fn count_deltas(before: &InstanceInfo, now: &InstanceInfo) -> [u64; 4] {
     deltas
 }
 
-fn round_trips(node: &ReportingNode, integration: &Integration) {
+fn round_trips(node: &ReportersPart, integration: &Integration) {
     let trips = node.mesh().map(|mesh| mesh.round_trips()).unwrap_or_default();
     for (peer, trip) in trips {
         let _ = integration.publish(|| {

@@ -11,8 +11,8 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
 
 use crate::alerts::{OpenAlert, named};
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::context::LivingMembers;
+use crate::reporters::ReportersPart;
 use crate::rules::peer_troubles::{self, PeerTroubles, turn};
 
 /// Interval at which the links are looked at.
@@ -25,7 +25,7 @@ const FOUND_WITHIN: Duration = Duration::from_secs(10);
 pub(super) const MAX_LISTED: usize = 12;
 
 /// Reports running nodes without a link. Gossip reaches them by way of others, but messages do not.
-pub(super) async fn watch_links(node: ReportingNode, mesh: Mesh) {
+pub(super) async fn watch_links(node: ReportersPart, mesh: Mesh) {
     mesh.joined().await;
     let (mut ticks, mut reporter) = (node.interval(LINK_PERIOD), Reporter::new(&node, Kind::LinkMissing));
     loop {
@@ -49,7 +49,7 @@ pub(super) async fn watch_links(node: ReportingNode, mesh: Mesh) {
 }
 
 /// Reports peers that have not confirmed to send everything that is wanted here.
-pub(super) async fn watch_interest(node: ReportingNode, settings: IntegrationSettings) {
+pub(super) async fn watch_interest(node: ReportersPart, settings: IntegrationSettings) {
     let Some(mesh) = node.mesh() else { return };
     let period = settings.instances_interval;
     let (mut ticks, mut reporter) = (
@@ -71,7 +71,7 @@ pub(super) async fn watch_interest(node: ReportingNode, settings: IntegrationSet
 
 /// Finds the problems of one kind. A node has at most one of them.
 struct Reporter {
-    node: ReportingNode,
+    node: ReportersPart,
     kind: Kind,
     troubles: PeerTroubles,
     /// The problem that this node reports, with the peers that it is about.
@@ -80,7 +80,7 @@ struct Reporter {
 }
 
 impl Reporter {
-    fn new(node: &ReportingNode, kind: Kind) -> Self {
+    fn new(node: &ReportersPart, kind: Kind) -> Self {
         Self {
             node: node.clone(),
             kind,
@@ -134,7 +134,7 @@ fn named_nodes(alert: &OpenAlert) -> Vec<NodeId> {
 }
 
 /// Whether a peer has stopped, and is expected back. A peer that has failed or is overdue has an alert of its own.
-fn is_restarting(node: &ReportingNode, peer: &NodeId) -> bool {
+fn is_restarting(node: &ReportersPart, peer: &NodeId) -> bool {
     let mut absent = node.mesh().into_iter().flat_map(Mesh::absent_lives);
     absent.any(|member| member.node == *peer && member.life == Life::Stopped && !member.is_overdue(node.now()))
 }

@@ -2,17 +2,17 @@
 
 use serde_json::json;
 
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 
 /// Name of the system in the messages.
 pub(crate) const SYSTEM: &str = "bellwether";
 
 /// Reports `starting`, and once the node has joined, `started` with its configuration. Reports `started` again each
 /// time the integration is enabled later, for consumers that missed it.
-pub(super) async fn run(node: ReportingNode) {
+pub(super) async fn run(node: ReportersPart) {
     let mut has_joined = false;
     loop {
-        node.state.integration.until_enabled().await;
+        node.integration.until_enabled().await;
         if !has_joined {
             report(&node, "starting");
             if let Some(mesh) = node.mesh() {
@@ -24,20 +24,20 @@ pub(super) async fn run(node: ReportingNode) {
         let _ = node
             .integration()
             .broadcast_system_config(SYSTEM, || configuration(&node));
-        node.state.integration.until_disabled().await;
+        node.integration.until_disabled().await;
     }
 }
 
 /// Ignores the result: a failed broadcast has already been logged and counted.
-pub(crate) fn report(node: &ReportingNode, event: &str) {
-    if node.state.integration.settings.borrow().report_system {
+pub(crate) fn report(node: &ReportersPart, event: &str) {
+    if node.integration.settings.borrow().report_system {
         let _ = node
             .integration()
             .broadcast_system_lifecycle(event, SYSTEM, node.version());
     }
 }
 
-fn configuration(node: &ReportingNode) -> serde_json::Value {
+fn configuration(node: &ReportersPart) -> serde_json::Value {
     json!({
         "mode": if node.mesh().is_some() { "cluster" } else { "single" },
         "node": node.id(),

@@ -11,7 +11,7 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::OpenAlert;
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 
 /// Interval at which the zones are looked at.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const LEFT_TO_FIRST_MS: u64 = 6_000;
 const REACHED: &str = "reached_before";
 
 /// Follows the other zones. The first living node of each zone raises the alerts.
-pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
+pub(super) async fn run(node: ReportersPart, mesh: Mesh, own: ZoneName) {
     mesh.joined().await;
     let (mut ticks, keeper) = (node.interval(PERIOD), node.keeper());
     let mut known = BTreeSet::new();
@@ -61,7 +61,7 @@ pub(super) async fn run(node: ReportingNode, mesh: Mesh, own: ZoneName) {
     }
 }
 
-fn problems(node: &ReportingNode, own: &ZoneName, zones: &[OtherZone]) -> Vec<Problem> {
+fn problems(node: &ReportersPart, own: &ZoneName, zones: &[OtherZone]) -> Vec<Problem> {
     let is_isolated = running(zones).count() > 1 && running(zones).all(OtherZone::is_unreachable);
     let longest_away = running(zones).max_by_key(|zone| zone.away_ms);
     // One alert takes the place of an alert for each zone.
@@ -77,7 +77,7 @@ fn problems(node: &ReportingNode, own: &ZoneName, zones: &[OtherZone]) -> Vec<Pr
     for zone in zones.iter().filter(|zone| zone.state != "connecting") {
         let name = &zone.zone;
         let is_reported = |by: &OtherZone| {
-            node.alerts()
+            node.known_alerts()
                 .is_raised(&Kind::ZoneUnreachable.key(&format!("{}:{name}", by.zone)))
         };
         let is_away = zone.is_cut_off() && zone.away_ms >= away_ms && !is_isolated && !zones.iter().any(is_reported);

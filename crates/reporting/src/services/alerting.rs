@@ -8,8 +8,8 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::named;
-use crate::node::ReportingNode;
 use crate::rules::services::{Entry, Report, ServiceTable, Trouble};
+use crate::services::ServicesPart;
 
 const KIND: Kind = Kind::ServiceHealthFailure;
 
@@ -18,27 +18,24 @@ const KIND: Kind = Kind::ServiceHealthFailure;
 pub(super) struct Alerting(BTreeMap<String, Trouble>);
 
 impl Alerting {
-    pub(super) fn check(&mut self, node: &ReportingNode) {
+    pub(super) fn check(&mut self, node: &ServicesPart) {
         let keeper = node.keeper();
         if !keeper.is_ready() {
             return;
         }
-        let (grace, now) = (
-            node.state.integration.settings.borrow().alerting.service_after,
-            node.uptime(),
-        );
+        let (grace, now) = (node.integration.settings.borrow().alerting.service_after, node.uptime());
         if grace.is_zero() {
             self.0.clear();
             return keeper.report(KIND, [], |_| true);
         }
-        let (table, mut failing) = (&node.state.services.table, BTreeMap::<String, Vec<Entry>>::new());
+        let (table, mut failing) = (&node.state.table, BTreeMap::<String, Vec<Entry>>::new());
         for entry in table.lock().entries().filter(|entry| entry.status.is_failing()) {
             failing.entry(entry.service.clone()).or_default().push(entry.clone());
         }
         self.0
             .retain(|service, trouble| table.lock().has(service) && !trouble.is_over(now));
         for service in failing.keys() {
-            let new = || match node.state.alerts.fails_at(&KIND.key(service), node.id().as_str()) {
+            let new = || match node.known_alerts().fails_at(&KIND.key(service), node.id().as_str()) {
                 true => Trouble::alerted(now),
                 false => Trouble::default(),
             };
@@ -84,8 +81,8 @@ fn failure(service: &str, entries: &[Entry]) -> Problem {
 
 /// Removes services on purpose, and ends their alerts at this node. So it does for the `named` service, even if the table has
 /// lost that.
-pub(super) fn removing<T>(node: &ReportingNode, named: Option<&str>, remove: impl FnOnce(&mut ServiceTable) -> T) -> T {
-    let mut table = node.state.services.table.lock();
+pub(super) fn removing<T>(node: &ServicesPart, named: Option<&str>, remove: impl FnOnce(&mut ServiceTable) -> T) -> T {
+    let mut table = node.state.table.lock();
     let before = table.entries().map(|entry| entry.service.as_str()).chain(named);
     let mut removed: BTreeSet<String> = before.map(str::to_owned).collect();
     let result = remove(&mut table);
@@ -99,7 +96,7 @@ pub(super) fn removing<T>(node: &ReportingNode, named: Option<&str>, remove: imp
 }
 
 /// Ends the alert `store_failure` of a store whose component is healthy again, at the node where it has failed.
-pub(super) fn end_store_failure(node: &ReportingNode, report: &Report) {
+pub(super) fn end_store_failure(node: &ServicesPart, report: &Report) {
     let Some(store) = report
         .store
         .as_ref()
@@ -128,7 +125,7 @@ pub(super) fn end_store_failure(node: &ReportingNode, report: &Report) {
     ];
     for (subject, context) in subjects {
         let key = key("store_failure", &subject);
-        if node.state.alerts.fails_at(&key, host) {
+        if node.known_alerts().fails_at(&key, host) {
             let message = format!("{component} of the store {store} is healthy on {host}");
             node.keeper()
                 .publish_recovery("store_recovered", host, &message, context);

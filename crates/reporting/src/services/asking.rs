@@ -9,8 +9,8 @@ use bellwether_message::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{HostInfo, HostList, Service, ServiceHost, ServiceList, ServiceStatus, Services};
-use crate::node::ReportingNode;
 use crate::rules::services::Card;
+use crate::services::ServicesPart;
 
 /// Longest wait for a node that is not known to be away, so that a list takes less than a second.
 const ANSWER_WITHIN: Duration = Duration::from_millis(800);
@@ -54,21 +54,21 @@ pub struct Forgotten {
     pub missing: Vec<NodeId>,
 }
 
-pub(super) fn answer_nodes(node: &ReportingNode) {
+pub(super) fn answer_nodes(node: &ServicesPart) {
     let Some(mesh) = node.mesh() else { return };
     let (for_state, for_forget) = (node.clone(), node.clone());
     mesh.answer(&STATE, move |wanted| ready(Some(own_state(&for_state, &wanted))));
     mesh.answer(&FORGET, move |forget| ready(Some(forget_here(&for_forget, &forget))));
 }
 
-fn own_state(node: &ReportingNode, wanted: &Wanted) -> NodeState {
+fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
     let is_wanted = |service: &str| {
         let is_named = wanted.names.iter().any(|name| Service::is_named(service, name));
         !wanted.only_host && (wanted.names.is_empty() || is_named)
     };
     let mut state = NodeState::default();
     state.host.tags = node.tags();
-    (state.host.cpu_percent, state.host.memory_percent) = *node.state.services.usage.lock();
+    (state.host.cpu_percent, state.host.memory_percent) = *node.usage.lock();
     state.services = node.services().here();
     state.services.retain(|(service, _)| is_wanted(service));
     for (_, host) in &mut state.services {
@@ -76,16 +76,16 @@ fn own_state(node: &ReportingNode, wanted: &Wanted) -> NodeState {
             host.details.clear();
         }
     }
-    state.cards = node.state.services.cards.lock().all().cloned().collect();
+    state.cards = node.state.cards.lock().all().cloned().collect();
     for card in &mut state.cards {
         card.services.retain(|(service, ..)| is_wanted(service));
     }
     state
 }
 
-fn forget_here(node: &ReportingNode, Forget { service, node: host }: &Forget) -> Vec<String> {
+fn forget_here(node: &ServicesPart, Forget { service, node: host }: &Forget) -> Vec<String> {
     let mut hosts = super::remove(node, service, host.as_deref());
-    hosts.extend(node.state.services.cards.lock().remove(service, host.as_deref()));
+    hosts.extend(node.state.cards.lock().remove(service, host.as_deref()));
     hosts
 }
 

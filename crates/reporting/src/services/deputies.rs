@@ -7,8 +7,8 @@ use bellwether_mesh::{Lane, Life, Mesh, NoAnswer, Subject};
 use bellwether_message::views::Tags;
 use bellwether_message::{Epoch, NodeId};
 
-use crate::node::ReportingNode;
 use crate::rules::services::{Card, RENEW_EVERY};
+use crate::services::ServicesPart;
 
 /// The lane that every link has.
 const KEEP_CARD: Subject<Card, bool> = Subject::new("services.card", Lane::Urgent).within(Duration::from_secs(2));
@@ -36,23 +36,23 @@ struct Sent {
     is_kept: bool,
 }
 
-pub(super) fn answer_nodes(node: &ReportingNode) {
+pub(super) fn answer_nodes(node: &ServicesPart) {
     let (Some(mesh), node) = (node.mesh(), node.clone()) else {
         return;
     };
     mesh.answer(&KEEP_CARD, move |card| {
         let now = node.uptime();
-        node.state.services.cards.lock().keep(card, now);
+        node.state.cards.lock().keep(card, now);
         std::future::ready(Some(true))
     });
 }
 
 impl Deputies {
-    pub(super) async fn check(&mut self, node: &ReportingNode) {
+    pub(super) async fn check(&mut self, node: &ServicesPart) {
         let (Some(mesh), now) = (node.mesh(), node.uptime()) else {
             return;
         };
-        let names_version = node.state.services.table.lock().names_version;
+        let names_version = node.state.table.lock().names_version;
         let content = (names_version, node.tags());
         if self.content != content {
             (self.content, self.version) = (content, self.version + 1);
@@ -67,7 +67,7 @@ impl Deputies {
         }
     }
 
-    async fn send(&mut self, node: &ReportingNode, mesh: &Mesh) {
+    async fn send(&mut self, node: &ServicesPart, mesh: &Mesh) {
         let epochs: BTreeMap<NodeId, Epoch> = node.living().into_iter().collect();
         let ranked = mesh.ranked_for(node.id().as_str()).into_iter();
         let lasting = ranked.filter(|other| other != node.id() && !mesh.is_ephemeral(other));
@@ -98,8 +98,8 @@ impl Deputies {
         }
     }
 
-    fn card(&self, node: &ReportingNode) -> Card {
-        let table = node.state.services.table.lock();
+    fn card(&self, node: &ServicesPart) -> Card {
+        let table = node.state.table.lock();
         let entries = table.entries();
         let services = entries.map(|entry| (entry.service.clone(), entry.node.clone(), entry.topic.clone()));
         Card {
@@ -111,8 +111,8 @@ impl Deputies {
     }
 }
 
-fn prune(node: &ReportingNode, mesh: &Mesh) {
-    let cards = &node.state.services.cards;
+fn prune(node: &ServicesPart, mesh: &Mesh) {
+    let cards = &node.state.cards;
     if cards.lock().all().next().is_none() {
         return;
     }

@@ -10,8 +10,8 @@ use bellwether_store::{read_records, write_records};
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::node::ReportingNode;
 use crate::rules::services::{Card, Entry};
+use crate::services::ServicesPart;
 
 /// Shortest time between two writes.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -36,8 +36,8 @@ pub(super) struct ServicesFile {
 }
 
 /// Reads what an earlier epoch has stored.
-pub(super) async fn restore(node: &ReportingNode) {
-    let (state, file) = (&node.state.services, node.state.data_dir.join(SERVICES));
+pub(super) async fn restore(node: &ServicesPart) {
+    let (state, file) = (&node.state, node.data_dir.join(SERVICES));
     let mut entries = Vec::new();
     for record in spawn_blocking(move || read(&file)).await.unwrap_or_default() {
         match record {
@@ -50,8 +50,8 @@ pub(super) async fn restore(node: &ReportingNode) {
 }
 
 /// Begins a write if the services or cards have changed, and the last write is over.
-pub(super) async fn write_if_due(node: &ReportingNode) {
-    let (state, now) = (&node.state.services, node.uptime());
+pub(super) async fn write_if_due(node: &ServicesPart) {
+    let (state, now) = (&node.state, node.uptime());
     let finished = state.file.lock().writing.take_if(|writing| writing.is_finished());
     if let Some(finished) = finished
         && let Ok(Some(written)) = finished.await
@@ -73,8 +73,8 @@ pub(super) async fn write_if_due(node: &ReportingNode) {
 }
 
 /// Writes the file for the last time, after the node's tasks have ended.
-pub(crate) async fn write_last(node: &ReportingNode) {
-    let state = &node.state.services;
+pub(crate) async fn write_last(node: &ServicesPart) {
+    let state = &node.state;
     let (was_open, writing) = {
         let mut file = state.file.lock();
         (std::mem::take(&mut file.is_open), file.writing.take())
@@ -88,17 +88,17 @@ pub(crate) async fn write_last(node: &ReportingNode) {
     }
 }
 
-fn versions(node: &ReportingNode) -> (u64, u64) {
-    let table = node.state.services.table.lock().version;
-    (table, node.state.services.cards.lock().version)
+fn versions(node: &ServicesPart) -> (u64, u64) {
+    let table = node.state.table.lock().version;
+    (table, node.state.cards.lock().version)
 }
 
 /// Returns the versions that were written; `None` if that has failed, which the health of the disk reports.
-fn write(node: &ReportingNode) -> JoinHandle<Option<(u64, u64)>> {
-    let (state, versions) = (&node.state.services, versions(node));
+fn write(node: &ServicesPart) -> JoinHandle<Option<(u64, u64)>> {
+    let (state, versions) = (&node.state, versions(node));
     let mut records: Vec<Record> = state.table.lock().entries().cloned().map(Record::Service).collect();
     records.extend(state.cards.lock().all().cloned().map(Record::Card));
-    let (file, health) = (node.state.data_dir.join(SERVICES), node.state.disk_health.clone());
+    let (file, health) = (node.data_dir.join(SERVICES), node.disk_health.clone());
     spawn_blocking(move || {
         let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok());
         let written = health.replace_file(&file, &write_records(records));

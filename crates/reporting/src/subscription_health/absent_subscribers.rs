@@ -9,9 +9,9 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use super::{CLIENT_SESSION, SESSION_ENDED};
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::context::LivingMembers;
 use crate::rules::absences::{Absences, Absent};
+use crate::subscription_health::HealthPart;
 
 const KIND: Kind = Kind::SubscriberAbsent;
 /// How much longer each further member waits, so that the alert of the member before it has arrived. That member may
@@ -20,13 +20,7 @@ const TURN: Duration = Duration::from_secs(6);
 
 /// Follows a health event. Events of the subscriptions of event stores have no effect. `is_own`: this node has just
 /// published it, and so ends the alert about a subscriber that is back.
-pub(super) fn on_event(
-    node: &ReportingNode,
-    absences: &mut Absences,
-    report: &HealthReport,
-    at: &Source,
-    is_own: bool,
-) {
+pub(super) fn on_event(node: &HealthPart, absences: &mut Absences, report: &HealthReport, at: &Source, is_own: bool) {
     let (store, name) = (&report.store_id, &report.subscription_name);
     if report
         .metadata
@@ -47,11 +41,11 @@ pub(super) fn on_event(
 }
 
 /// Raises the alerts that are due.
-pub(super) fn tick(node: &ReportingNode, absences: &mut Absences) {
+pub(super) fn tick(node: &HealthPart, absences: &mut Absences) {
     if absences.is_empty() || !node.may_blame_others() {
         return;
     }
-    let (members, absent_after) = (LivingMembers::of(node), node.absent_after());
+    let (members, absent_after) = (LivingMembers::of(node), node.uses.absent_after());
     let turn = TURN.saturating_mul(u32::try_from(members.rank()).unwrap_or(u32::MAX));
     let limit = |store: &str, name: &str| match is_raised(node, store, name) {
         // Otherwise this node would raise the alert again at its turn, even if a person has resolved it by then.
@@ -69,8 +63,8 @@ pub(super) fn tick(node: &ReportingNode, absences: &mut Absences) {
     }
 }
 
-fn is_raised(node: &ReportingNode, store: &str, name: &str) -> bool {
-    node.state.alerts.is_raised(&KIND.key(&format!("{store}:{name}")))
+fn is_raised(node: &HealthPart, store: &str, name: &str) -> bool {
+    node.known_alerts().is_raised(&KIND.key(&format!("{store}:{name}")))
 }
 
 fn problem(store: &str, name: &str, what: &str) -> Problem {

@@ -18,9 +18,9 @@ use serde_json::json;
 
 pub(super) use self::registry::Breakers;
 pub use self::registry::MAX_BREAKERS;
-use crate::node::ReportingNode;
 use crate::rules::breaker::{BreakerSettings, BreakerState, BreakerStatistics, CircuitBreaker, Permit};
 use crate::rules::subscription_health::HealthEvent;
+use crate::subscription_health::HealthPart;
 
 /// Settings of a circuit breaker.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct BreakerOptions {
 }
 
 impl BreakerOptions {
-    /// Options for a breaker that guards no subscription. [`ReportingNode::breaker_options`] uses the configuration of
+    /// Options for a breaker that guards no subscription. [`Node::breaker_options`](crate::ReportingNode::breaker_options) uses the configuration of
     /// the node instead.
     pub fn new(settings: BreakerSettings) -> Self {
         Self { settings, guards: None }
@@ -64,7 +64,7 @@ impl BreakerOptions {
 /// ```
 #[derive(Debug, Clone)]
 pub struct BreakerHandle {
-    node: ReportingNode,
+    node: HealthPart,
     breaker: Arc<Breaker>,
 }
 
@@ -114,23 +114,20 @@ impl<E: fmt::Display> fmt::Display for CallError<E> {
 
 impl<E: fmt::Debug + fmt::Display> std::error::Error for CallError<E> {}
 
-impl ReportingNode {
-    /// Returns the circuit breaker of a service, and creates it with these options if necessary.
-    pub fn circuit_breaker(&self, service: &str, options: BreakerOptions) -> BreakerHandle {
+impl HealthPart {
+    pub(crate) fn circuit_breaker(&self, service: &str, options: BreakerOptions) -> BreakerHandle {
         BreakerHandle {
             node: self.clone(),
-            breaker: self.state.health.breakers.get_or_create(service, options),
+            breaker: self.state.breakers.get_or_create(service, options),
         }
     }
 
-    /// Options from the node's configuration (`[health_monitoring]`), for a breaker that guards no subscription.
-    pub fn breaker_options(&self) -> BreakerOptions {
+    pub(crate) fn breaker_options(&self) -> BreakerOptions {
         BreakerOptions::new(self.health_monitoring().breaker())
     }
 
-    /// The circuit breakers of this node, by service.
-    pub fn circuit_breakers(&self) -> Vec<BreakerInfo> {
-        let breakers = self.state.health.breakers.all();
+    pub(crate) fn circuit_breakers(&self) -> Vec<BreakerInfo> {
+        let breakers = self.state.breakers.all();
         breakers.iter().map(|breaker| breaker.info()).collect()
     }
 }
@@ -204,7 +201,7 @@ impl BreakerHandle {
             let message = format!("the circuit breaker of {} is gone", self.service());
             self.node.keeper().end(self.problem(message));
         }
-        self.node.state.health.breakers.forget(&self.breaker);
+        self.node.state.breakers.forget(&self.breaker);
     }
 
     /// Applies `change` at the current time, and reports a change of state. The lock is held meanwhile, which keeps the

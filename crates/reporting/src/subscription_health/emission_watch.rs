@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::node::ReportingNode;
 use crate::rules::emission::Emission;
+use crate::subscription_health::HealthPart;
 
 /// Watches the emission to one subscription. It costs nothing between calls, and several changes between two calls
 /// count as one.
 #[derive(Debug)]
 pub struct EmissionWatch {
-    node: ReportingNode,
+    node: HealthPart,
     store: Arc<str>,
     subscription: Arc<str>,
     version: watch::Receiver<u64>,
@@ -19,8 +19,8 @@ pub struct EmissionWatch {
 }
 
 impl EmissionWatch {
-    pub(super) fn new(node: ReportingNode, store: &str, subscription: &str) -> Self {
-        let version = node.state.health.emissions.subscribe();
+    pub(super) fn new(node: HealthPart, store: &str, subscription: &str) -> Self {
+        let version = node.state.emissions.subscribe();
         let mut this = Self {
             node,
             store: store.into(),

@@ -6,8 +6,8 @@ use bellwether_text::without_middle;
 use serde_json::json;
 
 use crate::audit::Change;
-use crate::node::ReportingNode;
 use crate::rules::store_settings::{ALL_STORES, MAX_PUBLISHED};
+use crate::subscription_health::HealthPart;
 
 /// Topic of the settings for all stores. With a further level, they are for the store of that name.
 pub(super) const TOPIC: &str = "health_monitoring";
@@ -27,12 +27,12 @@ fn read<'a>(topic: &'a str, event: &str, payload: &[u8]) -> Option<Result<(&'a s
 }
 
 /// Applies a message if it has settings. Only its origin warns about it, or every node would.
-pub(super) fn apply(node: &ReportingNode, envelope: &Envelope) {
+pub(super) fn apply(node: &HealthPart, envelope: &Envelope) {
     let Some(read) = read(envelope.topic(), envelope.head().event, envelope.payload()) else {
         return;
     };
     let applied = read.and_then(|(store, settings)| {
-        let stores = &mut node.state.health.health.lock().store_settings;
+        let stores = &mut node.state.health.lock().store_settings;
         let is_applied = stores.on_published(store, settings, envelope.timestamp(), node.uptime());
         is_applied
             .then_some(())
@@ -50,9 +50,9 @@ pub(super) fn apply(node: &ReportingNode, envelope: &Envelope) {
 }
 
 /// The change that a message of `health` is about to make. `None` for a repetition of the same settings.
-pub(crate) fn change_by(node: &ReportingNode, draft: &Draft) -> Option<Change> {
+pub(crate) fn change_by(node: &HealthPart, draft: &Draft) -> Option<Change> {
     let (store, settings) = read(draft.topic.as_str(), &draft.event, &draft.payload)?.ok()?;
-    let before = node.state.health.health.lock().store_settings.published(store);
+    let before = node.state.health.lock().store_settings.published(store);
     let is_followed = node.integration().enabled() && node.health_monitoring().enabled;
     (is_followed && before != settings)
         .then(|| Change::new(TOPIC, store, "update").values(&json!(before), &json!(settings)))

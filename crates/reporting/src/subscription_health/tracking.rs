@@ -17,14 +17,14 @@ use serde_json::json;
 
 use super::summary_duty::SummaryDuty;
 use super::{absent_subscribers, published_settings};
-use crate::living_members::LivingMembers;
-use crate::node::{RESUBSCRIBE_AFTER, ReportingNode};
+use crate::context::ticks::every;
+use crate::context::{LivingMembers, RESUBSCRIBE_AFTER};
 use crate::rules::absences::Absences;
 use crate::rules::log_level::LogLevel;
 use crate::rules::subscription_health::{
     HealthEvent, HealthSettings, HealthState, Observation, PastChange, StoreSummary,
 };
-use crate::ticks::every;
+use crate::subscription_health::HealthPart;
 
 /// Health events on the topics of subscriptions and of stores, the summaries of other nodes, and published settings.
 const TOPICS: [&str; 5] = [
@@ -39,32 +39,31 @@ const REASON_KEYS: [&str; 3] = ["error", "crash_reason", "reason"];
 /// Minimum interval between two checks, whatever the settings are.
 const MIN_PERIOD: Duration = Duration::from_millis(10);
 
-pub(crate) fn spawn(node: &ReportingNode) {
-    let supervisor = &node.state.supervisor;
+pub(crate) fn spawn(node: &HealthPart) {
+    let supervisor = &node.supervisor;
     supervisor.spawn_forever("subscription health", run(node.clone()));
 }
 
 /// Collects events while the integration is enabled. All state is discarded when it is disabled or the settings change:
 /// a subscription must not stay paused by a state that is no longer updated.
-async fn run(node: ReportingNode) {
-    let mut settings = node.state.health.settings.subscribe();
+async fn run(node: HealthPart) {
+    let mut settings = node.state.settings.subscribe();
     loop {
-        node.state.integration.until_enabled().await;
+        node.integration.until_enabled().await;
         let current = *settings.borrow_and_update();
-        node.state.health.reset(node.uptime());
+        node.state.reset(node.uptime());
         tokio::select! {
             () = listen(&node, current) => {}
-            () = node.state.integration.until_disabled() => {}
+            () = node.integration.until_disabled() => {}
             _ = settings.changed() => {}
         }
-        node.state.health.reset(node.uptime());
+        node.state.reset(node.uptime());
     }
 }
 
-async fn listen(node: &ReportingNode, settings: HealthSettings) {
+async fn listen(node: &HealthPart, settings: HealthSettings) {
     let has_enabled_store = node
         .state
-        .health
         .configured_stores
         .lock()
         .values()
@@ -90,7 +89,7 @@ async fn listen(node: &ReportingNode, settings: HealthSettings) {
 }
 
 struct Listener<'a> {
-    node: &'a ReportingNode,
+    node: &'a HealthPart,
     settings: HealthSettings,
     summary_duty: SummaryDuty,
     duplicates: DuplicateFilter,
@@ -128,7 +127,7 @@ impl Listener<'_> {
     }
 
     fn period(&self) -> Duration {
-        let check_interval = self.node.state.health.health.lock().check_interval();
+        let check_interval = self.node.state.health.lock().check_interval();
         check_interval.min(self.settings.summary_interval).max(MIN_PERIOD)
     }
 
@@ -170,7 +169,7 @@ impl Listener<'_> {
             error: reason(&report.metadata),
             at: report.timestamp.unwrap_or_else(|| envelope.timestamp()),
         };
-        match self.node.state.health.observe(observation, self.node.uptime()) {
+        match self.node.state.observe(observation, self.node.uptime()) {
             Ok((Some(change), _)) => {
                 self.log(&change);
                 // Otherwise each node would raise an alert.
@@ -218,7 +217,7 @@ impl Listener<'_> {
 
     fn tick(&mut self) {
         let now = self.node.uptime();
-        let (changes, summaries) = self.node.state.health.tick(self.node.now(), now);
+        let (changes, summaries) = self.node.state.tick(self.node.now(), now);
         for change in changes {
             self.log(&change);
         }

@@ -1,12 +1,12 @@
-//! Checks the order of the folders of `streams`, and the size of its types and functions. The compiler guards an order
-//! only between crates. The checks read the text, and rely on the layout that `rustfmt` gives it.
+//! Checks the order of the folders of `streams` and `reporting`, and the size of types and functions. The compiler guards an
+//! order only between crates. The checks read the text, and rely on the layout that `rustfmt` gives it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{read_dir, read_to_string};
 use std::path::Path;
 
 /// The folders of `streams/src`, from the top. Each uses only those after it.
-const FOLDERS: [&str; 12] = [
+const STREAMS: [&str; 12] = [
     "api",
     "router",
     "backup",
@@ -18,6 +18,22 @@ const FOLDERS: [&str; 12] = [
     "context",
     "questions",
     "requests",
+    "rules",
+];
+/// The folders of `reporting/src`, from the top.
+const REPORTING: [&str; 13] = [
+    "node",
+    "emitters",
+    "log_bridge",
+    "subsystems",
+    "subscription_health",
+    "services",
+    "metrics",
+    "reporters",
+    "alerts",
+    "audit",
+    "integration",
+    "context",
     "rules",
 ];
 /// A type with more methods has two jobs.
@@ -102,12 +118,34 @@ fn implemented(line: &str) -> Option<&str> {
 }
 
 #[test]
-fn folders_of_streams_use_only_those_below() {
-    let level = |folder: &str| FOLDERS.iter().position(|known| *known == folder);
+fn folders_use_only_those_below() {
+    check_order("streams", &STREAMS);
+    check_order("reporting", &REPORTING);
+}
+
+#[test]
+fn only_the_keeper_publishes_the_alerts_of_a_node() {
+    let mut publishing = BTreeSet::new();
+    for name in ["reporting", "node", "streams", "work", "gateway", "nats"] {
+        let publishes = |line: &String| {
+            [".broadcast_alert(", "SystemAlert::new(", "CriticalAlert::new("]
+                .iter()
+                .any(|call| line.contains(call))
+        };
+        let found = sources(name)
+            .into_iter()
+            .filter(|source| source.lines.iter().any(publishes));
+        publishing.extend(found.map(|source| format!("{name}/{}", source.module.join("/"))));
+    }
+    assert_eq!(Vec::from_iter(publishing), ["reporting/alerts/keeper/messages"]);
+}
+
+fn check_order(name: &str, folders: &[&str]) {
+    let level = |folder: &str| folders.iter().position(|known| *known == folder);
     let mut wrong = Vec::new();
-    for source in sources("streams").iter().filter(|source| source.module != ["lib"]) {
+    for source in sources(name).iter().filter(|source| source.module != ["lib"]) {
         let own = level(source.folder());
-        assert!(own.is_some(), "add `{}` to `FOLDERS`", source.folder());
+        assert!(own.is_some(), "add `{}` to the folders of {name}", source.folder());
         let mut depth = source.module.len();
         for (index, line) in source.lines.iter().enumerate() {
             depth += usize::from(line == "mod tests {");

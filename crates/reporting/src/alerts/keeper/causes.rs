@@ -12,7 +12,7 @@ use crate::rules::keeping::Cause;
 
 impl Keeper {
     pub(super) fn cause(&self, problem: &Problem) -> Cause {
-        let side = self.node.state.standing.side.lock().key.clone();
+        let side = self.node.standing.side.lock().key.clone();
         if let Some(key) = side.filter(|_| blames_others(problem.kind)) {
             return Cause::Paged(key);
         }
@@ -25,7 +25,7 @@ impl Keeper {
 
     /// Whether an alert of this kind says why a node does not answer.
     fn loss_of(&self, kind: Kind, node: &NodeId) -> Cause {
-        let alerts = &self.node.state.alerts;
+        let alerts = &self.node.state;
         let first = |is_meant: &dyn Fn(&Ongoing<'_>) -> bool| {
             let found = alerts.of_type(kind.name(), |alert| is_meant(&alert).then(|| paged(&alert)));
             found.into_iter().next()

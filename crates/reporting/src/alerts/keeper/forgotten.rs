@@ -16,7 +16,7 @@ impl Keeper {
     /// ephemeral, or was forgotten long ago. Programs name hosts that have never been members.
     pub(crate) fn end_with(&self, forgotten: &BTreeSet<&str>, is_unknown: impl Fn(&str) -> bool) {
         let mut ends = BTreeSet::new();
-        for (alert, failing) in self.node.state.alerts.book.lock().with_failing_nodes() {
+        for (alert, failing) in self.node.state.book.lock().with_failing_nodes() {
             let gone = gone_with(&alert, &failing, |node| forgotten.contains(node), &is_unknown);
             ends.extend(
                 gone.iter()

@@ -51,8 +51,7 @@ impl Keeper {
         let alert_type = self.type_of(problem);
         if problem.kind == Kind::NodeFailure && audience == Audience::Mesh {
             let member = NodeId::new(&problem.subject).ok().zip(context["epoch"].as_u64());
-            integration.id_from =
-                member.and_then(|(node, epoch)| self.node.state.alerts.id_of_failure(&node, Epoch(epoch)));
+            integration.id_from = member.and_then(|(node, epoch)| self.node.state.id_of_failure(&node, Epoch(epoch)));
         }
         match alert_type {
             // Their keys come from the context. Only then does the book tell the hosts of a service apart.

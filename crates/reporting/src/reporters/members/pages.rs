@@ -11,8 +11,8 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::named;
-use crate::living_members::LivingMembers;
-use crate::node::ReportingNode;
+use crate::context::LivingMembers;
+use crate::reporters::ReportersPart;
 use crate::rules::alert_book::Ongoing;
 use crate::rules::cluster_watch::TURN_TIMEOUT;
 use crate::rules::losses::Epochs;
@@ -45,17 +45,17 @@ impl SidePage {
     }
 
     /// Records that this node is with the lasting nodes of the smaller `side`, sorted by name.
-    pub(super) fn on_verdict(&mut self, node: &ReportingNode, side: Vec<NodeId>) {
+    pub(super) fn on_verdict(&mut self, node: &ReportersPart, side: Vec<NodeId>) {
         let rank = side.iter().position(|member| member == node.id());
         self.due = rank.map(|rank| (side, node.uptime() + turn(rank, TURN_TIMEOUT)));
     }
 
     /// Raises the alert if it is the turn of this node.
-    pub(super) fn raise_if_due(&mut self, node: &ReportingNode, missed: &Epochs) {
+    pub(super) fn raise_if_due(&mut self, node: &ReportersPart, missed: &Epochs) {
         let Some((side, _)) = self.due.take_if(|(_, at)| *at <= node.uptime()) else {
             return;
         };
-        let Some(key) = Self::key_of(&side).filter(|key| !node.state.alerts.is_raised(key)) else {
+        let Some(key) = Self::key_of(&side).filter(|key| !node.known_alerts().is_raised(key)) else {
             return;
         };
         let (own, missing) = (node.id(), Vec::from_iter(missed.keys()));
@@ -76,7 +76,7 @@ impl SidePage {
 
     /// Takes over an alert of the previous epoch of this node. Returns its key, and the members that it names as missing,
     /// unless that list was too long to keep.
-    pub(super) fn adopt(&mut self, node: &ReportingNode) -> Option<(String, Option<Vec<NodeId>>)> {
+    pub(super) fn adopt(&mut self, node: &ReportersPart) -> Option<(String, Option<Vec<NodeId>>)> {
         let read = |alert: Ongoing<'_>| {
             let is_own = alert.reporter == node.id() && alert.epoch < node.epoch();
             let missing = alert.context.get("missing").cloned();
@@ -86,7 +86,7 @@ impl SidePage {
             })
         };
         let own_failure = key(NODE_FAILURE, node.id().as_str());
-        let alerts = &node.state.alerts;
+        let alerts = node.known_alerts();
         let alone = alerts.of_type(NODE_FAILURE, |alert| {
             read(Some(alert).filter(|it| it.key == own_failure)?)
         });
@@ -100,11 +100,11 @@ impl SidePage {
 
     /// Ends the alerts of this node, whose side is not the smaller one. The first node also ends those about sides that
     /// it reaches, if their reporter is gone.
-    pub(super) fn end(&mut self, node: &ReportingNode) {
+    pub(super) fn end(&mut self, node: &ReportersPart) {
         self.due = None;
         let mut over = std::mem::take(&mut self.raised);
         let of_others = |alert: Ongoing<'_>| Some((alert.key.to_owned(), alert.reporter.clone()));
-        for (key, reporter) in node.state.alerts.of_type(Kind::NodeCutOff.name(), of_others) {
+        for (key, reporter) in node.known_alerts().of_type(Kind::NodeCutOff.name(), of_others) {
             let members = LivingMembers::of(node);
             over.extend((members.rank() == 0 && !members.has_node(&reporter)).then_some(key));
         }
@@ -137,13 +137,13 @@ impl GroupPage {
         Kind::NodesLost.key(&self.subject)
     }
 
-    pub(super) fn raise(&self, node: &ReportingNode, lost: &BTreeSet<NodeId>) {
+    pub(super) fn raise(&self, node: &ReportersPart, lost: &BTreeSet<NodeId>) {
         node.keeper().happened(self.problem(lost));
     }
 
     /// Holds the alert while its members are missing, and ends it when they are back or forgotten.
-    pub(super) fn check(&mut self, node: &ReportingNode) {
-        let (alerts, key) = (&node.state.alerts, self.key());
+    pub(super) fn check(&mut self, node: &ReportersPart) {
+        let (alerts, key) = (node.known_alerts(), self.key());
         let part = |alert: Ongoing<'_>| (*alert.context.get(PAGED_AS)? == *key).then(|| alert.failed_member())?;
         let lost = BTreeSet::from_iter(alerts.of_type(NODE_FAILURE, part).into_iter().map(|(member, _)| member));
         match (lost.is_empty(), alerts.is_raised(&key)) {

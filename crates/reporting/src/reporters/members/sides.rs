@@ -8,14 +8,14 @@ use bellwether_message::{NodeId, Source};
 use super::Reporter;
 use super::pages::SidePage;
 use crate::alerts::Audience;
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 use crate::reporters::lives::OTHERS_START_WITHIN;
 use crate::rules::cluster_watch::{Announcement, Change, HEARTBEAT, Liveness};
 use crate::rules::losses::{Epochs, Verdict};
 
 impl Reporter {
     /// Holds the announcements of the watch until there is a verdict. Call it before each call of the watch.
-    pub(super) fn judge_losses(&mut self, node: &ReportingNode) {
+    pub(super) fn judge_losses(&mut self, node: &ReportersPart) {
         let now = self.now();
         if node.doubts_itself() {
             self.losses.start_over(now);
@@ -31,13 +31,13 @@ impl Reporter {
     }
 
     /// Has the failures announced that no node has seen or reported, such as that of a host which stays off after a power cut.
-    pub(super) fn check_unreported(&mut self, node: &ReportingNode, mesh: &Mesh) {
+    pub(super) fn check_unreported(&mut self, node: &ReportersPart, mesh: &Mesh) {
         let now = self.now();
         if !self.unreported.is_due(now) {
             return;
         }
         let can_tell = node.keeper().is_ready()
-            && node.state.alerts.is_up_to_date()
+            && node.known_alerts().is_up_to_date()
             && !node.doubts_itself()
             && !mesh.is_ephemeral(node.id())
             && !self.missed.is_smaller_side();
@@ -52,7 +52,7 @@ impl Reporter {
                 node.uptime() >= OTHERS_START_WITHIN || self.lasting.iter().any(|seen| seen.node == *member)
             };
             down.retain(|member, epoch| {
-                let is_retired = node.state.alerts.is_retired(&Source {
+                let is_retired = node.known_alerts().is_retired(&Source {
                     node: member.clone(),
                     epoch: *epoch,
                 });
@@ -75,10 +75,10 @@ impl Reporter {
         }
     }
 
-    fn on_smaller_side(&mut self, node: &ReportingNode, lost: Epochs) {
+    fn on_smaller_side(&mut self, node: &ReportersPart, lost: Epochs) {
         let side = self.lasting.iter().filter(|member| member.state != Liveness::Down);
         let side: Vec<NodeId> = side.map(|member| member.node.clone()).collect();
-        node.state.standing.side.lock().key = SidePage::key_of(&side);
+        node.standing.side.lock().key = SidePage::key_of(&side);
         self.side_page.on_verdict(node, side);
         lost.keys().for_each(|member| self.watch.dismiss_failure(member));
         let new = self.missed.add(unreported(node, lost));
@@ -87,7 +87,7 @@ impl Reporter {
 
     /// Tells the subscribers of this node of missed members that are back, and follows the alert about the side. Call it
     /// after each call of the watch.
-    pub(super) fn follow_side(&mut self, node: &ReportingNode, mesh: &Mesh) {
+    pub(super) fn follow_side(&mut self, node: &ReportersPart, mesh: &Mesh) {
         let now = self.now();
         if !self.missed.is_smaller_side() && self.missed.members().is_empty() {
             return;
@@ -108,7 +108,7 @@ impl Reporter {
             left_over.retain(|member, _| mesh.unlinked().iter().all(|other| other.node != *member));
             self.announce_late(left_over);
         }
-        let mut side = node.state.standing.side.lock();
+        let mut side = node.standing.side.lock();
         side.is_smaller = self.missed.is_smaller_side();
         side.key.take_if(|_| !self.missed.is_smaller_side());
         side.missed = down
@@ -118,12 +118,12 @@ impl Reporter {
     }
 
     /// Takes over and ends the alerts about several members. Call it about once a second.
-    pub(super) fn check_pages(&mut self, node: &ReportingNode, mesh: &Mesh) {
+    pub(super) fn check_pages(&mut self, node: &ReportersPart, mesh: &Mesh) {
         if let Some((key, missing)) = self.side_page.adopt(node) {
             let mut down = unreported(node, down_members(mesh, node.id()));
             down.retain(|member, _| missing.as_ref().is_none_or(|missing| missing.contains(member)));
             self.missed.add(down);
-            node.state.standing.side.lock().key = Some(key);
+            node.standing.side.lock().key = Some(key);
         }
         if !self.missed.is_smaller_side() {
             self.side_page.end(node);
@@ -131,7 +131,7 @@ impl Reporter {
         self.group_page.check(node);
     }
 
-    fn tell_locally(&self, node: &ReportingNode, change: Change, members: Epochs) {
+    fn tell_locally(&self, node: &ReportersPart, change: Change, members: Epochs) {
         if members.is_empty() {
             return;
         }
@@ -150,8 +150,8 @@ impl Reporter {
 }
 
 /// The members without an alert about their failure.
-fn unreported(node: &ReportingNode, mut members: Epochs) -> Epochs {
-    members.retain(|member, _| !node.state.alerts.is_raised(&key(NODE_FAILURE, member.as_str())));
+fn unreported(node: &ReportersPart, mut members: Epochs) -> Epochs {
+    members.retain(|member, _| !node.known_alerts().is_raised(&key(NODE_FAILURE, member.as_str())));
     members
 }
 

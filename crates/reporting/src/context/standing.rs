@@ -1,11 +1,13 @@
 //! Whether a node can be trusted to report on others. It cannot while it is served late, or is on the smaller side of a
 //! cut.
 
+use std::sync::Arc;
+
 use bellwether_lock::Mutex;
 use bellwether_message::NodeId;
 use tokio::time::Instant;
 
-use crate::node::ReportingNode;
+use crate::context::Context;
 use crate::rules::lateness::{Lateness, PERIOD};
 
 #[derive(Debug, Default)]
@@ -34,17 +36,17 @@ impl Standing {
     }
 }
 
-impl ReportingNode {
+impl Context {
     /// Whether this node is served so late that it raises nothing about peers and links.
     pub(crate) fn doubts_itself(&self) -> bool {
         let now = self.uptime();
-        self.state.standing.lateness.lock().doubts(now)
+        self.standing.lateness.lock().doubts(now)
     }
 
     /// Whether this node may raise alerts about other nodes. An ephemeral node that has gone offline may not.
     pub(crate) fn may_blame_others(&self) -> bool {
         let is_adrift = {
-            let side = self.state.standing.side.lock();
+            let side = self.standing.side.lock();
             side.is_smaller && side.key.is_none()
         };
         let is_offline = self
@@ -55,13 +57,13 @@ impl ReportingNode {
 }
 
 /// Measures how late the ticks of this node come.
-pub(crate) async fn measure_lateness(node: ReportingNode) {
+pub(crate) async fn measure_lateness(node: Arc<Context>) {
     let mut ticks = node.interval(PERIOD);
     // The time of the first tick is in the past.
     ticks.tick().await;
     loop {
         let due_at = ticks.tick().await;
         let (late, now) = (Instant::now().saturating_duration_since(due_at), node.uptime());
-        node.state.standing.lateness.lock().on_tick(late, now);
+        node.standing.lateness.lock().on_tick(late, now);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bellwether_message::{Epoch, NodeId};
 
-use crate::node::ReportingNode;
+use crate::context::Context;
 
 /// The members that are not down.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(crate) struct LivingMembers {
 }
 
 impl LivingMembers {
-    pub(crate) fn of(node: &ReportingNode) -> Self {
+    pub(crate) fn of(node: &Context) -> Self {
         Self {
             own: (node.id().clone(), node.epoch()),
             living: node.living(),

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use bellwether_lock::Mutex;
 use bellwether_message::{NodeId, Severity, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::{Keeper, OpenAlert};
-use crate::node::ReportingNode;
+use crate::reporters::ReportersPart;
 
 /// An alert is raised this long before something expires.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
@@ -57,30 +56,18 @@ impl Expiry {
     }
 }
 
-/// What this node knows about the certificate in use.
-#[derive(Debug, Default)]
-pub(crate) struct Expiries {
-    /// When the certificate of the listeners expires.
-    certificate: Mutex<Option<Timestamp>>,
-}
-
-impl ReportingNode {
-    /// When the certificate of this node's listeners expires; `None` without one.
-    #[doc(hidden)]
-    pub fn certificate_expires_at(&self) -> Option<Timestamp> {
-        *self.state.expiries.certificate.lock()
+impl ReportersPart {
+    pub(crate) fn certificate_expires_at(&self) -> Option<Timestamp> {
+        *self.state.certificate.lock()
     }
 
-    /// Raises alerts about the certificate of the listeners and about tokens that expire soon, and ends alerts about
-    /// others. Each is given by the time in which it is valid, a token with its principal. Call it every few seconds.
-    #[doc(hidden)]
-    pub fn check_expiries(
+    pub(crate) fn check_expiries(
         &self,
         certificate: Option<RangeInclusive<Timestamp>>,
         tokens: impl IntoIterator<Item = (String, RangeInclusive<Timestamp>)>,
     ) {
         let certificate = certificate.as_ref().map(Expiry::of);
-        *self.state.expiries.certificate.lock() = certificate.map(|expiry| expiry.at);
+        *self.state.certificate.lock() = certificate.map(|expiry| expiry.at);
         let (id, keeper, now) = (self.id(), self.keeper(), self.now());
         let what = format!("the certificate of the listeners of {id}");
         match certificate.map(|expiry| {

@@ -5,11 +5,10 @@ use std::time::Duration;
 use bellwether_config::IntegrationSettings;
 use bellwether_message::Draft;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::IntegrationState;
-use crate::audit::Change;
-use crate::node::ReportingNode;
+use crate::context::Context;
 
 const EVENT: &str = "report_intervals_configured";
 /// The range of the configuration. Other values are taken to its nearest end.
@@ -104,29 +103,29 @@ fn read(draft: &Draft) -> Option<Message> {
         .then(|| serde_json::from_slice(&draft.payload).ok())?
 }
 
-impl ReportingNode {
+impl Context {
     /// Applies the intervals in a message that this node has published on `health`, if it has any.
     pub(crate) fn record_intervals(&self, draft: &Draft) {
         if let Some(message) = read(draft) {
-            let (state, now) = (&self.state.integration, self.uptime());
+            let (state, now) = (&self.integration, self.uptime());
             state.intervals.lock().on_published(message, now);
             state.apply_intervals(now);
         }
     }
-}
 
-/// The change that a message of `health` is about to make. `None` if the intervals stay the same.
-pub(crate) fn change_by(node: &ReportingNode, draft: &Draft) -> Option<Change> {
-    let (message, now) = (read(draft)?, node.uptime());
-    let shown = |intervals: &Intervals| {
-        let (health, metrics) = intervals.in_force(now);
-        json!({"health_broadcast_interval": health.as_millis(), "metrics_broadcast_interval": metrics.as_millis()})
-    };
-    let mut intervals = *node.state.integration.intervals.lock();
-    let before = shown(&intervals);
-    intervals.on_published(message, now);
-    let after = shown(&intervals);
-    (before != after).then(|| Change::new("integration", node.id().as_str(), "update").values(&before, &after))
+    /// The intervals before and after a message of `health`. `None` if they stay the same.
+    pub(crate) fn change_of_intervals(&self, draft: &Draft) -> Option<(Value, Value)> {
+        let (message, now) = (read(draft)?, self.uptime());
+        let shown = |intervals: &Intervals| {
+            let (health, metrics) = intervals.in_force(now);
+            json!({"health_broadcast_interval": health.as_millis(), "metrics_broadcast_interval": metrics.as_millis()})
+        };
+        let mut intervals = *self.integration.intervals.lock();
+        let before = shown(&intervals);
+        intervals.on_published(message, now);
+        let after = shown(&intervals);
+        (before != after).then_some((before, after))
+    }
 }
 
 #[cfg(test)]

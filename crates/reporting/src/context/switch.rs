@@ -20,13 +20,13 @@ pub(crate) struct IntegrationState {
     /// Locked before `settings`.
     pub(super) intervals: Mutex<Intervals>,
     /// Read by every broadcast, so an atomic.
-    pub(super) enabled: AtomicBool,
+    pub(crate) enabled: AtomicBool,
     /// Has the same value as `enabled`, for tasks that wait for a change.
     switch: watch::Sender<bool>,
     was_enabled: AtomicBool,
-    pub(super) published: AtomicU64,
-    pub(super) failed: AtomicU64,
-    pub(super) logging: Mutex<Budget>,
+    pub(crate) published: AtomicU64,
+    pub(crate) failed: AtomicU64,
+    pub(crate) logging: Mutex<Budget>,
 }
 
 impl IntegrationState {
@@ -59,7 +59,7 @@ impl IntegrationState {
         let _ = switch.wait_for(|switch| *switch == enabled).await;
     }
 
-    pub(super) fn set_enabled(&self, enabled: bool) {
+    pub(crate) fn set_enabled(&self, enabled: bool) {
         // Both change under the lock of the watch channel, so that concurrent switches cannot leave them different.
         self.switch.send_modify(|switch| {
             *switch = enabled;
