@@ -86,6 +86,11 @@ impl Router {
                     let id = new_id(name);
                     match self.directory.reserve(name, id).await {
                         None => return self.serving.set_here(name, Some(id), wanted).await,
+                        // The asked node may not know yet that the stream of that home is deleted.
+                        Some(home) if !self.node.running().contains(&home) && began.elapsed() < AWAY_WITHIN => {
+                            sleep(RETRY_AFTER).await;
+                            continue;
+                        }
                         Some(home) => (home, false),
                     }
                 }
