@@ -10,15 +10,15 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_config::Config;
 use bellwether_lock::Mutex;
 use bellwether_mesh::{KnownMember, Mesh, on_thread};
-use bellwether_store::DiskHealth;
-use bellwether_store::states::{MEMBERS, UNREAD};
+use bellwether_store::states::MEMBERS;
+use bellwether_store::{DiskHealth, StateFile};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -42,12 +42,11 @@ struct Stored {
 /// The file of one node.
 #[derive(Debug)]
 pub(crate) struct MembersFile {
-    path: PathBuf,
+    file: StateFile,
     cluster: String,
     machine: Option<String>,
     /// False in a simulation, which has no threads.
     may_block: bool,
-    disk_health: DiskHealth,
     /// What the file has, if that is known. Locked during a write, so that the newest members are written last.
     written: Mutex<Option<Vec<KnownMember>>>,
 }
@@ -59,11 +58,10 @@ impl MembersFile {
         let remembers = !config.secrets.is_empty() && (config.listen.port() != 0 || !config.seeds.is_empty());
         remembers.then(|| {
             Arc::new(Self {
-                path: data_dir.join(MEMBERS),
+                file: StateFile::new(data_dir.join(MEMBERS), disk_health),
                 cluster: config.cluster.clone(),
                 machine: machine(),
                 may_block,
-                disk_health,
                 written: Mutex::default(),
             })
         })
@@ -71,28 +69,22 @@ impl MembersFile {
 
     /// Reads the members for a start. A damaged file is set aside.
     pub(crate) fn load(&self) -> Vec<KnownMember> {
-        let path = self.path.display();
-        match self.read() {
-            Ok(None) => {}
-            Ok(Some(stored)) if self.is_own(&stored) => {
-                *self.written.lock() = Some(stored.members.clone());
-                return stored.members;
-            }
-            Ok(Some(_)) => tracing::info!(%path, "the remembered members are of another cluster or machine: dropped"),
-            Err(err) => {
-                tracing::warn!(%path, %err, "cannot read the remembered members: only the seeds are dialed");
-                let _ = fs::rename(&self.path, self.path.with_file_name(format!("{MEMBERS}{UNREAD}")));
-            }
+        let stored = self.file.read(
+            "cannot read the remembered members: only the seeds are dialed",
+            |content| {
+                serde_json::from_slice(content)
+                    .map(|stored: Stored| (Some(stored), true))
+                    .unwrap_or_default()
+            },
+        );
+        let Some(stored) = stored else { return Vec::new() };
+        if !self.is_own(&stored) {
+            let path = self.file.path().display();
+            tracing::info!(%path, "the remembered members are of another cluster or machine: dropped");
+            return Vec::new();
         }
-        Vec::new()
-    }
-
-    fn read(&self) -> io::Result<Option<Stored>> {
-        match fs::read(&self.path) {
-            Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
-            Err(err) if is_absent(&err) => Ok(None),
-            Err(err) => Err(err),
-        }
+        *self.written.lock() = Some(stored.members.clone());
+        stored.members
     }
 
     fn is_own(&self, stored: &Stored) -> bool {
@@ -123,10 +115,8 @@ impl MembersFile {
         };
         *written = None;
         match stored.members.is_empty() {
-            true => self.disk_health.watch(&self.path, || remove_if_there(&self.path))?,
-            false => self
-                .disk_health
-                .replace_file(&self.path, &serde_json::to_vec(&stored)?)?,
+            true => self.file.remove()?,
+            false => self.file.write(&serde_json::to_vec(&stored)?)?,
         }
         *written = Some(stored.members);
         Ok(())
@@ -163,23 +153,17 @@ impl MembersFile {
     }
 
     fn warn(&self, err: &io::Error) {
-        let path = self.path.display();
+        let path = self.file.path().display();
         tracing::warn!(%path, %err, "cannot store the members: after a restart, this node may need a seed that runs");
     }
-}
-
-fn remove_if_there(path: &Path) -> io::Result<()> {
-    fs::remove_file(path).or_else(|err| if is_absent(&err) { Ok(()) } else { Err(err) })
-}
-
-fn is_absent(err: &io::Error) -> bool {
-    matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
 /// The members that a node with this configuration would remember.
 pub fn remembered_members(config: &Config) -> Vec<KnownMember> {
     let file = MembersFile::of(config, &config.data_directory(), true, DiskHealth::default());
-    let stored = file.and_then(|file| file.read().ok()?.filter(|stored| file.is_own(stored)));
+    // A node may be running, so a damaged file is not set aside.
+    let read = |file: &MembersFile| serde_json::from_slice::<Stored>(&fs::read(file.file.path()).ok()?).ok();
+    let stored = file.and_then(|file| read(&file).filter(|stored| file.is_own(stored)));
     stored.map(|stored| stored.members).unwrap_or_default()
 }
 
@@ -207,11 +191,10 @@ mod tests {
 
     fn file(folder: &Path, cluster: &str, machine: Option<&str>) -> MembersFile {
         MembersFile {
-            path: folder.join(MEMBERS),
+            file: StateFile::new(folder.join(MEMBERS), DiskHealth::default()),
             cluster: cluster.to_owned(),
             machine: machine.map(str::to_owned),
             may_block: true,
-            disk_health: DiskHealth::default(),
             written: Mutex::default(),
         }
     }
@@ -251,7 +234,7 @@ mod tests {
     fn a_damaged_file_is_set_aside() {
         let folder = tempfile::tempdir().unwrap();
         let file = file(folder.path(), "prod", None);
-        fs::write(&file.path, "{\"cluster\":").unwrap();
+        fs::write(file.file.path(), "{\"cluster\":").unwrap();
         assert_eq!(file.load(), []);
         file.write(members).unwrap();
         assert_eq!(file.load(), members());

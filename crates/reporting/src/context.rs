@@ -21,7 +21,7 @@ use bellwether_mesh::records::agreement::Parts;
 use bellwether_mesh::{Member, MemberState, Mesh, ReplayFrom, Subscription, Supervisor, living};
 use bellwether_message::views::Tags;
 use bellwether_message::{Draft, Epoch, Instance, MessageId, NodeId, Pattern, Timestamp};
-use bellwether_store::DiskHealth;
+use bellwether_store::{DiskHealth, StateFile};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
@@ -225,6 +225,11 @@ impl Context {
 
     pub(crate) fn mesh(&self) -> Option<&Mesh> {
         self.mesh.as_ref()
+    }
+
+    /// A file in the data directory.
+    pub(crate) fn file(&self, name: &str) -> StateFile {
+        StateFile::new(self.data_dir.join(name), self.disk_health.clone())
     }
 
     pub(crate) fn tags(&self) -> Tags {

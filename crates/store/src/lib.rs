@@ -39,6 +39,7 @@ mod receipt;
 mod record_list;
 mod retention;
 mod segment_reader;
+mod state_file;
 pub mod states;
 mod stream_copy;
 mod stream_log;
@@ -71,6 +72,7 @@ pub use self::page_cache::from_page_cache;
 pub use self::receipt::{Receipt, ReceiptFile};
 pub use self::record_list::{read_records, write_records};
 pub use self::retention::{AgeClock, Retention};
+pub use self::state_file::StateFile;
 pub use self::stream_copy::{CopiedGroup, StreamCopy, read_copied};
 pub use self::stream_log::{
     BodyPlace, Bookmark, Checked, Fate, FileSurvey, Rewrites, StreamCheck, StreamFile, StreamLog, StreamOrigin,

@@ -3,13 +3,11 @@
 //! The other nodes know the same, but all may end at once, and alerts that are older than the messages that are read
 //! back would then be forgotten.
 
-use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use bellwether_store::states::{ALERTS, UNREAD};
-use bellwether_store::{DiskHealth, read_records, write_records};
+use bellwether_store::states::ALERTS;
+use bellwether_store::{DiskHealth, StateFile, read_records, write_records};
 use serde_json::value::RawValue;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
@@ -25,8 +23,7 @@ const WRITING: Budget = Budget::new(Duration::from_millis(10), 0);
 
 #[derive(Debug)]
 pub(crate) struct AlertsFile {
-    file: PathBuf,
-    disk_health: DiskHealth,
+    file: StateFile,
     /// Version of the file's content, once this epoch has written it.
     written: Option<u64>,
     /// When the last write began.
@@ -39,8 +36,7 @@ pub(crate) struct AlertsFile {
 impl AlertsFile {
     pub(crate) fn new(data_dir: &Path, disk_health: DiskHealth) -> Self {
         Self {
-            file: data_dir.join(ALERTS),
-            disk_health,
+            file: StateFile::new(data_dir.join(ALERTS), disk_health),
             written: None,
             tried_at: None,
             budget: WRITING,
@@ -69,45 +65,24 @@ impl AlertsFile {
             return;
         }
         self.tried_at = Some(Instant::now());
-        let (file, records, health) = (self.file.clone(), state.share(), self.disk_health.clone());
+        let (file, records) = (self.file.clone(), state.share());
         self.writing = Some(spawn_blocking(move || {
             let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok());
-            match health.replace_file(&file, &write_records(records)) {
-                Ok(()) => Some(version),
-                Err(err) => {
-                    tracing::debug!(file = %file.display(), %err, "cannot keep the alerts on disk");
-                    None
-                }
-            }
+            file.write(&write_records(records)).ok().map(|()| version)
         }));
     }
 }
 
-/// Reads the records in a file. Keeps a copy of a file with damaged records, since the next write replaces the file.
-/// The copy replaces an earlier copy.
-fn read(file: &Path) -> Vec<SharedRecord> {
-    let text = match fs::read(file) {
-        Ok(text) => text,
-        Err(err) if err.kind() == ErrorKind::NotFound => return Vec::new(),
-        Err(err) => {
-            tracing::warn!(file = %file.display(), %err, "cannot read the alerts on disk: only those of other nodes are known");
-            return Vec::new();
-        }
-    };
-    let (records, damaged) = read_records(&text).unwrap_or_else(|| without_checksums(&text));
-    let known = records.iter().filter_map(|record| serde_json::from_slice(record).ok());
-    let known: Vec<SharedRecord> = known.collect();
-    let unknown = records.len() - known.len();
-    if damaged + unknown > 0 {
-        let mut copy = file.as_os_str().to_owned();
-        copy.push(UNREAD);
-        let err = fs::copy(file, &copy).err();
-        tracing::warn!(
-            file = %file.display(), damaged, unknown, copy = %copy.display(), err = err.as_ref().map(tracing::field::display),
-            "some alerts in a file cannot be read: the others are used, and a copy of the file is kept"
-        );
-    }
-    known
+fn read(file: &StateFile) -> Vec<SharedRecord> {
+    file.read(
+        "some alerts in a file cannot be read: they are known only if another node has them",
+        |content| {
+            let (records, damaged) = read_records(content).unwrap_or_else(|| without_checksums(content));
+            let known = Vec::from_iter(records.iter().filter_map(|record| serde_json::from_slice(record).ok()));
+            let is_whole = damaged == 0 && known.len() == records.len();
+            (known, is_whole)
+        },
+    )
 }
 
 /// The records in the file of an earlier program, and whether some are damaged: 0 or 1.
@@ -127,7 +102,10 @@ fn without_checksums(text: &[u8]) -> (Vec<Vec<u8>>, usize) {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use bellwether_config::Alerting;
+    use bellwether_store::states::UNREAD;
     use tokio::task::yield_now;
     use tokio::time::advance;
 
@@ -158,17 +136,18 @@ mod tests {
     fn a_flipped_bit_costs_one_alert() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join(ALERTS);
+        let state = StateFile::new(file.clone(), DiskHealth::default());
         let record = |key: &str| format!(r#"{{"key":"{key}","end":{{"at":{{"time_ms":1,"seq":1}},"known_since":0}}}}"#);
         let records = ["disk_lost:a", "disk_lost:b", "disk_lost:c"].map(record);
         let of_earlier_program = format!("[{}]", records.join(",")).into_bytes();
         for content in [write_records(&records), of_earlier_program] {
             fs::write(&file, &content).unwrap();
-            assert_eq!(read(&file).len(), 3);
+            assert_eq!(read(&state).len(), 3);
             for at in 0..content.len() {
                 let mut damaged = content.clone();
                 damaged[at] ^= 1;
                 fs::write(&file, &damaged).unwrap();
-                let left = read(&file).len();
+                let left = read(&state).len();
                 assert!(left >= 2, "{left} are left after a flipped bit in byte {at}");
                 let copy = fs::read(folder.path().join(format!("{ALERTS}{UNREAD}")));
                 assert!(left == 3 || copy.unwrap() == damaged, "byte {at}");

@@ -3,17 +3,14 @@
 //! [`mesh_identity`]: crate::rules::mesh_identity
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::future::ready;
-use std::io::ErrorKind;
-use std::path::Path;
 use std::time::Duration;
 
 use bellwether_mesh::{Lane, MemberState, Mesh, NoAnswer, Raw, Subject};
 use bellwether_message::views::ForeignNode;
 use bellwether_message::{Epoch, NodeId};
 use bellwether_problems::{Kind, Problem};
-use bellwether_store::DiskHealth;
+use bellwether_store::StateFile;
 use bellwether_store::states::MESH;
 use serde_json::json;
 use tokio::task::spawn_blocking;
@@ -58,7 +55,7 @@ pub(super) async fn run(node: ReportersPart) {
         return std::future::pending().await;
     };
     node.integration.until_enabled().await;
-    let file = node.data_dir.join(MESH);
+    let file = node.file(MESH);
     let read = file.clone();
     let stored = spawn_blocking(move || read_identity(&read)).await.unwrap_or_default();
     let mut written = stored.clone();
@@ -89,8 +86,9 @@ pub(super) async fn run(node: ReportersPart) {
         }
         if identity.differs_on_disk(&written) {
             written = identity.clone();
-            let (file, health) = (file.clone(), node.disk_health.clone());
-            let _ = spawn_blocking(move || write_identity(&file, &identity, &health)).await;
+            let file = file.clone();
+            // The health of the disk reports a failure.
+            let _ = spawn_blocking(move || file.write(&serde_json::to_vec(&identity)?)).await;
         }
     }
 }
@@ -139,22 +137,13 @@ fn report(node: &ReportersPart, identity: &MeshIdentity, members: &BTreeMap<Node
     node.keeper().report(Kind::MeshesJoined, problem, |_| is_over);
 }
 
-fn read_identity(file: &Path) -> MeshIdentity {
-    let problem = match fs::read(file) {
-        Ok(text) => match serde_json::from_slice(&text) {
-            Ok(identity) => return identity,
-            Err(err) => err.to_string(),
+fn read_identity(file: &StateFile) -> MeshIdentity {
+    file.read(
+        "cannot read which mesh this node belongs to: others tell it",
+        |content| {
+            serde_json::from_slice(content)
+                .map(|identity| (identity, true))
+                .unwrap_or_default()
         },
-        Err(err) if err.kind() == ErrorKind::NotFound => return MeshIdentity::default(),
-        Err(err) => err.to_string(),
-    };
-    tracing::warn!(file = %file.display(), err = problem, "cannot read which mesh this node belongs to: others tell it");
-    MeshIdentity::default()
-}
-
-fn write_identity(file: &Path, identity: &MeshIdentity, health: &DiskHealth) {
-    let written = serde_json::to_vec(identity).map_err(Into::into);
-    if let Err(err) = written.and_then(|json| health.replace_file(file, &json)) {
-        tracing::debug!(file = %file.display(), %err, "cannot store which mesh this node belongs to");
-    }
+    )
 }

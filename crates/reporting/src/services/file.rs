@@ -1,12 +1,9 @@
 //! The file in which a node keeps its services, and the cards of other nodes.
 
-use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
 use std::time::Duration;
 
-use bellwether_store::states::{SERVICES, UNREAD};
-use bellwether_store::{read_records, write_records};
+use bellwether_store::states::SERVICES;
+use bellwether_store::{StateFile, read_records, write_records};
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -37,7 +34,7 @@ pub(super) struct ServicesFile {
 
 /// Reads what an earlier epoch has stored.
 pub(super) async fn restore(node: &ServicesPart) {
-    let (state, file) = (&node.state, node.data_dir.join(SERVICES));
+    let (state, file) = (&node.state, node.file(SERVICES));
     let mut entries = Vec::new();
     for record in spawn_blocking(move || read(&file)).await.unwrap_or_default() {
         match record {
@@ -98,34 +95,22 @@ fn write(node: &ServicesPart) -> JoinHandle<Option<(u64, u64)>> {
     let (state, versions) = (&node.state, versions(node));
     let mut records: Vec<Record> = state.table.lock().entries().cloned().map(Record::Service).collect();
     records.extend(state.cards.lock().all().cloned().map(Record::Card));
-    let (file, health) = (node.data_dir.join(SERVICES), node.disk_health.clone());
+    let file = node.file(SERVICES);
     spawn_blocking(move || {
         let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok());
-        let written = health.replace_file(&file, &write_records(records));
+        let written = file.write(&write_records(records));
         written.ok().map(|()| versions)
     })
 }
 
-/// Keeps a copy of a damaged file, since the next write replaces it.
-fn read(file: &Path) -> Vec<Record> {
-    let content = match fs::read(file) {
-        Ok(content) => content,
-        Err(err) if matches!(err.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Vec::new(),
-        Err(err) => {
-            tracing::warn!(file = %file.display(), %err, "cannot read the services on disk: each is known again from its next report");
-            return Vec::new();
-        }
-    };
-    let (records, damaged) = read_records(&content).unwrap_or((Vec::new(), 1));
-    let known = records.iter().filter_map(|record| serde_json::from_slice(record).ok());
-    let known: Vec<Record> = known.collect();
-    if damaged > 0 || known.len() < records.len() {
-        let copy = file.with_file_name(format!("{SERVICES}{UNREAD}"));
-        let err = fs::copy(file, &copy).err();
-        tracing::warn!(
-            file = %file.display(), copy = %copy.display(), err = err.as_ref().map(tracing::field::display),
-            "some services in a file cannot be read: each is known again from its next report, and a copy of the file is kept"
-        );
-    }
-    known
+fn read(file: &StateFile) -> Vec<Record> {
+    file.read(
+        "some services in a file cannot be read: each is known again from its next report",
+        |content| {
+            let (records, damaged) = read_records(content).unwrap_or((Vec::new(), 1));
+            let known = Vec::from_iter(records.iter().filter_map(|record| serde_json::from_slice(record).ok()));
+            let is_whole = damaged == 0 && known.len() == records.len();
+            (known, is_whole)
+        },
+    )
 }
