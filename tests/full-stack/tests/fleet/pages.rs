@@ -324,3 +324,58 @@ async fn thirty_hosts_that_are_starved_for_a_minute_page_at_most_once() {
     assert!(pages.len() <= 1, "{pages:?}");
     assert_eq!(fleet.problem(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_lose_voters_page_only_if_a_voter_without_an_alert_is_missing() {
+    let (mut fleet, mut pager) = (Fleet::of(&[""; 3]).await, Pager::default());
+    let settings = StreamSettings::new(Instance::Events, [Pattern::new("orders").unwrap()]);
+    let name = StreamName::new("orders").unwrap();
+    Copies::Chosen(2).create(fleet.node(1), &name, settings).await.unwrap();
+    sleep(CALM_WITHIN).await;
+    fleet.lose_power(&[3]).await;
+    assert_eq!(pager.after(&fleet, SIX_MINUTES).await, ["node_failure:n3"]);
+    assert_eq!(
+        fleet.open_alerts(2),
+        ["node_failure:n3", "stream_copies_missing:orders"]
+    );
+    fleet.stop(2).await;
+    assert_eq!(
+        pager.after(&fleet, 3 * CALM_WITHIN).await,
+        ["node_failure:n3", "stream_no_majority:orders"]
+    );
+    fleet.start(2).await;
+    fleet.start(3).await;
+    assert_eq!(pager.after(&fleet, 2 * CALM_WITHIN).await.len(), 2);
+    fleet.has_no_alert();
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_hosts_that_lose_only_each_other_page_once_and_neither_is_down_until_it_is() {
+    let (mut fleet, mut pager) = (Fleet::of(&[""; 4]).await, Pager::default());
+    fleet.keep_stream_at(4).await;
+    fleet.cut(&[1], &[4]);
+    assert_eq!(pager.after(&fleet, SIX_MINUTES).await, ["link_missing:n1:n4"]);
+    fleet.stop(1).await;
+    pager.after(&fleet, CALM_WITHIN).await;
+    fleet.start(1).await;
+    assert_eq!(pager.after(&fleet, 3 * CALM_WITHIN).await, ["link_missing:n1:n4"]);
+    fleet.lose_power(&[4]).await;
+    assert_eq!(
+        pager.after(&fleet, 3 * CALM_WITHIN).await,
+        ["link_missing:n1:n4", "node_failure:n4"]
+    );
+    assert_eq!(fleet.open_alerts(2), ["node_failure:n4", "stream_away:of-n4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_stays_off_after_a_power_cut_pages_although_nobody_has_seen_it_fail() {
+    let (mut fleet, mut pager) = (Fleet::of(&[""; 3]).await, Pager::default());
+    fleet.lose_power(&[1, 2, 3]).await;
+    fleet.start(1).await;
+    fleet.start(2).await;
+    assert_eq!(pager.after(&fleet, SIX_MINUTES).await, NONE, "it may still be booting");
+    assert_eq!(pager.after(&fleet, SIX_MINUTES).await, ["node_failure:n3"]);
+    fleet.start(3).await;
+    sleep(CALM_WITHIN).await;
+    fleet.has_no_alert();
+}
