@@ -146,7 +146,8 @@ async fn clients_that_subscribe_during_a_cut_are_told_so_and_get_the_later_messa
         assert!(!before.contains("not reached"), "{before}");
     }
     let (mut was_cut_off, mut payloads) = (Vec::new(), Vec::new());
-    while payloads.len() < 2 {
+    // The report can come before or after the messages.
+    while payloads.len() < 2 || !was_cut_off.contains(&false) {
         match soon("a delivery", of_package.next()).await.unwrap().unwrap() {
             Delivery::Subscribed(report) => was_cut_off.push(report.is_cut_off),
             Delivery::Message(message) => payloads.push(message.payload),
