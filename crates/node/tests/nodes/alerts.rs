@@ -169,16 +169,18 @@ async fn a_warning_that_still_applies_is_raised_again_after_a_day() {
     });
     let a = builder.start().await.unwrap();
     until("alerts are collected", || a.alerts().is_up_to_date()).await;
-    let is_open = || {
+    let open_id = || {
         a.check_expiries(Some(ends_in(10)), []);
-        let open = a.alerts().open();
-        open.iter().any(|alert| alert.key == "certificate_expiring:a")
+        let mut open = a.alerts().open().into_iter();
+        open.find(|alert| alert.key == "certificate_expiring:a")
+            .map(|alert| (alert.alert_id, alert.count))
     };
-    assert!(is_open());
-    tokio::time::advance(Duration::from_secs(3_700)).await;
-    until("the alert is no longer listed", || !is_open()).await;
+    let first = open_id();
+    assert!(first.is_some());
+    tokio::time::sleep(Duration::from_secs(3_000)).await;
+    assert_eq!(open_id(), first);
     tokio::time::advance(Duration::from_secs(86_400)).await;
-    assert!(is_open());
+    until("it is raised again", || open_id().is_some() && open_id() != first).await;
 }
 
 /// Goal: hosts whose programs have new tokens do not end the alert about the old token of another host.

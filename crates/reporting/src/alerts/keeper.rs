@@ -235,6 +235,7 @@ impl Keeper {
                 is_ours: self.is_ours(kind, &alert, members),
             }),
             cause: self.cause(&held.problem),
+            is_in_doubt: blames_others(kind) && !self.node.may_blame_others(),
             delay: self.delay(kind),
             turn: match is_seen_by_others(kind) {
                 true => turn(members.rank(), TURN),
@@ -242,7 +243,6 @@ impl Keeper {
             },
         };
         if let Some(step) = held.step(&situation, now)
-            && (!blames_others(kind) || self.node.may_blame_others())
             && kept.budget.take(1, now)
         {
             let mut problem = held.problem.clone();

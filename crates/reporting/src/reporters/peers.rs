@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether_config::IntegrationSettings;
-use bellwether_mesh::{Life, Mesh, Unlinked};
+use bellwether_mesh::{Mesh, Unlinked};
 use bellwether_message::{Instance, NodeId};
 use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
@@ -133,10 +133,12 @@ fn named_nodes(alert: &OpenAlert) -> Vec<NodeId> {
         .collect()
 }
 
-/// Whether a peer has stopped, and is expected back. A peer that has failed or is overdue has an alert of its own.
+/// Whether a peer is away, so that nobody can tell whether its trouble is over. The alert about a peer that has failed or is
+/// overdue takes the place of that about its trouble.
 fn is_restarting(node: &ReportersPart, peer: &NodeId) -> bool {
-    let mut absent = node.mesh().into_iter().flat_map(Mesh::absent_lives);
-    absent.any(|member| member.node == *peer && member.life == Life::Stopped && !member.is_overdue(node.now()))
+    let has_alert = |kind: &Kind| node.known_alerts().is_raised(&kind.key(peer.as_str()));
+    let is_absent = |mesh: &Mesh| !mesh.is_ephemeral(peer) && mesh.absent_members().contains(peer);
+    node.mesh().is_some_and(is_absent) && ![Kind::NodeFailure, Kind::NodeStopped].iter().any(has_alert)
 }
 
 /// Both ends of a single link use the same key. `None` if gossip does not name the peer at the moment.

@@ -52,6 +52,8 @@ pub struct Situation {
     pub listed: Option<Listed>,
     /// What it follows from at present.
     pub cause: Cause,
+    /// Whether the problem blames other nodes, while this node may be the one that is at fault.
+    pub is_in_doubt: bool,
     /// The delay of its kind.
     pub delay: Duration,
     /// How long this node leaves a repetition to other nodes that observe the same.
@@ -76,6 +78,8 @@ pub struct Held {
     pub is_news: bool,
     /// When it was first observed, or last had a cause.
     unexplained_since: Duration,
+    /// Until then, the last observation may date from a time of doubt.
+    doubted_until: Duration,
     /// `None` until it has had an alert.
     alerted: Option<Alerted>,
 }
@@ -95,6 +99,7 @@ impl Held {
             problem,
             is_news: false,
             unexplained_since: now,
+            doubted_until: Duration::ZERO,
             alerted: None,
         }
     }
@@ -104,6 +109,12 @@ impl Held {
         let Situation { cause, turn, .. } = situation;
         if matches!(cause, Cause::Paged(_)) {
             self.unexplained_since = now;
+        }
+        if situation.is_in_doubt {
+            self.doubted_until = now + LOOKED_AGAIN_WITHIN;
+        }
+        if now < self.doubted_until {
+            return None;
         }
         let waits = *cause == Cause::Pending && now < self.unexplained_since + CAUSE_COMES_WITHIN;
         let Some(listed) = situation.listed else {
