@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bellwether_mesh::{Lane, MemberState, Raw, Subject};
 use bellwether_message::{NodeId, Severity, Timestamp};
+use bellwether_problems::limits::{CLOCK_ERROR_MS, CLOCK_WARNING_MS};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -19,9 +20,6 @@ pub(super) const CLOCK: Subject<Raw, Raw> = Subject::new("clock", Lane::Urgent).
 const PERIOD: Duration = Duration::from_secs(30);
 /// Maximum number of other nodes that are asked. Further nodes are not.
 const MAX_ASKED: usize = 8;
-/// Differences in milliseconds above which the alert is a warning or an error, as in `bellwether doctor`.
-const WARNING_MS: u64 = 1_000;
-const ERROR_MS: u64 = 60_000;
 
 /// How far a clock is ahead of this node's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,7 +75,7 @@ pub(super) async fn run(node: ReportersPart) {
             continue;
         };
         let off_by = offset.certain_ms().unsigned_abs();
-        let is_off = off_by > WARNING_MS;
+        let is_off = off_by > CLOCK_WARNING_MS;
         // A single measurement may be wrong, such as after a host was suspended.
         if std::mem::replace(&mut was_off, is_off) == is_off {
             let id = node.id();
@@ -89,7 +87,7 @@ pub(super) async fn run(node: ReportersPart) {
                 "the clock of {id} is {seconds:.1} s {direction} those of most nodes"
             ));
             match is_off {
-                true if off_by > ERROR_MS => node.keeper().hold(drift.severity(Severity::Error)),
+                true if off_by > CLOCK_ERROR_MS => node.keeper().hold(drift.severity(Severity::Error)),
                 true => node.keeper().hold(drift),
                 false => node.keeper().end(problem(format!("the clock of {id} is right again"))),
             }

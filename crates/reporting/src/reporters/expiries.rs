@@ -5,16 +5,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bellwether_message::{NodeId, Severity, Timestamp};
+use bellwether_problems::limits::{EXPIRES_SOON, EXPIRES_VERY_SOON};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
 use crate::alerts::{Keeper, OpenAlert};
 use crate::reporters::ReportersPart;
 
-/// An alert is raised this long before something expires.
-const SOON: Duration = Duration::from_secs(14 * 86_400);
-/// In this time before it expires, the alert is an error instead of a warning.
-const VERY_SOON: Duration = Duration::from_secs(3 * 86_400);
 /// Programs renew what is valid for less than this. Its alert is raised when a tenth of its time is left: then they have
 /// failed to.
 const RENEWED: Duration = Duration::from_secs(28 * 86_400);
@@ -31,7 +28,11 @@ impl Expiry {
     fn of(valid: &RangeInclusive<Timestamp>) -> Self {
         let at = *valid.end();
         let lifetime = at.since(*valid.start());
-        let notice = if lifetime < RENEWED { lifetime / 10 } else { SOON };
+        let notice = if lifetime < RENEWED {
+            lifetime / 10
+        } else {
+            EXPIRES_SOON
+        };
         Self {
             alert_from: at.before(notice),
             at,
@@ -45,7 +46,7 @@ impl Expiry {
     fn problem(self, kind: Kind, subject: &str, what: &str, now: Timestamp) -> Problem {
         let (at, left) = (self.at, self.at.since(now));
         let verb = if left.is_zero() { "has expired" } else { "expires" };
-        let severity = if left < VERY_SOON {
+        let severity = if left < EXPIRES_VERY_SOON {
             Severity::Error
         } else {
             Severity::Warning

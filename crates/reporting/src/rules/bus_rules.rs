@@ -8,9 +8,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bellwether_message::{Instance, named};
+use bellwether_problems::limits::BUFFER_NEARLY_FULL;
 
-/// Fill level of a subscription's buffer above which its consumer counts as lagging.
-const MAX_QUEUE_FILL: f64 = 0.8;
 /// Consecutive samples above the limit before a consumer counts as lagging: a burst fills a buffer only for a moment.
 const LAG_SAMPLES: u32 = 2;
 /// Fraction of the limit below which a buffer must fall before its consumer no longer counts as lagging.
@@ -151,7 +150,7 @@ impl BusRules {
         }
         let has_dropped = since_last.is_some_and(|(delta, _)| delta.dropped > 0);
         let lags = state.is_full(sample.queue_fill) || has_dropped;
-        changes.extend(state.update(BusRule::ConsumerLagging, lags, sample.queue_fill, MAX_QUEUE_FILL));
+        changes.extend(state.update(BusRule::ConsumerLagging, lags, sample.queue_fill, BUFFER_NEARLY_FULL));
         changes
     }
 }
@@ -174,12 +173,12 @@ impl InstanceState {
 
     /// Whether a buffer stays nearly full, given its present fill level.
     fn is_full(&mut self, fill: f64) -> bool {
-        self.full_samples = match fill > MAX_QUEUE_FILL {
+        self.full_samples = match fill > BUFFER_NEARLY_FULL {
             true => self.full_samples.saturating_add(1),
             false => 0,
         };
         let lags = self.raised.contains(&BusRule::ConsumerLagging);
-        self.full_samples >= LAG_SAMPLES || (lags && fill > MAX_QUEUE_FILL * LAG_CLEAR_FRACTION)
+        self.full_samples >= LAG_SAMPLES || (lags && fill > BUFFER_NEARLY_FULL * LAG_CLEAR_FRACTION)
     }
 }
 
