@@ -45,6 +45,9 @@ pub const NODE_FAILURE: &str = "node_failure";
 pub const SERVICE_FAILURE: &str = "service_health_failure";
 /// Type of the alert about a circuit breaker of a node that refuses calls.
 pub const BREAKER_OPEN: &str = "circuit_breaker_open";
+/// Type and source of the alerts that Prometheus sends.
+#[doc(hidden)]
+pub const PROMETHEUS: &str = "prometheus";
 
 const SYSTEM_ALERT: &str = "system_alert";
 const CRITICAL_ALERT: &str = "critical_alert";

@@ -98,9 +98,9 @@ impl AlertsState {
         self.book.lock().is_raised(key)
     }
 
-    /// Whether an alert with this key is not over at this node.
+    /// Whether an alert with this key, listed or not, is not over at this node.
     pub(crate) fn fails_at(&self, key: &str, node: &str) -> bool {
-        self.book.lock().fails_at(key, node)
+        self.book.lock().awaits_recovery(key, node)
     }
 
     /// What `read` returns for the alerts of a type that are not over.
@@ -231,7 +231,8 @@ impl Alerts {
         self.state().book.lock().open()
     }
 
-    /// All known alerts, oldest first: at most 4,096. Acknowledged and cleared alerts are kept for an hour.
+    /// All known alerts, oldest first: at most 4,096. Cleared alerts are kept for an hour, and so are the warnings and
+    /// acknowledged alerts of programs.
     pub fn all(&self) -> Vec<AlertView> {
         self.state().book.lock().all()
     }
@@ -270,6 +271,18 @@ impl Alerts {
     /// Returns the alert with this id, or else the latest alert with this key.
     pub fn one(&self, alert_id: &str) -> Option<AlertView> {
         self.state().book.lock().find(alert_id)
+    }
+
+    /// See [`AlertBook::unlisted`].
+    #[doc(hidden)]
+    pub fn unlisted(&self, id_or_key: &str) -> Option<AlertView> {
+        self.state().book.lock().unlisted(id_or_key)
+    }
+
+    /// See [`AlertBook::has_ended`].
+    #[doc(hidden)]
+    pub fn has_ended(&self, key: &str, alert_id: &str, node: &str, raised_at: bellwether_message::Timestamp) -> bool {
+        self.state().book.lock().has_ended(key, alert_id, node, raised_at)
     }
 
     /// Acknowledges an alert on every node by publishing an `AlertAck`. The alert is named by its id, or by a key that this

@@ -19,7 +19,8 @@
 //!   [return of a member](AlertBook::on_members) end alerts.
 //!
 //! The end of a key is remembered for [`KEEP_ENDS`], so that an older copy of its alerts, from a node that was cut off,
-//! does not open them again. Alerts that [expire](AlertBook::expire) leave an end as well.
+//! does not open them again. Alerts that [expire](AlertBook::expire) leave an end as well, but
+//! [have not ended](AlertBook::has_ended).
 //!
 //! "Before" is decided by [`Moment`], which every message has. Escalation and expiry go by when messages arrive.
 
@@ -30,6 +31,7 @@ mod index;
 mod record;
 mod recoveries;
 mod sharing;
+mod unlisted;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -59,7 +61,7 @@ use crate::rules::resources;
 /// Maximum number of alerts kept. When full, acknowledged and cleared alerts are evicted first, then open ones that
 /// need no action, then the rest; within each group, the one not raised for the longest time goes first. An alert needs
 /// action if it is open and requires an acknowledgement or is at least an error; one that needs no action never evicts
-/// one that does.
+/// one that does. Firing alerts of Prometheus, and then the nodes' own alerts that are not over, go after all others.
 pub const MAX_ALERTS: usize = 4_096;
 /// Maximum number of ended keys remembered without an alert. When full, the key that ended first is forgotten: a node
 /// that was cut off may open its alert again.
@@ -163,7 +165,8 @@ impl AlertBook {
         let (alert_id, key) = (alert.alert_id.clone(), alert.key.clone());
         let record = self.records.get(&key);
         let is_counted = record.is_some_and(|record| record.counts(&alert, self.settings.dedupe_for));
-        if is_counted || self.by_id.contains_key(&alert_id) {
+        let has_expired = record.and_then(Record::unlisted_until) >= Some(alert.at);
+        if is_counted || has_expired || self.by_id.contains_key(&alert_id) {
             return;
         }
         let mut raised = Raised::new(alert, now);
@@ -186,7 +189,7 @@ impl AlertBook {
     pub fn on_acknowledged(&mut self, alert_id: &str, ack: Acknowledgement, now: Duration) {
         let ack = ack.trimmed();
         let Some(key) = self.by_id.get(alert_id).cloned() else {
-            return self.keep_early(alert_id, EarlyUpdate::Acknowledged(ack));
+            return self.acknowledge_unlisted(alert_id, ack, now);
         };
         self.change(&key, |record, _| {
             if let Some(raised) = record.with_id(alert_id) {
@@ -215,11 +218,8 @@ impl AlertBook {
     pub fn on_cleared(&mut self, key: &str, at: Moment, now: Duration) -> usize {
         let key = compared_key(key);
         let ended_at = self.records.get(key).and_then(Record::ended_at);
-        if ended_at.is_some_and(|ended_at| ended_at >= at) {
-            return 0;
-        }
         match self.end(key, at, now) {
-            0 => self.clear_by_former_key(key, now),
+            0 if ended_at < Some(at) => self.clear_by_former_key(key, now),
             ended => ended,
         }
     }
@@ -234,7 +234,7 @@ impl AlertBook {
     fn clear_by_former_key(&mut self, former_key: &str, now: Duration) -> usize {
         // Both keys of an alert begin with its type.
         let alert_type = former_key.split(':').next().unwrap_or_default();
-        let ongoing = self.entries_from(alert_type).filter(|entry| !entry.is_over());
+        let ongoing = self.unended_from(alert_type);
         let alerts = ongoing.flat_map(|entry| entry.raised).map(|raised| &raised.alert);
         let named = alerts.filter(|alert| alert.former_key.as_deref() == Some(former_key));
         let named: Vec<Alert> = named.cloned().collect();
@@ -245,7 +245,8 @@ impl AlertBook {
         named.iter().map(recover).sum()
     }
 
-    /// Ends the alerts that earlier epochs of a node have reported about it, and that do not persist by its report.
+    /// Ends the alerts that were reported about a node in its earlier epochs, and that do not persist by its report. The
+    /// node ends its [own alerts](Ongoing::kind) itself.
     pub fn on_health_report(&mut self, from: &Source, report: &HealthReport, now: Duration) {
         // A node finds that a resource is used up only after several checks.
         if report.check_count() < u64::from(resources::SAMPLES) {
@@ -254,15 +255,16 @@ impl AlertBook {
         let is_over =
             |alert: &Ongoing<'_>| *alert.reporter == from.node && alert.epoch < from.epoch && report.ends(alert.key);
         for prefix in ABOUT_ITSELF {
-            self.clear_where(prefix, is_over, now);
+            self.clear_where(prefix, |alert| alert.kind().is_none() && is_over(alert), now);
         }
     }
 
     /// Whether a [health report](Self::on_health_report) could end an alert: an epoch that is no longer living has
     /// reported it about its own node, and the next epoch does not know it.
     pub fn awaits_health_report(&self, is_living: impl Fn(&NodeId, Epoch) -> bool) -> bool {
-        let mut alerts = ABOUT_ITSELF.into_iter().flat_map(|prefix| self.ongoing_from(prefix));
+        let alerts = ABOUT_ITSELF.into_iter().flat_map(|prefix| self.ongoing_from(prefix));
         alerts
+            .filter(|alert| alert.kind().is_none())
             .any(|alert| is_about_itself(alert.key, alert.reporter.as_str()) && !is_living(alert.reporter, alert.epoch))
     }
 
@@ -279,7 +281,7 @@ impl AlertBook {
 
     /// Clears the alerts that are over, of those whose keys begin with `prefix`. Returns how many were not over before.
     fn clear_where(&mut self, prefix: &str, is_over: impl Fn(&Ongoing<'_>) -> bool, now: Duration) -> usize {
-        let over = self.entries_from(prefix).filter(|entry| {
+        let over = self.unended_from(prefix).filter(|entry| {
             let ongoing = entry.ongoing();
             ongoing.is_some_and(|alert| is_over(&alert))
         });
@@ -300,16 +302,15 @@ impl AlertBook {
         self.entries_of(compared_key(key)).filter_map(|entry| entry.ongoing())
     }
 
-    /// The alerts that are not over, each with the nodes that still have its problem.
+    /// The alerts that are not over, listed or not, each with the nodes that still have its problem.
     pub fn with_failing_nodes(&self) -> impl Iterator<Item = (Ongoing<'_>, Vec<&str>)> {
-        self.entries()
+        self.unended_from("")
             .filter_map(|entry| Some((entry.ongoing()?, entry.unrecovered().collect())))
     }
 
     /// Whether an alert with this key is not over at this node.
     pub fn fails_at(&self, key: &str, node: &str) -> bool {
-        let mut ongoing = self.entries_of(compared_key(key)).filter(|entry| !entry.is_over());
-        ongoing.any(|entry| entry.unrecovered().any(|failing| failing == node))
+        self.entries_of(compared_key(key)).any(|entry| entry.fails_at(node))
     }
 
     /// Rises whenever an alert is raised, acknowledged, escalated or ended.
@@ -386,9 +387,8 @@ impl AlertBook {
     /// Looks up an alert by its id or the id of a repetition.
     pub fn get(&self, alert_id: &str) -> Option<AlertView> {
         let record = self.records.get(self.by_id.get(alert_id)?)?;
-        let has_id = |entry: &Entry<'_>| entry.raised.iter().any(|raised| raised.alert.alert_id == alert_id);
         let mut entries = record.entries(self.settings.dedupe_for);
-        entries.find(has_id).map(|entry| entry.view())
+        entries.find(|entry| entry.has_id(alert_id)).map(|entry| entry.view())
     }
 
     /// Looks up an alert by an id or, failing that, the latest alert with this key.
@@ -419,11 +419,16 @@ impl AlertBook {
     }
 
     fn entries_from(&self, prefix: &str) -> impl Iterator<Item = Entry<'_>> {
+        let records = self.records_from(prefix);
+        records.flat_map(|record| record.entries(self.settings.dedupe_for))
+    }
+
+    fn records_from(&self, prefix: &str) -> impl Iterator<Item = &Record> {
         let from = self
             .records
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let records = from.take_while(move |(key, _)| key.starts_with(prefix));
-        records.flat_map(|(_, record)| record.entries(self.settings.dedupe_for))
+        records.map(|(_, record)| record)
     }
 
     fn keep_early(&mut self, alert_id: &str, update: EarlyUpdate) {
@@ -449,7 +454,7 @@ impl AlertBook {
 
     /// Ends a key. Returns how many of its alerts were not over before.
     fn end(&mut self, key: &str, at: Moment, now: Duration) -> usize {
-        self.end_by(key, |record| record.end(at, now))
+        self.end_by(key, |record| record.clear(at, now))
     }
 
     /// Adds an end to a record. Returns how many of its alerts are over by that.

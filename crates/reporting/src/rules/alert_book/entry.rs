@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether_message::Severity;
 
-use bellwether_catalogue::alert::{Level, is_one_for_all_nodes};
+use bellwether_catalogue::alert::{Level, PROMETHEUS, is_one_for_all_nodes};
 
 use super::alert::{Acknowledgement, AlertState, Moment};
 use super::record::{End, Raised};
@@ -40,6 +40,39 @@ impl<'a> Entry<'a> {
     /// Whether the problem is over: its key was cleared, or the entry resolved.
     pub(super) fn is_over(&self) -> bool {
         self.cleared_by().is_some() || self.resolution().is_some()
+    }
+
+    /// Whether it is over by a clear or a resolution. Unlike a recovery, these also end the earlier failures of other nodes.
+    pub(super) fn is_ended_for_all_nodes(&self) -> bool {
+        self.resolution().is_some() || (self.is_over() && self.recovery().is_none())
+    }
+
+    /// Whether it is a node's own alert, and not over.
+    pub(super) fn is_own(&self) -> bool {
+        self.ongoing().is_some_and(|alert| alert.kind().is_some())
+    }
+
+    /// Whether it stays listed until it is over: it comes from a node or from Prometheus. A program may never report an end.
+    pub(super) fn lasts(&self) -> bool {
+        let alert = &self.latest.alert;
+        let is_of_prometheus = alert.source == PROMETHEUS && alert.key.split(':').next() == Some(PROMETHEUS);
+        self.is_own() || (is_of_prometheus && !self.is_over())
+    }
+
+    pub(super) fn fails_at(&self, node: &str) -> bool {
+        !self.is_over() && self.unrecovered().any(|failing| failing == node)
+    }
+
+    pub(super) fn has_id(&self, alert_id: &str) -> bool {
+        self.raised.iter().any(|raised| raised.alert.alert_id == alert_id)
+    }
+
+    /// When the last alert was published.
+    pub(super) fn last(&self) -> Moment {
+        self.raised
+            .iter()
+            .map(|raised| raised.last)
+            .fold(self.latest.last, Moment::max)
     }
 
     /// The recovery after which no node has the problem.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bellwether_message::Digest;
 
+use super::AlertSettings;
 use super::record::Record;
-use super::{AlertSettings, KEEP_FOR};
 
 /// Number of changes whose keys are remembered. A reader that is further behind reads all alerts.
 const MAX_CHANGES: usize = 1_024;
@@ -47,7 +47,7 @@ impl Summary {
         let entries = || record.entries(settings.dedupe_for);
         let mut digest = Digest::default();
         record.add_to(&mut digest, settings.dedupe_for);
-        let expiries = entries().filter_map(|entry| Some(entry.idle_since()?.saturating_add(KEEP_FOR)));
+        let expiries = record.expiries(settings.dedupe_for).map(|(_, at)| at);
         let escalations = entries().filter_map(|entry| entry.next_escalation(settings.escalate_after));
         Self {
             alerts: entries().count(),

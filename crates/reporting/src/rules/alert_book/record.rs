@@ -3,6 +3,8 @@
 //! These facts only grow, so the records of several nodes can be joined in any order. The alerts shown to people are
 //! derived from them: see [`Entries`].
 
+mod expiry;
+
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use bellwether_catalogue::alert::{Level, is_one_for_all_nodes};
 
+use self::expiry::Unlisted;
 use super::KEEP_ENDS;
-
 use super::alert::{Acknowledgement, Alert, Moment};
 use super::entry::Entry;
 use super::recoveries::{Failure, MAX_NODES, Recoveries};
@@ -33,9 +35,14 @@ pub(super) struct Record {
     pub(super) end: Option<End>,
     #[serde(default, skip_serializing_if = "Recoveries::is_empty")]
     recoveries: Recoveries,
+    /// The last end that is known not to come from [expiry]. Like `unlisted`, it is not in the digest: nodes up to 0.4.0 drop both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cleared_at: Option<Moment>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unlisted: Option<Box<Unlisted>>,
 }
 
-/// The end of a key: alerts published until then are over.
+/// The end of a key: alerts published until then are over, or have expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct End {
     pub(super) at: Moment,
@@ -150,8 +157,13 @@ impl Record {
         }
     }
 
-    /// Ends the alerts published until then.
-    pub(super) fn end(&mut self, at: Moment, known_since: Duration) {
+    /// Ends the alerts published until then, listed or not.
+    pub(super) fn clear(&mut self, at: Moment, known_since: Duration) {
+        self.cleared_at = self.cleared_at.max(Some(at));
+        self.end(at, known_since);
+    }
+
+    fn end(&mut self, at: Moment, known_since: Duration) {
         let end = End { at, known_since };
         self.end = Some(match self.end {
             Some(known) if known.at > at => known,
@@ -164,7 +176,8 @@ impl Record {
     }
 
     /// Adds the record of another node.
-    pub(super) fn join(&mut self, other: Self, dedupe_for: Duration) {
+    pub(super) fn join(&mut self, other: Self, dedupe_for: Duration, now: Duration) {
+        let is_listed = other.raised.iter().any(|raised| Some(raised.last) == other.ended_at());
         // First: they separate alerts, which must not be folded into one.
         self.recoveries.join(other.recoveries);
         self.note_failures();
@@ -181,26 +194,21 @@ impl Record {
             self.insert(raised, dedupe_for);
         }
         if let Some(end) = other.end {
-            self.end(end.at, end.known_since);
+            self.cleared_at = self.cleared_at.max(other.cleared_at);
+            self.join_end((end, is_listed), other.unlisted, dedupe_for, now);
         }
     }
 
-    /// Removes the entries for which `is_gone` returns true. Returns the ids of their alerts, and when the last was
-    /// published.
-    pub(super) fn remove(
-        &mut self,
-        dedupe_for: Duration,
-        is_gone: impl Fn(&Entry<'_>) -> bool,
-    ) -> (Vec<String>, Option<Moment>) {
+    /// Removes the entries for which `is_gone` returns true. Returns the ids of their alerts.
+    pub(super) fn remove(&mut self, dedupe_for: Duration, is_gone: impl Fn(&Entry<'_>) -> bool) -> Vec<String> {
         let gone: Vec<&Raised> = self
             .entries(dedupe_for)
             .filter(is_gone)
             .flat_map(|entry| entry.raised)
             .collect();
-        let last = gone.iter().map(|raised| raised.last).max();
         let ids: Vec<String> = gone.iter().map(|raised| raised.alert.alert_id.clone()).collect();
         self.raised.retain(|raised| !ids.contains(&raised.alert.alert_id));
-        (ids, last)
+        ids
     }
 
     /// Adds the part on which nodes must agree: the alerts that are not over, and the ends of the others. An end may
@@ -236,7 +244,8 @@ impl Record {
     /// Converts the times of this node's clock to ages at `now`, or back.
     pub(super) fn with_ages(mut self, now: Duration) -> Self {
         let turn = |time: &mut Duration| *time = now.saturating_sub(*time);
-        for raised in &mut self.raised {
+        let unlisted = self.unlisted.as_mut().map(|unlisted| &mut unlisted.raised);
+        for raised in self.raised.iter_mut().chain(unlisted) {
             turn(&mut raised.seen_at);
             turn(&mut raised.level_at);
             turn(&mut raised.acked_at);
@@ -259,20 +268,7 @@ impl Record {
         })?;
         // The next in order stands for it, or the first if that names the entry.
         let folded = self.raised.remove(start + usize::from(is_named_by_first));
-        let into = self.raised.get_mut(start)?;
-        into.count = into.count.saturating_add(folded.count);
-        into.first = into.first.min(folded.first);
-        into.last = into.last.max(folded.last);
-        into.since = into.since.min(folded.since);
-        if folded.alert.is_per_node {
-            into.count_nodes(folded.failures());
-        }
-        if folded.alert.severity >= into.alert.severity {
-            into.last_ack = into.last_ack.max(folded.last_ack);
-            into.join_ack(folded.ack, folded.acked_at);
-        }
-        into.join_level(folded.level, folded.level_at);
-        Some(folded.alert.alert_id)
+        Some(self.raised.get_mut(start)?.absorb(folded))
     }
 }
 
@@ -329,7 +325,13 @@ impl Raised {
     }
 
     /// Adds the state of the same alert at another node or in a copy.
-    fn join(&mut self, other: Self) {
+    fn join(&mut self, mut other: Self) {
+        // A node may have corrected when the alert was published, or have renewed the alert.
+        match self.alert.at.cmp(&other.alert.at) {
+            Ordering::Less => std::mem::swap(self, &mut other),
+            Ordering::Equal => self.seen_at = self.seen_at.min(other.seen_at),
+            Ordering::Greater => {}
+        }
         self.alert.is_per_node |= other.alert.is_per_node;
         self.count_nodes(
             other
@@ -338,8 +340,6 @@ impl Raised {
                 .map(|(node, failure)| (node.as_str(), *failure)),
         );
         self.last_ack = self.last_ack.max(other.last_ack);
-        // A node may have corrected when the alert was published.
-        self.alert.at = self.alert.at.max(other.alert.at);
         // Nodes of earlier versions pass an alert on without them.
         self.alert.affected_node = self.alert.affected_node.take().or(other.alert.affected_node);
         if self.alert.context.is_empty() {
@@ -351,9 +351,25 @@ impl Raised {
             _ => (self.first.min(other.first), self.last.max(other.last)),
         };
         self.since = self.since.min(other.since);
-        self.seen_at = self.seen_at.min(other.seen_at);
         self.join_ack(other.ack, other.acked_at);
         self.join_level(other.level, other.level_at);
+    }
+
+    /// Counts a repetition, which is then no longer kept. Returns its id.
+    fn absorb(&mut self, other: Self) -> String {
+        self.count = self.count.saturating_add(other.count);
+        self.first = self.first.min(other.first);
+        self.last = self.last.max(other.last);
+        self.since = self.since.min(other.since);
+        if other.alert.is_per_node {
+            self.count_nodes(other.failures());
+        }
+        if other.alert.severity >= self.alert.severity {
+            self.last_ack = self.last_ack.max(other.last_ack);
+            self.join_ack(other.ack, other.acked_at);
+        }
+        self.join_level(other.level, other.level_at);
+        other.alert.alert_id
     }
 
     fn order(&self) -> (Moment, &str) {

@@ -38,7 +38,9 @@ impl AlertBook {
         // Joining may fold some alerts, whose ids are then no longer kept.
         let known = self.ids_of(&key);
         self.forget_ids(&known);
-        self.change(&key, |known, dedupe_for| known.join(record.with_ages(now), dedupe_for));
+        self.change(&key, |known, dedupe_for| {
+            known.join(record.with_ages(now), dedupe_for, now)
+        });
         let ids = self.ids_of(&key).into_iter();
         self.by_id.extend(ids.map(|alert_id| (alert_id, key.clone())));
         self.bound_ends();

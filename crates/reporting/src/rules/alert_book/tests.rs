@@ -1,5 +1,6 @@
 mod agreement;
 mod bounds;
+mod expiry;
 mod nodes;
 mod several_nodes;
 

@@ -1,8 +1,8 @@
 //! A snapshot of an alert, for display.
 
-use bellwether_catalogue::alert::{Level, NODE_FAILURE, key};
+use bellwether_catalogue::alert::{Level, NODE_FAILURE, PROMETHEUS, key};
 use bellwether_message::{Epoch, NodeId, Severity, Timestamp};
-use bellwether_problems::Kind;
+use bellwether_problems::{Course, Kind};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -74,6 +74,25 @@ pub struct AffectedNode {
 }
 
 impl AlertView {
+    /// What a person who resolves the alert should know, if its problem may go on.
+    #[doc(hidden)]
+    pub fn after_resolution(&self) -> Option<String> {
+        if self.source == PROMETHEUS {
+            return Some("the alert opens again if Prometheus still reports it".to_owned());
+        }
+        let kind = Kind::of_alert(&self.key, self.node.as_str(), &self.context)?;
+        let opens = "the alert opens again if the problem is still observed";
+        match (kind, kind.row().course, kind.row().delay.as_secs()) {
+            (Kind::NodeFailure, ..) => Some(format!(
+                "the mesh forgets {}, unless that node returns",
+                self.affected_node
+            )),
+            (_, Course::Event, _) => None,
+            (_, Course::Condition, 0) => Some(opens.to_owned()),
+            (_, Course::Condition, seconds) => Some(format!("{opens}, by default after {seconds} s")),
+        }
+    }
+
     /// The names of the nodes that still have the problem.
     pub fn unrecovered_nodes(&self) -> impl Iterator<Item = &str> {
         let unrecovered = self.nodes.iter().filter(|node| !node.has_recovered);
