@@ -303,6 +303,12 @@ impl Node {
     pub fn listen_addr(&self) -> Option<SocketAddr> {
         self.mesh().map(Mesh::address)
     }
+
+    /// The time by this node's clock, which a simulation replaces.
+    #[doc(hidden)]
+    pub fn timestamp(&self) -> Timestamp {
+        self.broker().timestamp()
+    }
 }
 
 // The parts of the node, for the other files of this crate.

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::Timestamp;
+use bellwether::{Node, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_transport::{DialError, Dialler, HttpConnection, TlsClient};
 use bytes::Bytes;
@@ -39,6 +39,8 @@ const AGENT: HeaderValue = HeaderValue::from_static(concat!("Bellwether/", env!(
 /// The network, and the trusted authorities, which take some milliseconds to read.
 #[derive(Debug)]
 pub(crate) struct Transport {
+    /// For its clock.
+    pub(crate) node: Node,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tls: TlsClient,
 }
@@ -106,7 +108,7 @@ impl Client {
             .headers()
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok());
-        let retry_after = header.and_then(|text| retry_after(text, Timestamp::now()));
+        let retry_after = header.and_then(|text| retry_after(text, self.transport.node.timestamp()));
         let body = Limited::new(response.into_body(), ANSWER_BYTES).collect();
         let body = match timeout(BODY_TIMEOUT, body).await {
             Ok(Ok(body)) => Some(body.to_bytes()),

@@ -68,6 +68,7 @@ impl Endpoints {
             node: node.clone(),
             shared: Arc::new(Shared::open(node)),
             transport: Arc::new(Transport {
+ node: node.clone(),
                 network,
                 tls: TlsClient::default(),
             }),
@@ -99,7 +100,7 @@ impl Endpoints {
     /// [removed](Self::remove). Returns whether anything has changed, secrets included.
     pub fn configure(&self, mut settings: Settings) -> bool {
         let inner = &self.inner;
-        let changed_at = *settings.changed_at.get_or_insert_with(Timestamp::now);
+        let changed_at = *settings.changed_at.get_or_insert_with(|| inner.node.timestamp());
         for (name, endpoint) in &settings.endpoints {
             // From now on, messages wait for it, whichever node will send them.
             if !endpoint.kind.is_on_call()

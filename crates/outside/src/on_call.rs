@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::Timestamp;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use tokio::time::sleep;
@@ -45,7 +44,7 @@ pub(crate) async fn run(sending: Arc<Sending>) {
             tries,
         };
         let request = || {
-            let body = notice::body(endpoint, sending.node.cluster(), &notices, Timestamp::now());
+            let body = notice::body(endpoint, sending.node.cluster(), &notices, sending.node.timestamp());
             Ok((headers(endpoint), body.to_string().into()))
         };
         let next = sending.send(subject, request).await;

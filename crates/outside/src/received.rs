@@ -30,7 +30,7 @@ impl ReceivedAlerts {
             let severity = raised.entry(alert.key).or_insert(alert.severity);
             *severity = alert.severity.max(*severity);
         }
-        let now = Timestamp::now();
+        let now = node.timestamp();
         let payloads: Vec<(&str, Value)> = {
             let mut firing = self.firing.lock();
             let payloads = alerts.iter().filter_map(|alert| {
@@ -67,7 +67,7 @@ impl ReceivedAlerts {
             let raised = raised.map(|alert| (alert.key.clone(), is_own(&alert))).collect();
             let over = {
                 let mut firing = self.firing.lock();
-                firing.on_tick(&raised, Timestamp::now())
+                firing.on_tick(&raised, node.timestamp())
             };
             for payload in over {
                 if let Err(err) = publish(node, payload) {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::Timestamp;
 use bellwether::work::GroupError;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -81,7 +80,7 @@ fn assigned(inner: &Inner) -> BTreeMap<EndpointName, Assignment> {
         let switch: Option<Switch> = inner.shared.get(&keys::switch(name));
         let health: Health = inner.shared.get(&keys::health(name)).unwrap_or_default();
         let servers = servers.get(name).into_iter().flatten();
-        switch.is_none_or(|switch| switch.is_on(Timestamp::now()))
+        switch.is_none_or(|switch| switch.is_on(inner.node.timestamp()))
             && turn::sender(name.as_str(), servers, health.turn) == Some(inner.node.id())
     };
     known

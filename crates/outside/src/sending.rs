@@ -163,7 +163,7 @@ impl Sending {
             }
             Err(err) => (Outcome::NoAnswer, err.to_string()),
         };
-        let age = Timestamp::now().as_millis().saturating_sub(subject.since.as_millis());
+        let age = self.node.timestamp().as_millis().saturating_sub(subject.since.as_millis());
         let attempt = Attempt {
             began,
             now: self.elapsed(),
@@ -211,7 +211,7 @@ impl Sending {
         let (is_over, health) = {
             let mut state = self.state.lock();
             let was_failing = state.health.failing_since.is_some();
-            let is_over = state.health.on_success(Timestamp::now());
+            let is_over = state.health.on_success(self.node.timestamp());
             state.failing_here_since = None;
             (is_over, state.due(was_failing, SUCCESS_EVERY))
         };
@@ -225,7 +225,7 @@ impl Sending {
     }
 
     fn on_failure(&self, reason: &str, subject: Subject<'_>) {
-        let now = Timestamp::now();
+        let now = self.node.timestamp();
         let (is_long, is_over, health) = {
             let mut state = self.state.lock();
             let is_first = state.health.failing_since.is_none();

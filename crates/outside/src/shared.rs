@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::messages::{ContentType, Epoch, Source};
-use bellwether::{Draft, Node, NodeId, Timestamp};
+use bellwether::{Draft, Node, NodeId};
 use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement};
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{RegisterState, StoredRegister};
@@ -117,7 +117,7 @@ impl Shared {
             if value.is_none() && !known {
                 return;
             }
-            state.register.set(key, value, self.node.id(), Timestamp::now())
+            state.register.set(key, value, self.node.id(), self.node.timestamp())
         };
         let Some(record) = record else { return };
         self.state.notify();

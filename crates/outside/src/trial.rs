@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether::{Node, Timestamp};
+use bellwether::Node;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
@@ -65,7 +65,7 @@ pub(crate) async fn run(
 }
 
 fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec<(HeaderMap, Bytes)>, SecretError> {
-    let now = Timestamp::now();
+    let now = node.timestamp();
     let id = format!("test_{name}_{}", now.as_millis());
     if endpoint.kind.is_on_call() {
         let incident = Incident {
@@ -99,6 +99,6 @@ fn requests(node: &Node, name: &EndpointName, endpoint: &Endpoint) -> Result<Vec
         ),
     };
     let body = Bytes::from(body.to_string());
-    let headers = webhook::headers(endpoint, &id, HeaderValue::from_static(content_type), &body)?;
+    let headers = webhook::headers(endpoint, &id, HeaderValue::from_static(content_type), &body, now)?;
     Ok(vec![(headers, body)])
 }

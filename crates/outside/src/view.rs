@@ -56,10 +56,10 @@ impl EndpointView {
         defined_in: &'static str,
         nodes: Vec<NodeId>,
         health: Health,
-        switch: Switch,
+        (switch, now): (Switch, Timestamp),
         metrics: GroupFigures,
     ) -> Self {
-        let is_on = switch.is_on(Timestamp::now());
+        let is_on = switch.is_on(now);
         let failure = health.failures.first().filter(|_| health.failing_since.is_some());
         let failure = failure.map(|failure| failure.reason.clone());
         let (state, until, reason) = match switch {

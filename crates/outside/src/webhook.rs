@@ -137,7 +137,7 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
     };
     let request = || {
         let (content_type, body) = body(&sending.endpoint, &job, &id);
-        let headers = headers(&sending.endpoint, &webhook_id(&id), content_type, &body)?;
+        let headers = headers(&sending.endpoint, &webhook_id(&id), content_type, &body, sending.node.timestamp())?;
         Ok((headers, body))
     };
     let next = {
@@ -180,8 +180,9 @@ pub(crate) fn headers(
     id: &str,
     content_type: HeaderValue,
     body: &[u8],
+    now: Timestamp,
 ) -> Result<HeaderMap, SecretError> {
-    let time_s = Timestamp::now().as_millis().div_euclid(1000);
+    let time_s = now.as_millis().div_euclid(1000);
     let signature = sign(&endpoint.secrets, id, time_s, body)?;
     let text = |text: &str| HeaderValue::from_str(text).map_err(|_| SecretError::Characters);
     Ok(HeaderMap::from_iter([
