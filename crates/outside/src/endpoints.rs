@@ -68,7 +68,7 @@ impl Endpoints {
             node: node.clone(),
             shared: Arc::new(Shared::open(node)),
             transport: Arc::new(Transport {
- node: node.clone(),
+                node: node.clone(),
                 network,
                 tls: TlsClient::default(),
             }),
@@ -87,7 +87,8 @@ impl Endpoints {
         });
         let (watching, end) = (inner.clone(), inner.end.clone());
         inner.services.spawn(async move {
-            end.run_until_cancelled(watching.received.watch(&watching.node)).await;
+            end.run_until_cancelled(watching.received.watch(&watching.node, &watching.shared))
+                .await;
         });
         let this = Self { inner };
         this.configure(settings);
@@ -151,7 +152,9 @@ impl Endpoints {
     /// # Errors
     /// [`PublishTypedError`]: the first error. All other alerts are published, and Prometheus sends every alert again.
     pub fn receive_alerts(&self, alerts: &[ReceivedAlert]) -> Result<usize, PublishTypedError> {
-        self.inner.received.receive(&self.inner.node, alerts)
+        self.inner
+            .received
+            .receive(&self.inner.node, &self.inner.shared, alerts)
     }
 }
 
@@ -222,6 +225,7 @@ impl Inner {
         health.is_reported
             || matches!(switch, Some(Switch::Disabled { .. }))
             || !self.shared.all::<Value>(&keys::incidents(name)).is_empty()
+            || !self.shared.all::<Value>(&keys::all_remembered(name)).is_empty()
     }
 
     /// Fails if neither the configurations, nor clients, nor the remains of an earlier endpoint have this name.

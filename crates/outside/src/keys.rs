@@ -29,3 +29,21 @@ pub(crate) fn incidents(name: &EndpointName) -> String {
 pub(crate) fn incident(name: &EndpointName, id: &str) -> String {
     format!("{}{id}", incidents(name))
 }
+
+/// First part of the keys of an endpoint's remembered incidents.
+pub(crate) fn all_remembered(name: &EndpointName) -> String {
+    format!("remembered/{name}/")
+}
+
+/// Key of a [`Remembered`](crate::rules::remembered::Remembered) incident of an endpoint.
+pub(crate) fn remembered(name: &EndpointName, id: &str) -> String {
+    format!("{}{id}", all_remembered(name))
+}
+
+/// First part of the keys of the alerts that Prometheus reports.
+pub(crate) const FIRING: &str = "firing/";
+
+/// Key of the time at which an alert of Prometheus ends, by its newest report at any node.
+pub(crate) fn firing(alert_key: &str) -> String {
+    format!("{FIRING}{alert_key}")
+}

@@ -1,16 +1,19 @@
-//! Publishes the alerts that Prometheus sends to this node, and ends those that it no longer reports.
+//! Publishes the alerts that Prometheus sends to this node, and ends those that it no longer reports to any node.
+//! The nodes share the end that the newest report of each alert names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::alerts::{AlertState, AlertView, Severity};
 use bellwether::catalogue::{Message, families::alerts::SystemAlert};
-use bellwether::{Node, NodeId, PublishTypedError, Timestamp};
+use bellwether::{Node, NodeId, PublishTypedError};
 use bellwether_lock::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::rules::received::{FiringAlerts, KEY_PREFIX, ReceivedAlert};
+use crate::keys;
+use crate::rules::received::{Duty, FiringAlerts, KEY_PREFIX, ReceivedAlert};
+use crate::shared::Shared;
 
 /// How often it is checked which alerts are over.
 const TICK: Duration = Duration::from_secs(10);
@@ -18,12 +21,18 @@ const TICK: Duration = Duration::from_secs(10);
 /// The alerts that Prometheus sends to this node.
 #[derive(Debug, Default)]
 pub(crate) struct ReceivedAlerts {
+    /// Held while the shared ends are read or changed, so that no check overlooks a report.
     firing: Mutex<FiringAlerts>,
 }
 
 impl ReceivedAlerts {
     /// Publishes the alerts that are new to the mesh. Returns their number.
-    pub(crate) fn receive(&self, node: &Node, alerts: &[ReceivedAlert]) -> Result<usize, PublishTypedError> {
+    pub(crate) fn receive(
+        &self,
+        node: &Node,
+        shared: &Shared,
+        alerts: &[ReceivedAlert],
+    ) -> Result<usize, PublishTypedError> {
         let mut raised: BTreeMap<String, Severity> = BTreeMap::new();
         let keys = alerts.iter().map(|alert| alert.key.clone()).collect();
         for alert in ongoing(node.alerts().with_keys(&keys)) {
@@ -37,7 +46,10 @@ impl ReceivedAlerts {
                 let payload = firing.on_received(alert, raised.get(&alert.key).copied(), now)?;
                 Some((alert.key.as_str(), payload))
             });
-            payloads.collect()
+            let payloads = payloads.collect();
+            let end = |alert: &ReceivedAlert| firing.ends_at(&alert.key).map(|at| json!(at));
+            shared.change(alerts.iter().map(|alert| (keys::firing(&alert.key), end(alert))));
+            payloads
         };
         let mut outcome = Ok(payloads.len());
         for (key, payload) in payloads {
@@ -52,29 +64,53 @@ impl ReceivedAlerts {
     }
 
     /// Ends the alerts that are over. Never returns.
-    pub(crate) async fn watch(&self, node: &Node) {
+    pub(crate) async fn watch(&self, node: &Node, shared: &Shared) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut before, mut grown_at) = (BTreeSet::new(), Duration::ZERO);
         loop {
             ticks.tick().await;
             let living: BTreeSet<NodeId> = node.living().into_iter().map(|(node, _)| node).collect();
-            // The node that has published an alert ends it, or, if that is gone, the one with the lowest id.
-            let is_own = |alert: &AlertView| match living.contains(&alert.node) {
-                true => alert.node == *node.id(),
-                false => living.first() == Some(node.id()),
+            let (now, uptime) = (node.timestamp(), node.uptime());
+            if !living.is_subset(&before) {
+                grown_at = uptime;
+            }
+            let duty = Duty {
+                own: node.id().clone(),
+                living,
+                missing: node.mesh().map_or(0, |mesh| mesh.absent_members().len()),
+                started_at: now.before(uptime),
+                grown_at: now.before(uptime.saturating_sub(grown_at)),
+                now,
             };
-            let raised = ongoing(node.alerts().with_prefix(KEY_PREFIX));
-            let raised = raised.map(|alert| (alert.key.clone(), is_own(&alert))).collect();
-            let over = {
-                let mut firing = self.firing.lock();
-                firing.on_tick(&raised, node.timestamp())
-            };
-            for payload in over {
+            for payload in self.ends(node, shared, &duty) {
                 if let Err(err) = publish(node, payload) {
                     tracing::debug!(%err, "cannot publish the end of an alert");
                 }
             }
+            before = duty.living;
         }
+    }
+
+    /// Returns the payloads by which this node ends alerts now.
+    fn ends(&self, node: &Node, shared: &Shared, duty: &Duty) -> Vec<Value> {
+        // Nodes up to 0.4.0 share no reports. Then the node that has published the alert counts as its receiver.
+        let raised = ongoing(node.alerts().with_prefix(KEY_PREFIX));
+        let mut raised = BTreeMap::from_iter(raised.map(|alert| (alert.key, duty.is_own(&alert.node, None))));
+        let (mut firing, mut over) = (self.firing.lock(), Vec::new());
+        for (key, reported) in shared.all(keys::FIRING) {
+            let (record, ends_at) = (keys::firing(&key), duty.ends_at(reported));
+            let is_own = shared
+                .changed_by(&record)
+                .is_some_and(|receiver| duty.is_own(&receiver, Some(ends_at)));
+            if is_own {
+                firing.set_end(&key, ends_at, duty.now);
+                over.extend((ends_at <= duty.now).then_some((record, None)));
+            }
+            raised.insert(key, is_own);
+        }
+        shared.change(over);
+        firing.on_tick(&raised, duty.now)
     }
 }
 

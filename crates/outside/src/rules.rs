@@ -22,6 +22,7 @@ pub mod incident;
 pub mod notice;
 pub mod pace;
 pub mod received;
+pub(crate) mod remembered;
 pub mod signature;
 pub mod turn;
 

@@ -163,7 +163,11 @@ impl Sending {
             }
             Err(err) => (Outcome::NoAnswer, err.to_string()),
         };
-        let age = self.node.timestamp().as_millis().saturating_sub(subject.since.as_millis());
+        let age = self
+            .node
+            .timestamp()
+            .as_millis()
+            .saturating_sub(subject.since.as_millis());
         let attempt = Attempt {
             began,
             now: self.elapsed(),

@@ -76,7 +76,7 @@ impl Shared {
         self.state.notify();
     }
 
-    /// Rises when other nodes have changed the register.
+    /// Rises when other nodes have changed records about endpoints.
     pub(crate) fn learned(&self) -> u64 {
         self.state.read().learned
     }
@@ -100,30 +100,28 @@ impl Shared {
     /// Sets a value on all nodes.
     pub(crate) fn set(&self, key: &str, value: &impl Serialize) {
         match serde_json::to_value(value) {
-            Ok(value) => self.change(key, Some(value)),
+            Ok(value) => self.change([(key.to_owned(), Some(value))]),
             Err(err) => tracing::warn!(%err, key, "cannot serialize what is known about an endpoint"),
         }
     }
 
     /// Removes a value on all nodes.
     pub(crate) fn remove(&self, key: &str) {
-        self.change(key, None);
+        self.change([(key.to_owned(), None)]);
     }
 
-    fn change(&self, key: &str, value: Option<Value>) {
-        let record = {
-            let mut state = self.state.write();
-            let known = state.register.record(key).is_some();
-            if value.is_none() && !known {
-                return;
-            }
-            state.register.set(key, value, self.node.id(), self.node.timestamp())
-        };
-        let Some(record) = record else { return };
+    /// Sets or removes several values on all nodes, by one message.
+    pub(crate) fn change(&self, values: impl IntoIterator<Item = (String, Option<Value>)>) {
+        let (own, now) = (self.node.id(), self.node.timestamp());
+        let set = |(key, value): (String, _)| self.state.write().register.set(&key, value, own, now);
+        let records: Vec<Record> = values.into_iter().filter_map(set).collect();
+        if records.is_empty() {
+            return;
+        }
         self.state.notify();
         if let Some(mesh) = self.node.mesh() {
             let mut parts = mesh.parts();
-            parts.add(State::LIST, [record]);
+            parts.add(State::LIST, records);
             // Only a statement needs the digest, which takes a pass over all records.
             mesh.publish_parts(self, &parts.finish(None, 0));
         }
@@ -274,8 +272,9 @@ impl RegisterState for State {
     }
 
     fn learn(&mut self, records: Vec<Record>) -> bool {
+        let is_of_endpoints = records.iter().any(|record| !record.key.starts_with(keys::FIRING));
         let is_new = self.register.learn_all(records);
-        self.learned += u64::from(is_new);
+        self.learned += u64::from(is_new && is_of_endpoints);
         is_new
     }
 }

@@ -137,7 +137,13 @@ async fn deliver(sending: Arc<Sending>, job: Job) {
     };
     let request = || {
         let (content_type, body) = body(&sending.endpoint, &job, &id);
-        let headers = headers(&sending.endpoint, &webhook_id(&id), content_type, &body, sending.node.timestamp())?;
+        let headers = headers(
+            &sending.endpoint,
+            &webhook_id(&id),
+            content_type,
+            &body,
+            sending.node.timestamp(),
+        )?;
         Ok((headers, body))
     };
     let next = {

@@ -152,8 +152,10 @@ impl Inner {
     fn forget(&self, name: &EndpointName) {
         self.shared.remove(&keys::switch(name));
         self.shared.remove(&keys::health(name));
-        for (id, _) in self.shared.all::<Value>(&keys::incidents(name)) {
-            self.shared.remove(&keys::incident(name, &id));
+        for prefix in [keys::incidents(name), keys::all_remembered(name)] {
+            let incidents = self.shared.all::<Value>(&prefix).into_iter();
+            self.shared
+                .change(incidents.map(|(id, _)| (format!("{prefix}{id}"), None)));
         }
     }
 }

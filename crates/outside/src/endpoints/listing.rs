@@ -54,7 +54,15 @@ impl Endpoints {
             let definition = inner.shared.changed_by(&keys::definition(&name));
             EndpointView {
                 changed_by: definition.filter(|_| defined_in == "api"),
-                ..EndpointView::new(name, endpoint, defined_in, nodes, health, (switch, inner.node.timestamp()), metrics)
+                ..EndpointView::new(
+                    name,
+                    endpoint,
+                    defined_in,
+                    nodes,
+                    health,
+                    (switch, inner.node.timestamp()),
+                    metrics,
+                )
             }
         };
         names.into_iter().map(view).collect()

@@ -11,7 +11,8 @@
 //! | about a further node | none for that node | trigger with a new id: services call nobody for a known id |
 //! | of a service, about a further node | triggered | nothing: one call is enough |
 //! | acknowledged | triggered | acknowledge |
-//! | over, or no longer known | any | resolve |
+//! | over | any | resolve |
+//! | no longer listed | any | resolve; PagerDuty and Slack are sent that only once the end of the alert is known |
 //! | more severe than before, or raised again after an acknowledgement | any | trigger with a new id, and resolve |
 
 use std::cmp::Reverse;
@@ -24,7 +25,7 @@ use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// Maximum number of incidents of one endpoint. Further alerts wait until others are over.
+/// Maximum number of unacknowledged incidents of one endpoint whose alerts are listed. Further alerts wait.
 pub const MAX_INCIDENTS: usize = 1_000;
 /// Longest text of an incident in bytes.
 const MAX_TEXT_BYTES: usize = 300;
@@ -91,7 +92,7 @@ pub struct Rule {
     pub severity: Severity,
     /// Alerts that have not escalated to this level are left out.
     pub level: Level,
-    /// Whether the alerts are complete, so that all others are over. Not soon after the start of a node.
+    /// Whether the alerts are complete, so that no other is listed. Not soon after the start of a node.
     pub is_complete: bool,
 }
 
@@ -102,7 +103,8 @@ pub fn due(alerts: &[AlertView], known: &[Incident], rule: Rule) -> Vec<Notice> 
 
 /// Returns the [due] notices about the keys that `is_meant` accepts. `alerts` are those with these keys.
 pub fn due_for(alerts: &[AlertView], known: &[Incident], is_meant: impl Fn(&str) -> bool, rule: Rule) -> Vec<Notice> {
-    let mut free = MAX_INCIDENTS.saturating_sub(known.len());
+    let calling = known.iter().filter(|incident| incident.acknowledged_by.is_none());
+    let mut free = MAX_INCIDENTS.saturating_sub(calling.count());
     let known: Vec<&Incident> = known.iter().filter(|incident| is_meant(&incident.key)).collect();
     let mut by_key: BTreeMap<&str, Vec<&Incident>> = BTreeMap::new();
     for incident in &known {

@@ -3,11 +3,12 @@
 //! Prometheus repeats an alert every minute while it fires. Each report has the time at which the alert ends if no
 //! other one follows.
 
+mod duty;
 mod firing;
 
 use std::collections::BTreeMap;
 
-use bellwether::catalogue::alert::{ALERT_KEY, mark_as_end};
+use bellwether::catalogue::alert::{ALERT_KEY, PROMETHEUS, mark_as_end};
 use bellwether::catalogue::severity::read;
 use bellwether::catalogue::tree;
 use bellwether_message::{Severity, Timestamp};
@@ -16,6 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+pub(crate) use self::duty::Duty;
 pub use self::firing::FiringAlerts;
 
 /// First part of the keys of these alerts.
@@ -137,7 +139,7 @@ impl ReceivedAlert {
             "category": "system",
             "title": self.title,
             "description": self.description,
-            "source": "prometheus",
+            "source": PROMETHEUS,
             "timestamp": self.starts_at,
             "metadata": {
                 ALERT_KEY: self.key,
@@ -169,7 +171,7 @@ pub fn ended(key: &str) -> Value {
         "category": "system",
         "title": title,
         "description": title,
-        "source": "prometheus",
+        "source": PROMETHEUS,
         "metadata": mark_as_end(json!({}), key),
     })
 }

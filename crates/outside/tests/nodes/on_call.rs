@@ -1,9 +1,11 @@
 //! On-call services in a mesh of three nodes, of which the sending node is killed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether::NodeId;
 use bellwether::alerts::AlertState;
+use bellwether::{Draft, Instance, Node, NodeId, Topic};
+use bellwether_outside::Endpoints;
 use bellwether_tests::Lab;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -128,4 +130,55 @@ async fn an_alert_appears_once_with_its_states_although_the_sender_is_killed() {
     assert_eq!(pager, ["trigger", "acknowledge", "resolve"]);
     assert_eq!(chat.len(), 3, "{chat:?}");
     assert_eq!(alerting, ["firing", "over"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_incident_outlasts_its_listed_alert_until_an_end_or_a_new_page() {
+    let (lab, network) = (Lab::default(), TestNetwork::default());
+    network.add("pager.test", "10.0.0.1:80");
+    let mut config = lab.config("a");
+    let reports = &mut config.integration;
+    (reports.enabled, reports.report_health, reports.report_metrics) = (true, false, false);
+    let node = Node::start(config).await.unwrap();
+    let pager = json!({"kind": "pagerduty", "url": "http://pager.test", "secrets": ["key"]});
+    let _endpoints = Endpoints::start_on(&node, configured(&[("pager", pager)]), Arc::new(network.clone()));
+    let mut read = 0;
+    let mut told_within = async |seconds| {
+        // The wall clock is not paused, and orders the messages.
+        std::thread::sleep(Duration::from_millis(2));
+        sleep(Duration::from_secs(seconds)).await;
+        let new = network.received("pager.test").split_off(read);
+        read += new.len();
+        Vec::from_iter(new.iter().map(|request| request.json()["event_action"].clone()))
+    };
+    let send = |alert_type, severity, context| {
+        node.integration()
+            .broadcast_alert(alert_type, severity, "text", context)
+            .unwrap();
+    };
+    let with_own_id = || {
+        let alert = json!({"alert_id": "mine", "message": "text", "metadata": {"alert_key": "store_failure:f"}});
+        let draft = Draft::new(Topic::new("t").unwrap(), "critical_alert").json(alert.to_string());
+        node.publish(Instance::Alerts, &draft).unwrap();
+    };
+    let ack = |name: &str, resolution| node.alerts().acknowledge(name, "ann", None, resolution).unwrap();
+    for store in ["a", "b", "c", "d", "e"] {
+        send("store_failure", "error", json!({"store_id": store}));
+    }
+    with_own_id();
+    assert_eq!(told_within(10).await, ["trigger"; 6]);
+    let id_of_d = node.alerts().one("store_failure:d").unwrap().alert_id;
+    node.alerts().open().iter().for_each(|alert| ack(&alert.key, None));
+    assert_eq!(told_within(3_700).await, ["acknowledge"; 6]);
+    assert_eq!(node.alerts().all(), []);
+
+    send("store_recovered", "info", json!({"store_id": "a"}));
+    send("repaired", "info", json!({"clears_key": "store_failure:b"}));
+    ack("store_failure:c", Some("repaired"));
+    ack(&id_of_d, Some("repaired"));
+    assert_eq!(told_within(10).await, ["resolve"; 4]);
+    send("store_failure", "error", json!({"store_id": "e"}));
+    assert_eq!(told_within(10).await, ["trigger", "resolve"]);
+    with_own_id();
+    assert_eq!(told_within(10).await, ["resolve", "trigger"]);
 }

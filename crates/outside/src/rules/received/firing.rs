@@ -10,7 +10,7 @@ use super::{MAX_ALERTS, ReceivedAlert, ended};
 
 /// An alert without an end time is over when it was not reported for this long, as in Alertmanager. Also the shortest
 /// time until a published alert is published again.
-const ENDS_AFTER: Duration = Duration::from_mins(5);
+pub(super) const ENDS_AFTER: Duration = Duration::from_mins(5);
 
 /// The alerts that Prometheus reports to one node.
 #[derive(Debug, Default)]
@@ -52,6 +52,25 @@ impl FiringAlerts {
         publishes.then(|| alert.raised())
     }
 
+    /// When a firing alert ends, unless it is reported again.
+    pub(crate) fn ends_at(&self, key: &str) -> Option<Timestamp> {
+        self.alerts.get(key).map(|firing| firing.ends_at)
+    }
+
+    /// Sets the end of an alert by its newest report at any node.
+    pub(crate) fn set_end(&mut self, key: &str, ends_at: Timestamp, now: Timestamp) {
+        if let Some(firing) = self.alerts.get_mut(key) {
+            firing.ends_at = ends_at;
+        } else if self.alerts.len() < MAX_ALERTS {
+            let firing = Firing {
+                ends_at,
+                severity: Severity::Info,
+                published_at: now,
+            };
+            self.alerts.insert(key.to_owned(), firing);
+        }
+    }
+
     /// Forgets an alert whose payload could not be published, so that the next report of it is published.
     pub fn on_unpublished(&mut self, key: &str) {
         self.alerts.remove(key);
@@ -62,13 +81,8 @@ impl FiringAlerts {
     /// Prometheus cannot reach this node, other nodes may still get reports.
     pub fn on_tick(&mut self, raised: &BTreeMap<String, bool>, now: Timestamp) -> Vec<Value> {
         for key in raised.iter().filter_map(|(key, is_own)| is_own.then_some(key)) {
-            if !self.alerts.contains_key(key) && self.alerts.len() < MAX_ALERTS {
-                let firing = Firing {
-                    ends_at: now.after(ENDS_AFTER),
-                    severity: Severity::Info,
-                    published_at: now,
-                };
-                self.alerts.insert(key.clone(), firing);
+            if !self.alerts.contains_key(key) {
+                self.set_end(key, now.after(ENDS_AFTER), now);
             }
         }
         let over = self.alerts.extract_if(.., |_, firing| firing.ends_at <= now);
