@@ -10,7 +10,7 @@ use bellwether::catalogue::Reason as Violation;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::excerpt;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::body::{parse_json, read_within};
@@ -28,7 +28,7 @@ list_routes! {
     /// Alert = {alert_id key severity title source node reporter: text, context: object, raised_at last_seen: time,
     ///   nodes: {node title: text, recovered: boolean, context: object}[],
     ///   count: count, state: 'open'|'acknowledged'|'cleared', level: 'level1'|'level2'|'level3',
-    ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean}
+    ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean, hint?: text}
     GET "/v1/alerts" alerts = list;
 
     /// One alert
@@ -39,7 +39,7 @@ list_routes! {
     /// Acknowledge an alert on every node
     /// {alert_id} AlertId - id or key of the alert
     /// body exactly {by: text (ops), note? resolution?: text|null}
-    /// 200 Alert - the acknowledged alert
+    /// 200 Alert - the acknowledged alert; after a resolution, `hint` says whether it can open again
     /// 202 {alert_id acknowledged_by: text, ack_note resolution: text|null, known: boolean} - published; this node does
     ///   not know the alert yet
     POST "/v1/alerts/{alert_id}/acknowledge" acknowledge = acknowledge, needs OfPath, errors BadQuery UnknownType Stopping;
@@ -126,8 +126,12 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     let alerts = api.node.alerts();
     alerts.acknowledge(&alert_id, &ack.by, ack.note.as_deref(), ack.resolution.as_deref())?;
     api.node.all_stored(Instance::Alerts).await?;
-    Ok(match alerts.one(&alert_id) {
-        Some(alert) => json(&alert),
+    let resolved = || alerts.unlisted(&alert_id).filter(|alert| alert.resolution.is_some());
+    Ok(match alerts.one(&alert_id).or_else(resolved) {
+        Some(alert) => json(&Acknowledged {
+            hint: alert.resolution.as_ref().and_then(|_| alert.after_resolution()),
+            alert,
+        }),
         None => {
             let mut response = json(&json!({
                 "alert_id": alert_id, "acknowledged_by": ack.by, "ack_note": ack.note, "resolution": ack.resolution,
@@ -137,6 +141,15 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
             response
         }
     })
+}
+
+/// The answer to an acknowledgement.
+#[derive(Debug, Serialize)]
+struct Acknowledged {
+    #[serde(flatten)]
+    alert: AlertView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hint: Option<String>,
 }
 
 /// The fields of an acknowledgement.

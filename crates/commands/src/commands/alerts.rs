@@ -11,7 +11,7 @@ use crate::ask::{Method, NodeOptions, print_table};
 use crate::commands::subscribe::Subscribe;
 use crate::commands::subscribe::filter::Filter;
 use crate::commands::tail::all_topics;
-use crate::failure::Failure;
+use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Format, printable};
 use crate::past::{End, Period, local};
 use crate::table::Columns;
@@ -39,7 +39,7 @@ const DEFAULT_ACKNOWLEDGER: &str = "cli";
 /// List the open alerts of the whole mesh
 #[derive(Debug, Args)]
 pub(crate) struct Alerts {
-    /// Include acknowledged and cleared alerts, which are kept for an hour
+    /// Include acknowledged alerts, and those that were cleared in the last hour
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -100,7 +100,7 @@ pub(crate) struct Acknowledge {
     /// Remark to record with the acknowledgement
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
-    /// How the problem was resolved
+    /// How the problem was resolved. Ends the alert, which opens again if a node still observes the problem
     #[arg(long, value_name = "TEXT")]
     resolution: Option<String>,
     #[command(flatten)]
@@ -125,7 +125,11 @@ impl Acknowledge {
         answer.print(|| {
             let mut row: Value = answer.parse()?;
             show_all_nodes(&mut row);
-            print_table(COLUMNS, &[row])
+            print_table(COLUMNS, std::slice::from_ref(&row))?;
+            if let Some(hint) = row["hint"].as_str() {
+                print_stderr(format_args!("note: {}", printable(hint)));
+            }
+            Ok(())
         })
     }
 
