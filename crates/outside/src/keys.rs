@@ -4,6 +4,10 @@ use crate::rules::EndpointName;
 
 /// First part of the keys of definitions.
 pub(crate) const DEFINITIONS: &str = "endpoint/";
+/// First part of the keys of the health of endpoints.
+pub(crate) const HEALTH: &str = "health/";
+/// First part of the keys of switches.
+pub(crate) const SWITCHES: &str = "switch/";
 
 /// Key of the [`Endpoint`](crate::rules::Endpoint) that a client has defined.
 pub(crate) fn definition(name: &EndpointName) -> String {
@@ -12,12 +16,12 @@ pub(crate) fn definition(name: &EndpointName) -> String {
 
 /// Key of an endpoint's [`Health`](crate::rules::health::Health).
 pub(crate) fn health(name: &EndpointName) -> String {
-    format!("health/{name}")
+    format!("{HEALTH}{name}")
 }
 
 /// Key of an endpoint's [`Switch`](crate::rules::health::Switch).
 pub(crate) fn switch(name: &EndpointName) -> String {
-    format!("switch/{name}")
+    format!("{SWITCHES}{name}")
 }
 
 /// First part of the keys of an endpoint's incidents.

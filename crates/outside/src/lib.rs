@@ -13,6 +13,7 @@ mod endpoints;
 mod keys;
 mod network;
 mod on_call;
+mod problems;
 mod received;
 mod reports;
 pub mod rules;

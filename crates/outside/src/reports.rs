@@ -1,9 +1,7 @@
-//! Reports of a node about endpoints: alerts when they fail, and each change of them on `audit`.
+//! The records on `audit` about changes of endpoints.
 
-use bellwether::Node;
 use bellwether::audit::Change;
-use bellwether::catalogue::alert::mark_as_end;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::rules::health::Switch;
 use crate::rules::{Endpoint, EndpointName};
@@ -11,44 +9,6 @@ use crate::view;
 
 /// Type of the resource on `audit`.
 pub(crate) const ENDPOINT: &str = "endpoint";
-
-/// The subject of an alert.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Problem {
-    /// Requests fail.
-    Failing,
-    /// A node has disabled the endpoint.
-    Disabled,
-}
-
-impl Problem {
-    fn alert_type(self) -> &'static str {
-        match self {
-            Self::Failing => "endpoint_failing",
-            Self::Disabled => "endpoint_disabled",
-        }
-    }
-
-    /// Raises the alert.
-    pub(crate) fn raise(self, node: &Node, name: &EndpointName, message: &str) {
-        let key = format!("{}:{name}", self.alert_type());
-        self.broadcast(node, "error", message, json!({"endpoint": name, "alert_key": key}));
-    }
-
-    /// Ends the alert.
-    pub(crate) fn end(self, node: &Node, name: &EndpointName, message: &str) {
-        let key = format!("{}:{name}", self.alert_type());
-        let context = mark_as_end(json!({"endpoint": name}), &key);
-        self.broadcast(node, "info", message, context);
-    }
-
-    fn broadcast(self, node: &Node, severity: &str, message: &str, context: Value) {
-        // A failed broadcast has already been logged.
-        let _ = node
-            .integration()
-            .broadcast_alert(self.alert_type(), severity, message, context);
-    }
-}
 
 /// The change of a definition, for `audit`. Of the URL and the secrets it only tells that they have changed.
 pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Endpoint>, after: Option<&Endpoint>) -> Change {

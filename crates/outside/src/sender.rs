@@ -12,7 +12,7 @@ use crate::endpoints::Inner;
 use crate::rules::health::{Health, Switch};
 use crate::rules::{EndpointName, turn};
 use crate::sending::{Assignment, Sending};
-use crate::{keys, on_call, webhook};
+use crate::{keys, on_call, problems, webhook};
 
 /// How often it is checked to which endpoints this node sends, besides after each change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -38,6 +38,7 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     let mut checks = inner.node.interval(CHECK_EVERY);
     while !stop.is_cancelled() {
         let assigned = assigned(&inner);
+        problems::report(&inner.node, &inner.shared);
         running.retain(|name, running| {
             // If a task has ended by itself, all are started again. New ones begin once the old ones have ended: both
             // could send the same.

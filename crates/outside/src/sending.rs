@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bellwether::{Node, Timestamp};
 use bellwether_lock::Mutex;
+use bellwether_problems::Kind;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -12,13 +13,13 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{Client, Transport};
-use crate::keys;
-use crate::reports::{Problem, change_of_switch};
+use crate::reports::change_of_switch;
 use crate::rules::address::Reach;
-use crate::rules::health::{ALERT_AFTER, Failure, Health, Switch};
+use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
 use crate::rules::{Endpoint, EndpointName, SecretError};
 use crate::shared::Shared;
+use crate::{keys, problems};
 
 /// Shortest time between two records of a success, which all nodes store.
 const SUCCESS_EVERY: Duration = Duration::from_secs(10);
@@ -183,7 +184,7 @@ impl Sending {
             Next::Done => self.on_success(),
             Next::Gone => {
                 self.on_failure(&reason, subject);
-                self.disable("the endpoint answers that it is gone (status 410)");
+                self.disable(IS_GONE);
             }
             Next::Retry(_) | Next::GiveUp => {
                 tracing::debug!(endpoint = %self.name, reason, subject = subject.id, tries = subject.tries, "request to an endpoint failed");
@@ -223,14 +224,13 @@ impl Sending {
             self.shared.set(&keys::health(&self.name), &health);
         }
         if is_over {
-            let message = format!("endpoint {} works again", self.name);
-            Problem::Failing.end(&self.node, &self.name, &message);
+            problems::end(&self.node, Kind::EndpointFailing, &self.name, "works again");
         }
     }
 
     fn on_failure(&self, reason: &str, subject: Subject<'_>) {
         let now = self.node.timestamp();
-        let (is_long, is_over, health) = {
+        let (is_over, health) = {
             let mut state = self.state.lock();
             let is_first = state.health.failing_since.is_none();
             state
@@ -245,16 +245,13 @@ impl Sending {
                 state.failing_here_since = None;
             }
             let is_over = state.health.must_be_disabled(self.endpoint.kind, now);
-            (is_long, is_over, state.due(is_first || is_long, FAILURE_EVERY))
+            (is_over, state.due(is_first || is_long, FAILURE_EVERY))
         };
         if let Some(health) = health {
             self.shared.set(&keys::health(&self.name), &health);
         }
         if is_over {
-            self.disable("no request has succeeded for five days");
-        } else if is_long {
-            let message = format!("endpoint {} fails at {}: {reason}", self.name, self.node.id());
-            Problem::Failing.raise(&self.node, &self.name, &message);
+            self.disable(FAILS_FOR_DAYS);
         }
     }
 
@@ -270,8 +267,6 @@ impl Sending {
         };
         let change = change_of_switch(&self.name, self.shared.get(&key), &switch);
         self.shared.set(&key, &switch);
-        let message = format!("endpoint {} is disabled by {}: {reason}", self.name, self.node.id());
-        Problem::Disabled.raise(&self.node, &self.name, &message);
         self.node.audit(self.node.id().as_str(), change);
     }
 }

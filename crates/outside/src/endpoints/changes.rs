@@ -3,15 +3,16 @@
 use bellwether::Timestamp;
 use bellwether::audit::Change;
 use bellwether::work::{GroupBegin, GroupError};
+use bellwether_problems::Kind;
 use serde_json::{Map, Value, json};
 
 use super::{Endpoints, Inner};
-use crate::reports::{ENDPOINT, Problem, change_of_definition, change_of_switch};
+use crate::reports::{ENDPOINT, change_of_definition, change_of_switch};
 use crate::rules::address::{self, AddressError, Reach};
 use crate::rules::endpoint::{EndpointError, MAX_ENDPOINTS};
 use crate::rules::health::{Health, Switch};
 use crate::rules::{Endpoint, EndpointName};
-use crate::{keys, webhook};
+use crate::{keys, problems, webhook};
 
 impl Endpoints {
     /// The endpoint that a client has defined with this name.
@@ -100,10 +101,10 @@ impl Endpoints {
         let inner = &self.inner;
         inner.check_known(name)?;
         let change = change_of_switch(name, inner.shared.get(&keys::switch(name)), &switch);
+        inner.shared.set(&keys::switch(name), &switch);
         if switch == Switch::Active {
             inner.end_alerts(name, "is enabled again");
         }
-        inner.shared.set(&keys::switch(name), &switch);
         inner.node.audit(by, change);
         inner.store().await
     }
@@ -137,14 +138,11 @@ impl Inner {
 
     /// Ends the alerts about an endpoint, which then begins without failures.
     fn end_alerts(&self, name: &EndpointName, why: &str) {
-        let message = format!("endpoint {name} {why}");
         let mut health: Health = self.shared.get(&keys::health(name)).unwrap_or_default();
-        if health.end_failure() {
-            Problem::Failing.end(&self.node, name, &message);
-        }
+        health.end_failure();
         self.shared.set(&keys::health(name), &health);
-        if let Some(Switch::Disabled { .. }) = self.shared.get(&keys::switch(name)) {
-            Problem::Disabled.end(&self.node, name, &message);
+        for kind in [Kind::EndpointFailing, Kind::EndpointDisabled] {
+            problems::end(&self.node, kind, name, why);
         }
     }
 

@@ -18,6 +18,9 @@ pub const MAX_FAILURES: usize = 10;
 const SEPARATE_AFTER: Duration = Duration::from_hours(2 * 24);
 /// Longest reason of a failure in bytes.
 const MAX_REASON_BYTES: usize = 300;
+/// The reasons for which a node disables an endpoint. Stored switches are recognised by them, so they must not change.
+pub(crate) const IS_GONE: &str = "the endpoint answers that it is gone (status 410)";
+pub(crate) const FAILS_FOR_DAYS: &str = "no request has succeeded for five days";
 
 /// Whether an endpoint is sent anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -357,3 +357,30 @@ async fn a_webhook_whose_work_group_cannot_be_set_is_logged_once() {
     assert_eq!(warnings.load(Ordering::Relaxed), 1);
     host.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_about_an_endpoint_outlasts_its_sender_and_a_resolution_and_ends_with_the_configuration() {
+    for (behaviour, key) in [
+        (Behaviour::Down, "endpoint_failing:shop"),
+        (Behaviour::Answer(410, Vec::new()), "endpoint_disabled:shop"),
+    ] {
+        let mut host = Host::start(json!({})).await;
+        host.network.behave("shop.test", behaviour);
+        host.publish(1, 0);
+        sleep(Duration::from_mins(20)).await;
+        host.endpoints.stop().await;
+        host.endpoints = Endpoints::start_on(&host.node, shop(&json!({})), Arc::new(host.network.clone()));
+        sleep(Duration::from_mins(1)).await;
+        let alerts = host.node.alerts();
+        assert!(alerts.is_raised(key));
+        alerts
+            .acknowledge(key, "ann", None, Some("it should work now"))
+            .unwrap();
+        assert!(!alerts.is_raised(key));
+        until("the alert is open again", || alerts.is_raised(key)).await;
+        host.endpoints.configure(Settings::default());
+        sleep(Duration::from_mins(1)).await;
+        assert!(!alerts.is_raised(key));
+        host.stop().await;
+    }
+}
