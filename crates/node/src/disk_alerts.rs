@@ -41,7 +41,7 @@ impl Node {
     }
 
     /// Continues a sentence that begins with "the disk".
-    fn disk_words(&self, trouble: Option<DiskTrouble>) -> Option<String> {
+    pub(crate) fn disk_words(&self, trouble: Option<DiskTrouble>) -> Option<String> {
         let needs_restart = || self.streams().failed_here().iter().any(|name| !self.has_voters(name));
         match trouble {
             Some(trouble) if trouble.stops_writes() => Some(trouble.to_string()),

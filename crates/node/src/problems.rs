@@ -1,12 +1,18 @@
-//! What is wrong with the members of the mesh, in a few words each.
+//! What a node reports of problems: its own by their kinds, and those of each member in a few words.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bellwether_mesh::{Member, MemberState};
+use bellwether_message::views::report::OwnProblem;
 use bellwether_message::{Instance, NodeId, Severity};
-use bellwether_reporting::alerts::AlertView;
+use bellwether_problems::Kind;
+use bellwether_problems::own::{self, Drops};
+use bellwether_reporting::alerts::{AlertState, AlertView};
 
 use crate::node::Node;
+use crate::snapshot::Snapshot;
+use crate::subscription_health::BreakerState;
 
 /// Problems that are named for each member. Further problems are left out.
 const MAX_PROBLEMS: usize = 4;
@@ -14,25 +20,52 @@ const MAX_PROBLEMS: usize = 4;
 const MAX_CHARS: usize = 200;
 
 impl Node {
-    /// What is wrong with each member, as far as this node knows: the titles of the open alerts about it, the most
-    /// severe first, problems with the disk of this node, and missing links between this node and others. Up to four
-    /// texts each; members without problems are left out.
+    /// What is wrong with each member, as far as this node knows: the titles of the open and acknowledged alerts about it,
+    /// the most severe first, problems with the disk of this node, and missing links between this node and others. Up to
+    /// four texts each; members without problems are left out.
     pub fn problems(&self) -> BTreeMap<NodeId, Vec<String>> {
-        self.problems_of(&self.members(), &self.alerts().open())
+        self.problems_of(&self.members(), self.alerts().all())
     }
 
-    /// Returns the [problems](Self::problems) of these members. `open` has the open alerts, the most severe first.
-    pub(crate) fn problems_of(&self, members: &[Member], open: &[AlertView]) -> BTreeMap<NodeId, Vec<String>> {
+    /// The problems of this node that the fields of its snapshot do not show.
+    pub(crate) fn own_problems(&self, snapshot: &Snapshot, drops: &Drops) -> Vec<OwnProblem> {
+        let (id, trouble) = (self.id(), self.disk_trouble());
+        let mut found = own::files(id, &self.instances());
+        let is_only_slow = trouble
+            .as_ref()
+            .is_some_and(|trouble| !trouble.stops_writes() && self.streams().failed_here().is_empty());
+        found.extend(
+            self.disk_words(trouble)
+                .map(|words| own::disk(id, &words, is_only_slow)),
+        );
+        found.extend(drops.problems(id));
+        if !self.integration().enabled() {
+            found.extend(own::deleted_jobs(&snapshot.groups));
+        }
+        let open = self
+            .circuit_breakers()
+            .into_iter()
+            .filter(|breaker| breaker.state != BreakerState::Closed);
+        found.extend(open.map(|breaker| own::open_breaker(id, &breaker.service)));
+        own::reported(found)
+    }
+
+    /// Returns the [problems](Self::problems) of these members, given all alerts.
+    pub(crate) fn problems_of(&self, members: &[Member], mut alerts: Vec<AlertView>) -> BTreeMap<NodeId, Vec<String>> {
+        let of_writes = self.disk_problem();
+        let disk_keys = [Kind::DiskFailing, Kind::DiskSlow].map(|kind| kind.key(self.id().as_str()));
+        alerts.retain(|alert| {
+            alert.state != AlertState::Cleared && !(of_writes.is_some() && disk_keys.contains(&alert.key))
+        });
+        alerts.sort_by_key(|alert| Reverse((alert.severity, alert.last_seen)));
         let of_instances = Instance::ALL.into_iter().filter_map(|of| self.storage_problem(of));
         let of_disk: BTreeSet<String> = of_instances.map(|problem| problem.to_string()).collect();
         let mut expected = members.to_vec();
         expected.retain(|member| !self.mesh().is_some_and(|mesh| mesh.is_lost_ephemeral(member)));
-        let mut found = problems(&expected, &of_disk, open);
-        if let Some(of_writes) = self.disk_problem() {
-            // It comes first, so that it is never left out. An alert about it may not be open, or be acknowledged.
+        let mut found = problems(&expected, &of_disk, &alerts);
+        if let Some(of_writes) = of_writes {
+            // It comes first, so that it is never left out. `doctor` of earlier releases looks for it.
             let own = found.entry(self.id().clone()).or_default();
-            let alerted = format!("the disk of {} ", self.id());
-            own.retain(|problem| !problem.starts_with(&alerted));
             own.insert(0, of_writes.chars().take(MAX_CHARS).collect());
             own.truncate(MAX_PROBLEMS);
         }
@@ -41,9 +74,9 @@ impl Node {
 }
 
 /// `of_disk` are the problems with the disk of this node.
-fn problems(members: &[Member], of_disk: &BTreeSet<String>, open: &[AlertView]) -> BTreeMap<NodeId, Vec<String>> {
+fn problems(members: &[Member], of_disk: &BTreeSet<String>, ongoing: &[AlertView]) -> BTreeMap<NodeId, Vec<String>> {
     let mut titles: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for alert in open.iter().filter(|alert| alert.severity > Severity::Info) {
+    for alert in ongoing.iter().filter(|alert| alert.severity > Severity::Info) {
         for node in alert.unrecovered_nodes() {
             titles.entry(node).or_default().push(&alert.title);
         }

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use bellwether_mesh::{GossipFigures, LaneFigures, LinkFigures, Member, Mesh};
+use bellwether_message::views::report::NodeReport;
 use bellwether_message::{Draft, Instance, NodeId, Topic};
+use bellwether_problems::own::Drops;
 use bellwether_reporting::InstanceInfo;
+use bellwether_reporting::alerts::AlertState;
 
 use crate::node::Node;
 use crate::os_process::ProcessFigures;
@@ -18,6 +21,8 @@ pub(crate) const RESERVED: &str = "$bw:";
 const EVENT: &str = "node_snapshot";
 /// Interval between two snapshots.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which drops are counted while nobody wants snapshots, so that the first snapshot knows which are recent.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of a node at one moment. Totals count from the node's start, so that the difference of two snapshots of
 /// one epoch gives a rate.
@@ -63,8 +68,9 @@ impl Node {
     pub fn snapshot(&self) -> Snapshot {
         let process = ProcessFigures::now();
         let groups = self.group_figures();
-        let (members, alerts) = (self.zone_members(), self.alerts().open());
-        let own_problems = self.problems_of(&members, &alerts).remove(self.id());
+        let (members, alerts) = (self.zone_members(), self.alerts().all());
+        let open_alerts = alerts.iter().filter(|alert| alert.state == AlertState::Open).count();
+        let own_problems = self.problems_of(&members, alerts).remove(self.id());
         Snapshot {
             node: self.id().clone(),
             epoch: self.epoch(),
@@ -93,7 +99,7 @@ impl Node {
                 resident_bytes: process.resident_bytes,
                 open_files: process.open_files,
             },
-            open_alerts: alerts.len(),
+            open_alerts,
             problems: own_problems.unwrap_or_default(),
             groups: groups
                 .into_iter()
@@ -111,15 +117,26 @@ pub(crate) async fn publish_on_request(node: Node) {
         return std::future::pending().await;
     };
     let mut ticks = node.interval(INTERVAL);
+    let (mut drops, mut counted_at) = (Drops::default(), Duration::ZERO);
     loop {
         ticks.tick().await;
         let is_wanted_elsewhere = |mesh: &Mesh| mesh.has_interested_peer(Instance::Diagnostics, topic.as_str());
-        if !node.broker().is_wanted(Instance::Diagnostics, topic.as_str())
-            && !node.mesh().is_some_and(is_wanted_elsewhere)
-        {
+        let is_wanted = node.broker().is_wanted(Instance::Diagnostics, topic.as_str())
+            || node.mesh().is_some_and(is_wanted_elsewhere);
+        if is_wanted || node.uptime() >= counted_at + IDLE_INTERVAL {
+            counted_at = node.uptime();
+            for info in node.instances() {
+                for (reason, total) in info.dropped {
+                    drops.on_total(info.instance, reason, total, counted_at);
+                }
+            }
+        }
+        if !is_wanted {
             continue;
         }
-        match serde_json::to_string(&node.snapshot()) {
+        let snapshot = node.snapshot();
+        let own_problems = Some(node.own_problems(&snapshot, &drops));
+        match serde_json::to_string(&NodeReport { snapshot, own_problems }) {
             Ok(json) => {
                 let draft = Draft::new(topic.clone(), EVENT).json(json);
                 // Fails only while the node stops; the broker counts it.
