@@ -71,6 +71,7 @@ mod dashboard;
 mod mesh_view;
 mod metrics;
 mod probes;
+mod problems;
 mod processes;
 mod topics;
 mod views;

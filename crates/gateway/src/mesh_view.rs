@@ -48,7 +48,7 @@ list_routes! {
     ///   address: text|null, former_names problems missing_nodes: text[],
     ///   foreign_nodes: {node founder: text, since: time}[], members: Member[], links: Link[],
     ///   zone?: text, other_zones?: OtherZone[], without_zone?: text[], nats_own_subjects?: boolean,
-    ///   instances: InstanceSnapshot[],
+    ///   instances: InstanceSnapshot[], own_problems?: {kind subject severity words: text}[],
     ///   process: {cpu_ms: count, resident_bytes open_files: count|null}, groups: {*: GroupFigures}}
     /// Link = {peer: text, round_trip_us: count, lanes: {lane: 'urgent'|'events'|'bulk',
     ///   sent_bytes received_bytes lost_packets congestion_window_bytes mtu_bytes: count}[]}
@@ -70,9 +70,9 @@ pub(crate) struct MeshQuery {
 
 /// The latest snapshot of every member.
 #[derive(Debug, Serialize)]
-struct MeshView {
+pub(crate) struct MeshView {
     /// Sorted by node name.
-    snapshots: Vec<Box<RawValue>>,
+    pub(crate) snapshots: Vec<Box<RawValue>>,
     /// Members that are not down but sent no snapshot.
     missing: Vec<NodeId>,
 }
@@ -105,7 +105,7 @@ pub(crate) async fn mesh(
 }
 
 /// Returns snapshots of up to this age. If it is zero, all are newer than the request.
-async fn latest(node: &Node, kept: &KeptSnapshots, max_age: Duration) -> Result<MeshView, Refusal> {
+pub(crate) async fn latest(node: &Node, kept: &KeptSnapshots, max_age: Duration) -> Result<MeshView, Refusal> {
     let may_keep = !max_age.is_zero();
     let (mut snapshots, within) = match may_keep.then(|| kept.take()).flatten() {
         // The previous request has waited for nodes that are silent.

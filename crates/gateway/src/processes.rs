@@ -113,7 +113,7 @@ list_routes! {
 
 /// A process with its state.
 #[derive(Debug, Serialize)]
-struct ProcessView {
+pub(crate) struct ProcessView {
     process: StreamName,
     home: NodeId,
     failover: Failover,
@@ -178,15 +178,19 @@ fn may_read(client: &Client, stream: &StreamInfo) -> Result<(), Refusal> {
 
 pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_look()?;
+    Ok(json(&all(&api.node).await))
+}
+
+pub(crate) async fn all(node: &Node) -> Vec<ProcessView> {
     // Together, since each may wait for a home that is away.
-    let processes = api.node.processes();
+    let processes = node.processes();
     let views = processes
         .list()
         .into_iter()
-        .map(|info| ProcessView::of(api.node.clone(), info));
+        .map(|info| ProcessView::of(node.clone(), info));
     let mut views = views.collect::<JoinSet<_>>().join_all().await;
     views.sort_unstable_by(|one, other| one.process.cmp(&other.process));
-    Ok(json(&views))
+    views
 }
 
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {

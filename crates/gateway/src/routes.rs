@@ -25,8 +25,8 @@ use crate::api::Api;
 use crate::request::accepts;
 use crate::{
     alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
-    groups, integration, job_answer, later, mesh_view, metrics, probes, processes, publish, services, socket, streams,
-    subscribe, subscription_health, subsystems, thresholds, topics, typed_publish, views, work,
+    groups, integration, job_answer, later, mesh_view, metrics, probes, problems, processes, publish, services, socket,
+    streams, subscribe, subscription_health, subsystems, thresholds, topics, typed_publish, views, work,
 };
 
 /// Version of the OpenAPI specification.
@@ -66,6 +66,7 @@ fn all() -> Vec<Route> {
         thresholds::routes(),
         catalogue::routes(),
         event_types::routes(),
+        problems::routes(),
         mesh_view::routes(),
         views::routes(),
         topics::routes(),

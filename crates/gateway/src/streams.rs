@@ -14,9 +14,10 @@ use bellwether::streams::{
     Additions, Bucket, Keeps, Protections, SetOptions, SetOutcome, StreamError, StreamFigures, StreamInfo, StreamName,
     StreamProblem, StreamSettings, Streams,
 };
-use bellwether::{NodeId, Timestamp};
+use bellwether::{Node, NodeId};
 use bellwether_delivery::{Reason, Refusal, pattern_warning};
 use bellwether_delivery::{Selecting, may_define};
+use bellwether_message::views::stream::ListedStream;
 use bellwether_text::quantity::Unit;
 use bellwether_text::{excerpt, with_causes, without_middle};
 use serde::{Deserialize, Serialize};
@@ -140,55 +141,15 @@ list_routes! {
 
 /// A stream with what it has at present.
 #[derive(Debug, Serialize)]
-struct StreamView {
-    stream: StreamName,
-    /// Its name as a bucket, if it is one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    bucket: Option<String>,
-    /// The node that keeps it.
-    home: NodeId,
-    /// The nodes that keep a copy.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    holders: Vec<NodeId>,
-    failover: Value,
-    /// Whether its copies follow the size of the mesh, because nobody has chosen a number.
-    default_copies: bool,
-    /// What a JetStream client has forbidden.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    rules: Vec<String>,
-    created_at: Timestamp,
+pub(crate) struct StreamView {
     #[serde(flatten)]
-    settings: StreamSettings,
-    /// `None` if its files cannot be used.
-    #[serde(flatten)]
-    state: Option<State>,
-    /// Why its files cannot be used.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    problem: Option<String>,
-    /// What an operator has to look at, the most urgent first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    problems: Vec<StreamProblem>,
+    listed: ListedStream<StreamSettings, Value, StreamProblem>,
     /// About patterns that match next to nothing, when they are set.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
     /// The settings that a request has changed, each as `[before, after]`.
     #[serde(skip_serializing_if = "Map::is_empty")]
     changed: Map<String, Value>,
-}
-
-#[derive(Debug, Serialize)]
-struct State {
-    messages: u64,
-    bytes: u64,
-    first: u64,
-    last: u64,
-    file_bytes: u64,
-    /// `None` for a stream without copies.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    missing_copies: Option<usize>,
-    /// `None` for a stream that refuses nothing at a limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit_used: Option<f64>,
 }
 
 impl StreamView {
@@ -208,27 +169,31 @@ impl StreamView {
         // `/v1/processes` shows it.
         info.settings.process = None;
         let has_copies = info.settings.copies > 0;
-        Self {
-            stream: info.name,
+        let known = figures.as_ref().ok();
+        let listed = ListedStream {
+            stream: info.name.to_string(),
             bucket: bucket.map(|bucket| bucket.name().to_owned()),
-            problems,
-            home: info.home,
-            holders: info.holders,
-            failover,
+            home: info.home.to_string(),
+            holders: info.holders.iter().map(NodeId::to_string).collect(),
+            failover: Some(failover),
             default_copies: info.has_default_copies,
             rules,
-            created_at: info.created_at,
+            created_at: Some(info.created_at),
             settings: info.settings,
+            messages: known.map(|figures| figures.messages),
+            bytes: known.map(|figures| figures.bytes),
+            first: known.map(|figures| figures.first),
+            last: known.map(|figures| figures.last),
+            file_bytes: known.map(|figures| figures.file_bytes),
+            missing_copies: known
+                .filter(|_| has_copies)
+                .map(|figures| figures.missing_copies as u64),
+            limit_used,
             problem: figures.as_ref().err().map(with_causes),
-            state: figures.ok().map(|figures| State {
-                messages: figures.messages,
-                bytes: figures.bytes,
-                first: figures.first,
-                last: figures.last,
-                file_bytes: figures.file_bytes,
-                missing_copies: has_copies.then_some(figures.missing_copies),
-                limit_used,
-            }),
+            problems,
+        };
+        Self {
+            listed,
             warning: None,
             changed: Map::new(),
         }
@@ -242,7 +207,11 @@ pub(crate) fn parse_name(name: &str) -> Result<StreamName, Refusal> {
 
 pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
     client.may_look()?;
-    let streams = api.node.streams();
+    Ok(json(&all(&api.node).await?))
+}
+
+pub(crate) async fn all(node: &Node) -> Result<Vec<StreamView>, Refusal> {
+    let streams = node.streams();
     streams.check_list().await?;
     let mut figures = streams.all_figures().await;
     let views = streams.list().into_iter().map(|info| {
@@ -254,7 +223,7 @@ pub(crate) async fn list(Call { api, client, .. }: Call) -> Result<Response, Ref
         let figures = figures.remove(&info.name).unwrap_or_else(unknown);
         StreamView::new(&streams, info, figures)
     });
-    Ok(json(&views.collect::<Vec<_>>()))
+    Ok(views.collect())
 }
 
 pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<Response, Refusal> {
@@ -544,29 +513,29 @@ mod tests {
         .unwrap();
         assert_eq!((settings.instance, settings.max_bytes), (Instance::Events, Some(1024)));
         assert_eq!(settings.max_age, Some(Duration::from_secs(365 * 24 * 60 * 60)));
-        let state = State {
-            messages: 1,
-            bytes: 2,
-            first: 3,
-            last: 4,
-            file_bytes: 5,
-            missing_copies: Some(0),
-            limit_used: Some(0.5),
-        };
         let problem = json!({"kind": "away", "level": "critical", "words": "", "remedy": ""});
-        let view = StreamView {
-            stream: StreamName::new("orders").unwrap(),
-            home: NodeId::new("a").unwrap(),
-            holders: vec![NodeId::new("b").unwrap()],
-            failover: json!({"on": false}),
+        let listed = ListedStream {
+            stream: "orders".to_owned(),
+            home: "a".to_owned(),
+            holders: vec!["b".to_owned()],
+            failover: Some(json!({"on": false})),
             default_copies: false,
             rules: vec!["sealed".to_owned()],
-            created_at: Timestamp::from_millis(0),
+            created_at: Some(bellwether::Timestamp::from_millis(0)),
             settings: settings.clone(),
             bucket: Some("orders".to_owned()),
             problems: vec![serde_json::from_value(problem).unwrap()],
-            state: Some(state),
+            messages: Some(1),
+            bytes: Some(2),
+            first: Some(3),
+            last: Some(4),
+            file_bytes: Some(5),
+            missing_copies: Some(0),
+            limit_used: Some(0.5),
             problem: Some("of the disk".to_owned()),
+        };
+        let view = StreamView {
+            listed,
             warning: Some("about a pattern".to_owned()),
             changed: changed_fields(&json!({"copies": 0}), &json!({"copies": 1})),
         };

@@ -1,14 +1,13 @@
 //! Read-only views of the node: members, zones, seeds, keys, instances, subscribers.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use axum::extract::State;
 use axum::response::Response;
-use bellwether::status::ZoneName;
-use bellwether::{Member, Timestamp};
+use bellwether::{Member, Node, Timestamp};
 use bellwether_access::TokenOfKey;
 use bellwether_delivery::Refusal;
+use bellwether_message::views::roster::ListedMember;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Api;
@@ -78,31 +77,21 @@ list_routes! {
     GET "/v1/keys" keys = keys;
 }
 
-/// A member, and what is wrong with it.
-#[derive(Debug, Serialize)]
-struct MemberRow {
-    #[serde(flatten)]
-    member: Member,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    zone: Option<ZoneName>,
-    /// Address of a second node with this name, which was refused lately.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    duplicate: Option<SocketAddr>,
-    /// See [`Node::problems`](bellwether::Node::problems).
-    problems: Vec<String>,
-}
-
 pub(crate) async fn members(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
     client.may_look()?;
-    let duplicates: BTreeMap<_, _> = api.node.duplicates().into_iter().collect();
-    let mut problems = api.node.problems();
-    let members = api.node.members().into_iter().map(|member| MemberRow {
-        zone: api.node.zone_of(&member.node),
+    Ok(json(&member_rows(&api.node)))
+}
+
+pub(crate) fn member_rows(node: &Node) -> Vec<ListedMember<Member>> {
+    let duplicates: BTreeMap<_, _> = node.duplicates().into_iter().collect();
+    let mut problems = node.problems();
+    let members = node.members().into_iter().map(|member| ListedMember {
+        zone: node.zone_of(&member.node).map(|zone| zone.to_string()),
         duplicate: duplicates.get(&member.node).copied(),
         problems: problems.remove(&member.node).unwrap_or_default(),
         member,
     });
-    Ok(json(&members.collect::<Vec<_>>()))
+    members.collect()
 }
 
 pub(crate) async fn lives(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
@@ -122,10 +111,11 @@ pub(crate) async fn seeds(State(api): State<Api>, client: Client) -> Result<Resp
 
 pub(crate) async fn joining(State(api): State<Api>, client: Client) -> Result<Response, Refusal> {
     client.may_look()?;
-    let (problem, missing) = (api.node.address_problem(), api.node.missing_members());
-    Ok(json(
-        &serde_json::json!({"address_problem": problem, "missing_members": missing}),
-    ))
+    Ok(json(&joining_of(&api.node)))
+}
+
+pub(crate) fn joining_of(node: &Node) -> serde_json::Value {
+    serde_json::json!({"address_problem": node.address_problem(), "missing_members": node.missing_members()})
 }
 
 /// The keys on this node and on the other members, by ids that reveal nothing about the secrets.

@@ -13,7 +13,7 @@ try {
   assert.equal(raised.status, 200, await raised.text());
   const row = page.locator('#alerts-list li').filter({ hasText: 'The disk of the archive is full' });
   await until('the alert is listed', async () => /critical/.test(await row.innerText()));
-  await until('it is among the findings', async () => /An alert is open \(critical\): The disk of the archive is full/.test(await text(page, '#findings')));
+  await until('it is among the findings', async () => /The disk of the archive is full/.test(await text(page, '#findings')));
   await until('the navigation counts it', async () => (await text(page, '#tally-alerts')) === '1');
   await until('it is counted', async () => /1$/.test(await text(page, '[data-metric=alerts]')));
   await screenshot(page, 'alerts-open-1440-light');
@@ -24,7 +24,7 @@ try {
   await row.getByLabel('Note').fill('making space');
   await row.getByRole('button', { name: 'Acknowledge', exact: true }).click();
   await until('it is acknowledged', async () => /Acknowledged by night shift: making space/.test(await row.innerText()));
-  await until('it is no longer among the findings', async () => !(await text(page, '#findings')).includes('The disk of the archive'));
+  await until('it stays among the findings', async () => /The disk of the archive[^]*Acknowledged by night shift/.test(await text(page, '#findings')));
   await until('the other node lists it as acknowledged', async () => {
     const known = await (await fetch(`${b}/v1/alerts?state=acknowledged`)).json();
     return known.some((one) => one.acknowledged_by === 'night shift' && one.ack_note === 'making space');

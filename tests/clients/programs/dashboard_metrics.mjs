@@ -125,7 +125,7 @@ try {
     return (await metrics(urls.b))['messages_dropped_total{instance="metrics",reason="slow_subscriber"}'] > 0;
   });
   await until('the dropped messages are among the findings', async () => /messages? of metrics dropped on b for subscribers that read too slowly/.test(await text(page, '#findings')));
-  assert.ok(!(await text(page, '#findings')).includes('A buffer of metrics'), 'the full buffer has the same cause');
+  assert.match(await text(page, '#findings li[data-follows]'), /dropped on b[^]*Follows from bus_consumer_lagging:b:metrics/);
   await page.selectOption('#scope', 'b');
   await until('the table shows the reason and the worst subscriber', async () => {
     const row = page.locator('#instances-table tr[data-instance=metrics]');

@@ -19,7 +19,12 @@ async function pretendHundred(page) {
   const host = (node, status) => ({ node, reporting_node: node, status, since: snapshot.at, last_report: snapshot.at });
   const service = (n) => ({ service: `service-${n}`, status: 'healthy', healthy: 93, unknown: 7, hosts: down.map((node) => host(node, 'unknown')) });
   const failing = { ...service(0), service: 'web', status: 'unhealthy', healthy: 91, unhealthy: 2, hosts: up.slice(50, 52).map((node) => host(node, 'unhealthy')) };
+  const problem = (kind, subject, check, words, nodes) => ({
+    kind, subject, key: `${kind}:${subject}`, severity: 'error', check, words, remedy: 'act', nodes, since: null, acknowledged_by: null, follows: null,
+  });
+  const failures = down.map((node) => problem('node_failure', node, 'members', `${node} is down`, [node]));
   const answers = {
+    problems: () => ({ problems: [...failures, problem('service_health_failure', 'web', 'services', 'web is unhealthy', up.slice(50, 52))], members: { up: 93, all: 100 } }),
     mesh: () => ({ snapshots: up.map((node) => ({ ...snapshot, node, uptime_ms: Date.now() % 1e8, members: members(node), links: [] })) }),
     members: () => members('a'),
     lives: () => [],
@@ -50,7 +55,7 @@ try {
   await shows('#services-table tr[data-service=db]', /healthy\s+db\s+2 healthy, 1 unknown/);
 
   await pretendHundred(page);
-  await shows('#findings', /7 members are down/);
+  await shows('#findings', /is down\. Likewise 6 more/);
   await shows('#services-table tbody tr', /web\s+91 healthy, 2 unhealthy/);
   await shows('#members-table tbody tr', /ip-10-0-50-17\.eu-central-1\.compute\.internal/);
   assert.equal(await page.locator('#findings li').count(), 2);

@@ -12,11 +12,11 @@ try {
   await order('kill b');
   const remedy = /no answer from .* do firewalls let UDP pass/;
   await until('the row of the zone has the remedy', async () => remedy.test(await rows.last().innerText()));
-  await until('so has a finding', async () => /Zone b is unreachable: no answer from/.test(await text(page, '#findings')));
+  await until('so has a finding', async () => /The zone b is unreachable: no answer from/.test(await text(page, '#findings')));
   await until('the verdict names a problem', async () => /problem/.test(await text(page, '#verdict-words')));
   const alert = page.locator('#alerts-list li').filter({ hasText: 'zone b is unreachable, seen from' });
   await until('zone a has raised the alert', async () => (await alert.count()) > 0);
-  assert.doesNotMatch(await text(page, '#findings'), /seen from/, 'the alert has the cause of the finding');
+  assert.doesNotMatch((await page.locator('#findings li:not([data-follows])').allInnerTexts()).join(), /seen from/, 'the alert has the cause of the finding');
   await screenshot(page, 'zone-b-is-unreachable');
   watch.expectClean();
 } finally {

@@ -49,13 +49,13 @@ export class DeadLetters {
     });
   }
 
-  /** The number of dead letters that are not settled, by group. */
+  /** The number of dead letters that are not settled, for each group that has had any since its nodes started. */
   waiting() {
     const waiting = new Map();
     for (const { name, snapshot } of this.#mesh.scope(null)) {
       for (const [group, { dead }] of Object.entries(snapshot.groups ?? {})) {
         const left = dead - this.#settledOf(group, name, snapshot.epoch);
-        if (left > 0) waiting.set(group, (waiting.get(group) ?? 0) + left);
+        if (dead > 0) waiting.set(group, (waiting.get(group) ?? 0) + Math.max(left, 0));
       }
     }
     return waiting;

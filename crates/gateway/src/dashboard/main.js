@@ -14,7 +14,7 @@ import { listenToKeys } from './keys.js';
 import { Members } from './members.js';
 import { Zones } from './zones.js';
 import { Mesh, instanceTotals } from './mesh.js';
-import { getJson } from './node.js';
+import { getJson, request } from './node.js';
 import { PublishForm } from './publish_form.js';
 import { watchSnapshots } from './snapshots.js';
 import { Processes } from './processes.js';
@@ -29,6 +29,8 @@ const DRAW_MS = 250;
 /** Interval at which alerts, subscriptions and members are requested. */
 const LOAD_INTERVAL_MS = 5000;
 const TICK_MS = 1000;
+/** The node waits some seconds for other nodes that do not answer. */
+const PROBLEMS_TIMEOUT_MS = 20_000;
 
 /** After opening the page, it takes this long until there are snapshots of all nodes. */
 const OPENING_MS = 5000;
@@ -48,7 +50,11 @@ const connection = { state: 'connecting', since: Date.now(), words: '' };
 let scope = null;
 let isDue = false;
 let frame = 0;
-let openAlerts = null;
+/** The number of open alerts and the states of the members. When they change, the page does not wait for its next request. */
+let lastOutline = null;
+/** The last answer of `v1/problems`. */
+let judgement = null;
+const judging = { isLoading: false, error: null };
 /** Sections that have a problem. */
 let troubled = new Set();
 /** Names of the members that have a problem. */
@@ -87,9 +93,11 @@ watchSnapshots({
   },
   onSnapshot(snapshot) {
     mesh.onSnapshot(snapshot);
-    if (snapshot.node === mesh.viewer && snapshot.open_alerts !== openAlerts) {
-      openAlerts = snapshot.open_alerts;
+    const outline = `${snapshot.open_alerts} ${snapshot.members.map(({ state }) => state)}`;
+    if (snapshot.node === mesh.viewer && outline !== lastOutline) {
+      lastOutline = outline;
       alerts.load();
+      loadProblems();
     }
     invalidate();
   },
@@ -105,7 +113,10 @@ invalidate();
 
 /** Requests data that snapshots lack. */
 async function loadData() {
-  if (document.hidden || connection.state !== 'open') return;
+  if (connection.state !== 'open') return;
+  // The title of a hidden tab counts the problems, too.
+  loadProblems();
+  if (document.hidden) return;
   alerts.load();
   services.load();
   subscriptions.load();
@@ -120,6 +131,24 @@ async function loadData() {
     // A lost node is reported already, and the next request will try again.
   }
   invalidate();
+}
+
+async function loadProblems() {
+  if (judging.isLoading) return;
+  judging.isLoading = true;
+  try {
+    judgement = await (await request('v1/problems', { signal: AbortSignal.timeout(PROBLEMS_TIMEOUT_MS) })).json();
+    judging.error = null;
+  } catch (err) {
+    judging.error = err.message;
+  }
+  judging.isLoading = false;
+  invalidate();
+}
+
+/** The level of the most severe finding, without notes. */
+function worstOf(all) {
+  return ['bad', 'warn'].find((level) => all.some((finding) => finding.level === level));
 }
 
 function tick() {
@@ -184,25 +213,27 @@ function drawRest() {
 
 function showSummary() {
   const isLost = connection.state !== 'open';
-  const { unhealthy, breakers } = subscriptions;
-  const all = findings(mesh, { alerts: alerts.known, unhealthy, breakers, endpoints: endpoints.known, deadLetters: deadLetters.waiting(), processes: processes.known, streams: streams.known, services: services.known });
+  const all = findings(judgement?.problems ?? [], deadLetters.waiting());
+  if (judging.error !== null && !isLost) {
+    all.unshift({ id: 'unjudged', level: 'warn', words: `Cannot load the problems of the mesh: ${judging.error}`, since: null, section: 'overview' });
+  }
   const viewer = mesh.viewer ?? 'the node';
   if (isLost && connection.state !== 'connecting') {
     const lost = connection.words || `This page has lost its connection to ${viewer} and is reconnecting. Its data is out of date.`;
     const words = connection.state === 'refused' ? `${viewer} refused the request: ${connection.words}` : lost;
     all.unshift({ id: 'connection', level: 'bad', words, since: connection.since, section: 'overview' });
   }
-  const worst = all[0]?.level ?? (mesh.viewerSnapshot() ? 'good' : 'none');
+  const worst = worstOf(all) ?? (judgement ? 'good' : 'none');
   const problems = all.filter((finding) => finding.level !== 'note');
   troubled = new Set(problems.map((finding) => finding.section));
   troubledNodes = new Set(problems.flatMap((finding) => finding.nodes ?? []));
-  const wrong = problems.length;
+  const wrong = problems.reduce((sum, finding) => sum + (finding.problems?.length ?? 1), 0);
   let words = 'Waiting for data…';
   if (wrong > 0) words = wrong === 1 ? '1 problem' : `${count(wrong)} problems`;
-  else if (mesh.viewerSnapshot()) words = 'All is well';
+  else if (judgement) words = 'All is well';
   recordFirstSeen(all);
   setText(byId('verdict-words'), words);
-  setAttribute(byId('verdict'), 'data-level', worst === 'note' ? 'good' : worst);
+  setAttribute(byId('verdict'), 'data-level', worst);
   found.show(all, (finding) => finding.id);
   showNodes(problems);
   setAttribute(document.documentElement, 'data-stale', isLost);
@@ -214,12 +245,13 @@ function showSummary() {
   const reporting = mesh.scope(null);
   const versions = [...new Set(reporting.map((node) => node.snapshot.version))].join(', ');
   const signed = reporting.every((node) => node.snapshot.signed) ? 'signed' : 'not signed';
-  setText(byId('verdict-facts'), reporting.length === 0 ? '' : `${plural(mesh.nodes.size, 'member')}, version ${versions}, messages are ${signed}, page opened at ${clock(started)}.`);
+  setText(byId('verdict-facts'), reporting.length === 0 ? '' : `${plural(judgement?.members.all ?? mesh.nodes.size, 'member')}, version ${versions}, messages are ${signed}, page opened at ${clock(started)}.`);
 }
 
 /** Shows each node with the findings about it. */
 function showNodes(problems) {
-  const nodes = mesh.list().map(({ name }) => ({ name, problems: problems.filter((finding) => finding.nodes?.includes(name)) }));
+  const missed = mesh.absent().map(({ node }) => node).filter((name) => troubledNodes.has(name));
+  const nodes = [...mesh.list().map(({ name }) => name), ...missed].map((name) => ({ name, problems: problems.filter((finding) => finding.nodes?.includes(name)) }));
   const named = nodes.length > MAX_NODES ? nodes.filter((node) => node.problems.length > 0) : nodes;
   nodeHealth.show(named, ({ name }) => name);
   const rest = nodes.length - named.length;
@@ -234,8 +266,7 @@ function createNodeHealth({ name }) {
   return {
     element: make('li', {}, button),
     update({ problems }) {
-      // The most severe finding is the first.
-      const level = problems[0]?.level ?? 'good';
+      const level = worstOf(problems) ?? 'good';
       const words = problems.map((finding) => finding.words).join('\n') || 'no problem';
       setAttribute(button, 'data-level', level);
       setAttribute(button, 'aria-pressed', name === scope ? 'true' : 'false');
@@ -263,13 +294,16 @@ function createFinding() {
   const shape = make('i', { 'aria-hidden': 'true' });
   const link = make('a');
   const since = make('small', { class: 'muted' });
-  const element = make('li', {}, shape, link, since);
+  const note = make('small', { class: 'muted remedy' });
+  const element = make('li', {}, shape, link, since, note);
   return {
     element,
     update(finding) {
       setAttribute(element, 'data-level', finding.level);
       setText(shape, LEVELS[finding.level]);
+      setAttribute(element, 'data-follows', finding.follows ? 'true' : null);
       setText(link, finding.words);
+      setText(note, finding.note ?? '');
       setAttribute(link, 'href', `#${finding.section}`);
       setText(since, sinceWords(finding));
     },
@@ -287,10 +321,9 @@ function createMetrics() {
 
 function showMetrics() {
   const nodes = mesh.scope(null);
-  const all = mesh.list();
-  const up = all.filter((node) => mesh.isUp(node)).length;
-  setText(metrics.up, all.length === 0 ? '–' : `${count(up)} of ${count(all.length)}`);
-  setAttribute(metrics.up, 'data-level', up < all.length ? 'bad' : null);
+  const { up, all } = judgement?.members ?? {};
+  setText(metrics.up, judgement === null ? '–' : `${count(up)} of ${count(all)}`);
+  setAttribute(metrics.up, 'data-level', up < all ? 'bad' : null);
   let rates = null;
   let fullest = 0;
   for (const { instance } of nodes[0]?.snapshot.instances ?? []) {
@@ -303,7 +336,7 @@ function showMetrics() {
   for (const name of ['published', 'delivered', 'dropped']) setText(metrics[name], rates ? rate(rates[name]) : '–');
   setAttribute(metrics.dropped, 'data-level', rates?.dropped > 0 ? 'warn' : null);
   setText(metrics.buffer, nodes.length === 0 ? '–' : `${Math.ceil(fullest * 100)} %`);
-  setAttribute(metrics.buffer, 'data-level', fullest >= 0.5 ? 'warn' : null);
+  setAttribute(metrics.buffer, 'data-level', judgement?.problems.some(({ kind }) => kind === 'bus_consumer_lagging') ? 'warn' : null);
   const open = alerts.known.filter((alert) => alert.state === 'open').length;
   setText(metrics.alerts, count(open));
   setAttribute(metrics.alerts, 'data-level', open > 0 ? 'warn' : null);

@@ -4,9 +4,7 @@ import { absentOf } from './lives.js';
 import { LENGTH, Series, sums } from './series.js';
 
 /** A node without a snapshot for this long is silent. Snapshots come once a second. */
-export const SILENT_MS = 4000;
-/** Drops are reported for this long. */
-const DROP_TTL_MS = 60_000;
+const SILENT_MS = 4000;
 /** The data of a node that has left is kept for this long, in case it returns. */
 const FORMER_NODE_TTL_MS = 15 * 60_000;
 
@@ -47,7 +45,7 @@ class NodeView {
   onSnapshot(snapshot, now, second) {
     const before = this.snapshot;
     const isSameEpoch = before?.epoch === snapshot.epoch;
-    if (isSameEpoch && snapshot.uptime_ms <= before.uptime_ms) return false;
+    if (isSameEpoch && snapshot.uptime_ms <= before.uptime_ms) return;
     this.snapshot = snapshot;
     this.knownMembers = new Map(snapshot.members.map((member) => [member.node, member]));
     this.lastSnapshotAt = now;
@@ -56,7 +54,6 @@ class NodeView {
     this.cpu = seconds && snapshot.process && before.process ? perSecond(snapshot.process.cpu_ms, before.process.cpu_ms) / 1000 : null;
     this.#countInstances(snapshot, seconds ? before : null, perSecond, { now, second });
     this.#countLanes(snapshot, seconds ? before : null, perSecond);
-    return isSameEpoch ? before : null;
   }
 
   #countInstances(snapshot, before, perSecond, { now, second }) {
@@ -110,8 +107,6 @@ export class Mesh {
   nodes = new Map();
   /** Name of the node that served the page, once known. */
   viewer = null;
-  /** Drops of the last minute by instance and reason: `{instance, reason, count, nodes, since, last}`. */
-  drops = new Map();
   /** The rows of `v1/lives`, by name. */
   lives = new Map();
   /** Former members by name. */
@@ -156,8 +151,7 @@ export class Mesh {
     const now = performance.now();
     // A late snapshot of a node that has left does not make it a member again.
     const node = this.#formerNodes.get(snapshot.node) ?? this.#node(snapshot.node);
-    const before = node.onSnapshot(snapshot, now, Math.floor(Date.now() / 1000));
-    if (before) this.#recordDrops(before, snapshot);
+    node.onSnapshot(snapshot, now, Math.floor(Date.now() / 1000));
     if (snapshot.node === this.viewer) this.#setMembers(snapshot.members);
   }
 
@@ -188,33 +182,9 @@ export class Mesh {
     node.since = Date.now();
   }
 
-  #recordDrops(before, after) {
-    const earlier = new Map(before.instances.map((row) => [row.instance, row]));
-    for (const row of after.instances) {
-      const old = earlier.get(row.instance)?.dropped ?? {};
-      for (const [reason, total] of Object.entries(row.dropped)) {
-        const more = total - (old[reason] ?? 0);
-        if (more > 0) this.#recordDrop(row.instance, reason, after.node, more);
-      }
-    }
-  }
-
-  #recordDrop(instance, reason, node, number) {
-    const key = `${instance} ${reason}`;
-    let drop = this.drops.get(key);
-    if (!drop) {
-      drop = { instance, reason, count: 0, nodes: new Set(), since: Date.now(), last: 0 };
-      this.drops.set(key, drop);
-    }
-    drop.count += number;
-    drop.nodes.add(node);
-    drop.last = Date.now();
-  }
-
   /** Removes expired data. Called once a second. */
   removeExpired() {
     const now = Date.now();
-    for (const [key, drop] of this.drops) if (now - drop.last > DROP_TTL_MS) this.drops.delete(key);
     for (const [name, node] of this.#formerNodes) if (now - node.since > FORMER_NODE_TTL_MS) this.#formerNodes.delete(name);
   }
 
@@ -294,20 +264,6 @@ export class Mesh {
     else if (!isGone && ways.some(Boolean)) state = 'one-way';
     else if (!isGone && ways.length === 0) state = 'unknown';
     return { state, lanes, roundTrip: roundTrips.length > 0 ? Math.max(...roundTrips) : null };
-  }
-
-  /** Nodes that see a member in another state than the viewer's node does: `[[name, state]]`. */
-  otherViews(node) {
-    const views = [];
-    for (const observer of this.scope(null)) {
-      if (observer.name === this.viewer || observer.name === node.name) continue;
-      const own = node.state === 'self' ? 'alive' : node.state;
-      // Nodes remove a member that is down, but not all at the same time. One that has removed it agrees that it is
-      // down.
-      const seen = observer.knownMembers.get(node.name)?.state ?? (own === 'down' ? 'down' : 'unknown');
-      if (seen !== own) views.push([observer.name, seen]);
-    }
-    return views;
   }
 
   /** Chart values up to the latest second for which all nodes have reported. `instance` null: all instances. */

@@ -107,13 +107,13 @@ export class Services {
 }
 
 /** @param {{status: Status}} of */
-export const isFailing = ({ status }) => status === 'unhealthy' || status === 'silent';
+const isFailing = ({ status }) => status === 'unhealthy' || status === 'silent';
 
 /**
  * The hosts on which a service has its worst status.
  * @param {Service} service
  */
-export const worstHosts = ({ hosts, status }) => hosts.filter((host) => host.status === status);
+const worstHosts = ({ hosts, status }) => hosts.filter((host) => host.status === status);
 
 /**
  * @param {{update: (colour: string, look: [string, string]) => void}} badge

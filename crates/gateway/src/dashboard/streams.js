@@ -1,7 +1,7 @@
 // Streams and buckets: where they are kept, what they have, and what is wrong with them.
 
 import { Children, byId, setAttribute, setHidden, setText, tableRow } from './dom.js';
-import { withRemedy } from './findings.js';
+import { sentence } from './findings.js';
 import { bytes, count, list, plural } from './format.js';
 import { getJson } from './node.js';
 
@@ -60,7 +60,7 @@ export class Streams {
  * @returns {string | null}
  */
 function problemOf({ problem, problems }) {
-  return problems?.map((found) => withRemedy(found)).join(' ') ?? problem ?? null;
+  return problems?.map(({ words, remedy }) => `${sentence(words)} To do: ${remedy}.`).join(' ') ?? problem ?? null;
 }
 
 /**

@@ -21,8 +21,6 @@ const STATES = {
 const BREAKERS = { closed: ['●', 'closed'], half_open: ['▲', 'half open'], open: ['✕', 'open'] };
 
 export class Subscriptions {
-  /** Degraded and failed subscriptions of stores: `{store, record}`. */
-  unhealthy = [];
   breakers = [];
   #subscribers = [];
   #health = [];
@@ -48,7 +46,6 @@ export class Subscriptions {
       }
       this.#health = health;
       this.breakers = breakers;
-      this.unhealthy = health.filter(({ record }) => record.current_status === 'failed' || record.current_status === 'degraded');
       this.#subscribers = withoutPage(subscribers, this.#ofTail()).sort((a, b) => (b.queue_messages ?? -1) - (a.queue_messages ?? -1));
       this.#error = null;
     } catch (err) {

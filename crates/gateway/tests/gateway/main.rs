@@ -32,6 +32,7 @@ mod metrics;
 mod openapi;
 mod phoenix;
 mod policy_changes;
+mod problems;
 mod processes;
 mod publish;
 mod records;

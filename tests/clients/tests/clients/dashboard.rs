@@ -70,6 +70,18 @@ async fn the_dashboard_shows_restarts_and_reconnects_to_its_node() {
 }
 
 #[tokio::test]
+async fn the_dashboard_shows_lost_hosts_also_once_they_are_acknowledged() {
+    let lab = Lab::default();
+    let mut nodes = vec![lab.node("a").with_integration().start().await];
+    for name in ["b", "c", "d", "e"] {
+        nodes.push(lab.node(name).with_integration().seed(nodes[0].mesh()).start().await);
+    }
+    NodeController::new(lab, nodes)
+        .run_program("dashboard_losses.mjs", &[])
+        .await;
+}
+
+#[tokio::test]
 async fn the_dashboard_names_a_zone_that_is_unreachable() {
     let lab = Lab::default();
     let node = |name| lab.node(name).option("--zone", name).with_integration();

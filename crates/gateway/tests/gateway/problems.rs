@@ -1,0 +1,67 @@
+//! What is wrong, over HTTP.
+
+use bellwether_access::{Grant, Policy};
+use bellwether_tests::deadline::eventually;
+use bellwether_tests::json::AssertHas;
+use serde_json::{Value, json};
+
+use crate::access::{grant, looking, permissions, server};
+use crate::server::TestServer;
+
+const ALERT: &str = r#"POST /v1/broadcast/alert {"alert_type":"pay","severity":"error","message":"late","context":{"alert_key":"payout"}}"#;
+
+/// Without the alerts about the host on which the test runs.
+fn problems(answer: &Value) -> Vec<Value> {
+    let all = answer["problems"].as_array().unwrap().iter();
+    all.filter(|problem| !problem["kind"].as_str().unwrap().starts_with("resource_"))
+        .cloned()
+        .collect()
+}
+
+#[tokio::test]
+async fn an_alert_is_a_problem_until_it_is_resolved() {
+    let server = TestServer::configured(|config| config.integration.enabled = true).await;
+    let mut client = server.client().await;
+    let listed = async || problems(&server.client().await.get("/v1/problems").await.json());
+    assert_eq!(
+        client.get("/v1/problems").await.json()["members"],
+        json!({"up": 1, "all": 1})
+    );
+    client.call(ALERT).await;
+    eventually("it is listed", async || listed().await.len() == 1).await;
+    client.call(r#"POST /v1/alerts/payout/acknowledge {"by":"ann"}"#).await;
+    listed().await[0].assert_has(json!({"kind": "other", "key": "payout", "words": "late", "acknowledged_by": "ann"}));
+    assert!(client.get("/v1/members").await.body.contains(r#""late""#));
+    client
+        .call(r#"POST /v1/alerts/payout/acknowledge {"by":"ann","resolution":"paid"}"#)
+        .await;
+    assert_eq!(json!(listed().await), json!([]));
+}
+
+#[tokio::test]
+async fn what_is_denied_is_neither_shown_nor_well() {
+    let server = server(Policy::closed()).await;
+    let mut reporter = server.client_with(&grant(&["health:*", "alerts:*"], &[])).await;
+    for call in [
+        ALERT,
+        r#"POST /v1/broadcast/health_update {"component":"web","status":"unhealthy"}"#,
+    ] {
+        assert_eq!(reporter.call(call).await.status, 200);
+    }
+    assert_eq!(reporter.get("/v1/problems").await.status, 403);
+    for (denied, keys) in [
+        ("events:*", ["service_health_failure:web", "payout"]),
+        ("health:*", ["payout", "not_checked:services"]),
+        ("alerts:pay", ["service_health_failure:web", "not_checked:alerts"]),
+    ] {
+        let may = Grant {
+            deny_subscribe: permissions(&[denied]),
+            ..looking()
+        };
+        eventually(denied, async || {
+            let answer = server.client_with(&may).await.get("/v1/problems").await.json();
+            problems(&answer).iter().map(|problem| &problem["key"]).eq(keys)
+        })
+        .await;
+    }
+}
