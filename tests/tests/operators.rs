@@ -177,13 +177,21 @@ async fn an_hour_on_call() {
     };
 
     let doctor = a.run("doctor --format json").await.json();
-    let findings = doctor["findings"].as_array().unwrap();
-    let named = findings.iter().find(|finding| finding["check"] == "alerts").unwrap();
+    let [findings, judged] = ["findings", "problems"].map(|list| doctor[list].as_array().unwrap());
     let last_night = a.run("alerts --since 1h").await.stdout;
     let members = a.run("members --format json").await.stdout;
     for (alert, (name, runbook)) in raised.iter().zip(problems) {
         let title = alert["title"].as_str().unwrap();
-        assert!(named["found"].as_str().unwrap().contains(title), "{title}: {named}");
+        let problem = judged
+            .iter()
+            .find(|problem| problem["alert_id"] == alert["alert_id"])
+            .unwrap();
+        let named = findings
+            .iter()
+            .find(|finding| finding["check"] == problem["check"])
+            .unwrap();
+        let words = problem["words"].as_str().unwrap();
+        assert!(named["found"].as_str().unwrap().contains(words), "{words}: {named}");
         let node = if name == "node_failure" { "c" } else { "ill" };
         assert!(title.split([' ', ':', ',']).any(|word| word == node), "{title}");
         assert!(last_night.contains(title), "{title}: {last_night}");

@@ -1,6 +1,6 @@
 //! The services of the mesh and the tags of its hosts, as several commands show them.
 
-use bellwether_client::{CallError, Client, Service, ServiceList};
+use bellwether_client::Service;
 use bellwether_message::views::Tags;
 use clap::Args;
 
@@ -33,14 +33,6 @@ fn tag(text: &str) -> Result<String, String> {
 pub(crate) fn tags_text(tags: &Tags) -> Option<String> {
     let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
     (!tags.is_empty()).then(|| tags.join(","))
-}
-
-/// All services, without their healthy hosts. `None` if the node runs an earlier release.
-pub(crate) async fn load(client: &Client) -> Result<Option<ServiceList>, CallError> {
-    match client.get("/v1/services?brief").await {
-        Err(err) if err.reason() == Some("unknown_path") => Ok(None),
-        listed => listed.map(Some),
-    }
 }
 
 /// The hosts on which a service has its worst status, unless it is healthy: `a, b and 7 more`.

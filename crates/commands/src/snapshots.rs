@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bellwether_client::{CallError, Client, Member, MeshWatch, Snapshot};
-use serde::Deserialize;
+use bellwether_client::{CallError, Client, Member, MeshWatch};
+use bellwether_message::views::report::NodeReport;
+use bellwether_message::views::roster::{ListedMember, Liveness, near_members};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,18 +20,8 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The members that send snapshots to a node: all but those of other zones.
 pub(crate) async fn members(client: &Client) -> Result<Vec<Member>, CallError> {
-    #[derive(Deserialize)]
-    struct Listed {
-        #[serde(flatten)]
-        member: Member,
-        zone: Option<String>,
-    }
-
-    let mut all: Vec<Listed> = client.get("/v1/members").await?;
-    let own = all.iter().find(|listed| listed.member.state == "self");
-    let own = own.and_then(|own| own.zone.clone());
-    all.retain(|listed| listed.zone.is_none() || listed.zone == own);
-    Ok(all.into_iter().map(|listed| listed.member).collect())
+    let all: Vec<ListedMember> = client.get("/v1/members").await?;
+    Ok(near_members(&all).cloned().collect())
 }
 
 /// Passes on snapshots until each of these members has sent enough or is down, or the time is over. Returns the reason
@@ -38,13 +29,11 @@ pub(crate) async fn members(client: &Client) -> Result<Vec<Member>, CallError> {
 pub(crate) async fn collect(
     client: &Client,
     members: &[Member],
-    mut on_snapshot: impl FnMut(Snapshot),
+    mut on_snapshot: impl FnMut(NodeReport),
 ) -> Result<Option<String>, CallError> {
-    let up = members
-        .iter()
-        .filter(|member| matches!(&*member.state, "self" | "alive"));
+    let up = members.iter().filter(|member| member.is_up());
     let mut missing: BTreeMap<_, _> = up.map(|member| (member.node.clone(), PER_NODE)).collect();
-    let own = members.iter().find(|member| member.state == "self");
+    let own = members.iter().find(|member| member.liveness() == Liveness::Own);
     let mut events = watch(client.clone()).await?;
     let mut deadline = Instant::now() + TIMEOUT;
     let last_deadline = deadline + TIMEOUT;
@@ -52,8 +41,8 @@ pub(crate) async fn collect(
     while !missing.is_empty()
         && let Ok(Some(event)) = timeout_at(deadline, events.recv()).await
     {
-        let snapshot = match event {
-            Event::Snapshot(snapshot) => snapshot,
+        let report = match event {
+            Event::Snapshot(report) => report,
             Event::Lost(reason) => {
                 lost = Some(reason);
                 deadline = last_deadline.min(Instant::now() + TIMEOUT);
@@ -61,6 +50,7 @@ pub(crate) async fn collect(
             }
         };
         lost = None;
+        let snapshot = &report.snapshot;
         if let Some(count) = missing.get_mut(&snapshot.node) {
             *count -= 1;
             if *count == 0 {
@@ -68,11 +58,15 @@ pub(crate) async fn collect(
             }
         }
         if own.is_some_and(|own| own.node == snapshot.node) {
-            for down in snapshot.members.iter().filter(|member| member.state == "down") {
+            for down in snapshot
+                .members
+                .iter()
+                .filter(|member| member.liveness() == Liveness::Down)
+            {
                 missing.remove(&down.node);
             }
         }
-        on_snapshot(*snapshot);
+        on_snapshot(*report);
     }
     Ok(lost)
 }
@@ -80,7 +74,7 @@ pub(crate) async fn collect(
 /// An event of the stream.
 #[derive(Debug)]
 pub(crate) enum Event {
-    Snapshot(Box<Snapshot>),
+    Snapshot(Box<NodeReport>),
     /// The connection is lost, for this reason. No snapshots arrive until it is restored.
     Lost(String),
 }

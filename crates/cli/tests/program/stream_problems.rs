@@ -28,6 +28,21 @@ fn a_lost_bucket_and_a_full_stream_are_named_with_their_remedies() {
         let has_all = [lost, deleting, full, raising].iter().all(|words| told.contains(words));
         assert!(has_all, "{told}");
     }
+    for command in ["doctor", "top", "top --view services"] {
+        let json: serde_json::Value = serde_json::from_str(&run(&format!("{command} --format json")).stdout).unwrap();
+        let keys = Vec::from_iter(
+            json["problems"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|problem| &problem["key"]),
+        );
+        assert_eq!(
+            keys.iter().filter(|key| **key == "stream_lost:KV_flags").count(),
+            1,
+            "{json}"
+        );
+    }
     assert!(run("kv").stderr.contains(deleting));
 
     let (mut connection, mut metrics) = (node.connect(), String::new());

@@ -3,29 +3,27 @@
 mod certificate;
 mod clock;
 mod finding;
-mod groups;
 mod host;
-mod members;
+mod mesh;
 mod meshes;
 mod network;
 mod node;
 mod secret;
 mod seeds;
+mod state;
 mod storage;
-mod streams;
-mod zones;
 
 use std::path::{Path, PathBuf};
 
 use bellwether::Config;
 use bellwether::config::SecretSource;
+use bellwether_problems::{Check, Judged};
 use bellwether_text::expand_home;
 use clap::Args;
 use serde::Serialize;
 
 pub(super) use self::certificate::first_to_expire;
 use self::finding::{Finding, Verdict};
-pub(super) use self::groups::{RETENTION_NEARLY_OVER, RETENTION_USED};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::output::{self, Colour, Format, OutputOptions, Paint, printable};
@@ -59,6 +57,9 @@ pub(crate) struct Doctor {
 struct Report {
     verdict: Verdict,
     findings: Vec<Finding>,
+    /// All problems of the mesh, of which a finding names up to ten. `None` if no node has answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problems: Option<Vec<Judged>>,
 }
 
 impl Doctor {
@@ -78,15 +79,17 @@ impl Doctor {
                 Some(host) => host.check().await,
                 None => Vec::new(),
             };
-            if !self.offline {
-                let mut of_node = node::check(&node, self.remove_foreign).await;
-                network::defer_to_node(&mut findings, &mut of_node);
-                findings.extend(of_node);
-            }
+            let (mut of_node, problems) = match self.offline {
+                true => (Vec::new(), None),
+                false => node::check(&node, self.remove_foreign).await,
+            };
+            network::defer_to_node(&mut findings, &mut of_node);
+            findings.extend(of_node);
             let verdict = findings.iter().map(|finding| finding.verdict).max();
             let report = Report {
                 verdict: verdict.unwrap_or(Verdict::Ok),
                 findings,
+                problems,
             };
             match self.output.format {
                 Format::Json => output::print_json(&report)?,
@@ -193,7 +196,7 @@ impl Report {
             .filter(|finding| finding.verdict != Verdict::Ok)
             .collect();
         let mut checks: Vec<_> = problems.iter().map(|finding| finding.check).collect();
-        checks.dedup_by(|one, other| one == other && *one == streams::CHECK);
+        checks.dedup_by(|one, other| one == other && *one == Check::Streams.name());
         text += &match checks[..] {
             [] => format!(": {} checks\n", self.findings.len()),
             _ => format!(
@@ -231,29 +234,15 @@ fn colour(verdict: Verdict) -> Colour {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use bellwether::NodeId;
-    use bellwether_client::Snapshot;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
-
-    /// The snapshots of these nodes, with these fields and some that all have.
-    pub(super) fn snapshots(nodes: &[(&str, Value)]) -> BTreeMap<NodeId, Snapshot> {
-        let snapshots = nodes.iter().map(|(node, fields)| {
-            let mut json = json!({"node": node, "epoch": 1, "at": "2026-11-22T03:00:00.000Z", "uptime_ms": 1});
-            let fields = fields.as_object().unwrap().clone();
-            json.as_object_mut().unwrap().extend(fields);
-            (NodeId::new(node).unwrap(), serde_json::from_value(json).unwrap())
-        });
-        snapshots.collect()
-    }
 
     #[test]
     fn the_report_begins_with_a_summary_and_gives_advice() {
         let report = Report {
             verdict: Verdict::Warning,
+            problems: None,
             findings: vec![
                 Finding::ok("configuration", "node a"),
                 Finding::new("mtu", Verdict::Warning, "a to b: 1200 bytes")

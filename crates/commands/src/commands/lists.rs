@@ -2,14 +2,15 @@
 
 use bellwether_client::{Client, ClientInfo, HostList, Path};
 use bellwether_message::views::Tags;
+use bellwether_message::views::roster::{ListedLife, ListedMember, Seed};
 use bellwether_message::{Instance, Timestamp, Topic};
+use bellwether_problems::Roster;
 use clap::Args;
 use serde_json::{Value, json};
 
 use crate::ask::{Method, NodeOptions, print_table};
+use crate::facts;
 use crate::failure::{Failure, print_stderr};
-use crate::join_problems::{self, Joining};
-use crate::member_list::{ListedLife, Lives};
 use crate::output::{self, Format, printable};
 use crate::runtime::block_on;
 use crate::service_list::{TagOptions, tags_text};
@@ -62,7 +63,7 @@ impl Members {
             let hosts = self.hosts(&client).await?;
             let mut rows: Vec<Value> = members.parse()?;
             if self.with_absent {
-                add_absent(&mut rows, &client).await?;
+                add_absent(&mut rows, &facts::roster_of(&client, members.parse()?).await?);
             }
             if self.node.format() == Format::Json {
                 let is_unchanged = !self.with_absent
@@ -89,7 +90,14 @@ impl Members {
             };
             let is_alone = rows.len() == 1;
             // The table is of use without them.
-            let lives = Lives::load(&client).await.unwrap_or_default();
+            let Roster {
+                members,
+                lives,
+                joining,
+                seeds,
+            } = facts::roster_of(&client, members.parse().unwrap_or_default())
+                .await
+                .unwrap_or_default();
             let shown: Vec<&ListedLife> = match self.all {
                 true => lives.all.iter().collect(),
                 false => lives.near().collect(),
@@ -112,7 +120,6 @@ impl Members {
                     .print_list(ZONES)?;
             }
             // The list lacks nodes that cannot join, and a node that cannot join lists no other: print the reason.
-            let joining = Joining::of(&client).await;
             if let Some(problem) = &joining.address_problem {
                 print_stderr(format_args!(
                     "other hosts cannot reach this node: {}",
@@ -122,10 +129,10 @@ impl Members {
             for member in joining.missing().filter(|_| is_alone) {
                 print_stderr(format_args!("no link to the remembered member {}", printable(&member)));
             }
-            for problem in join_problems::of_seeds(&join_problems::seeds(&client).await) {
+            for problem in seeds.iter().filter_map(Seed::problem) {
                 print_stderr(format_args!("no link to the seed {}", printable(&problem)));
             }
-            for duplicate in join_problems::names(&client).await {
+            for duplicate in members.iter().filter_map(ListedMember::name_clash) {
                 print_stderr(format_args!("{}, which cannot join", printable(&duplicate)));
             }
             Ok(())
@@ -181,8 +188,7 @@ fn absent_row(life: &ListedLife, now: Timestamp) -> Value {
 }
 
 /// Adds a row for each member that `/v1/members` lacks, and sorts all by name.
-async fn add_absent(rows: &mut Vec<Value>, client: &Client) -> Result<(), Failure> {
-    let lives = Lives::load(client).await?;
+fn add_absent(rows: &mut Vec<Value>, Roster { lives, joining, .. }: &Roster) {
     for life in lives.all.iter().filter(|life| life.is_absent()) {
         if row_of(rows, life).is_none() {
             let mut row = absent_row(life, lives.at);
@@ -191,8 +197,8 @@ async fn add_absent(rows: &mut Vec<Value>, client: &Client) -> Result<(), Failur
         }
     }
     // No node has seen these go, as after a power failure of all hosts.
-    for missing in Joining::of(client).await.missing_members {
-        if !rows.iter().any(|row| row["node"] == missing.node) {
+    for missing in &joining.missing_members {
+        if !rows.iter().any(|row| row["node"] == missing.node.as_str()) {
             rows.push(json!({
                 "node": missing.node, "address": missing.address, "state": "down", "in": false, "out": false,
                 "problems": [],
@@ -200,7 +206,6 @@ async fn add_absent(rows: &mut Vec<Value>, client: &Client) -> Result<(), Failur
         }
     }
     rows.sort_by(|one, other| one["node"].as_str().cmp(&other["node"].as_str()));
-    Ok(())
 }
 
 /// For a terminal: adds a row for each absent member, and to all rows what the lives of their members say.
@@ -213,7 +218,7 @@ fn add_lives(rows: &mut Vec<Value>, lives: &[&ListedLife], now: Timestamp) {
         if life.is_parting() && row["state"] == "self" {
             row["state"] = format!("self, {}", life.state).into();
         } else if life.is_parting() && row["state"] == "alive" {
-            row["state"] = life.state.as_str().into();
+            row["state"] = life.state.name().into();
         }
         (row["since"], row["domain"]) = (json!(life.ago(now)), json!(life.domain));
         row["ephemeral"] = json!(life.is_ephemeral.then_some(true));
@@ -235,7 +240,7 @@ fn mark_parting(rows: &mut [Value], lives: &[&ListedLife], now: Timestamp) -> Ve
     let mut notes = Vec::new();
     for life in lives {
         match row_of(rows, life) {
-            Some(row) if life.is_parting() && row["state"] == "alive" => row["state"] = life.state.as_str().into(),
+            Some(row) if life.is_parting() && row["state"] == "alive" => row["state"] = life.state.name().into(),
             Some(row) if life.is_parting() && row["state"] == "self" => {
                 notes.push(format!("this node is {}", life.state));
             }
@@ -302,8 +307,10 @@ fn describe_client(row: &mut Value) {
 
 #[cfg(test)]
 mod tests {
+    use bellwether_message::views::roster::Lives;
+
     use super::*;
-    use crate::member_list::tests::lives;
+    use crate::facts::tests::lives;
 
     fn listed() -> (Vec<Value>, Lives) {
         let rows = [("a", "self"), ("b", "alive")].map(|(node, state)| json!({"node": node, "state": state}));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bellwether_client::{Client, Path, Service, ServiceHost, ServiceList, ServiceStatus};
+use bellwether_message::views::roster::span;
 use bellwether_message::{NodeId, Timestamp};
 use clap::Args;
 use serde::Deserialize;
@@ -11,7 +12,6 @@ use tokio::time::sleep;
 
 use crate::ask::{Answer, Method, NodeOptions, print_table};
 use crate::failure::{Failure, print_stderr};
-use crate::member_list::span;
 use crate::output::{self, Format, printable};
 use crate::runtime::{StopSignals, block_on};
 use crate::service_list::{TagOptions, failures, tags_text, worst_hosts};

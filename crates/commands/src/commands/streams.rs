@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bellwether::streams::{MAX_COPIES, StreamName};
 use bellwether_client::{AppendError, CallError, Client, Expect, Path, Removal, StreamItem, StreamMessage};
+use bellwether_message::views::stream::{Failover, ListedStream, states};
 use bellwether_message::{Draft, IDEMPOTENCY_KEY, Instance, NodeId, Pattern, Topic};
 use bellwether_text::quantity::{self, Unit};
 use clap::{Args, Subcommand};
@@ -24,7 +25,7 @@ use crate::input::Input;
 use crate::message_line::Message;
 use crate::output::{self, Format, Output, printable};
 use crate::runtime::block_on;
-use crate::stream_list::{self, Failover, ListedStream};
+use crate::stream_list;
 use crate::table::Columns;
 
 const PATH: &str = "/v1/streams";
@@ -568,7 +569,7 @@ pub(super) fn print_settings(answer: &Value, shown: &str) -> Result<(), Failure>
         } = Failover::deserialize(failover).unwrap_or_default();
         (fields["failover"], fields["term"]) = (words.into(), term.into());
         if !voters.is_empty() {
-            fields["voters"] = stream_list::states(&voters).into();
+            fields["voters"] = states(&voters).into();
         }
     }
     print_fields(&fields, shown)

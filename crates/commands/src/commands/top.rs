@@ -11,38 +11,40 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::Context;
-use bellwether_client::{Client, Service};
+use bellwether_client::Client;
+use bellwether_message::Severity;
+use bellwether_message::views::report::NodeReport;
+use bellwether_problems::{Check, Facts, Lists, Roster, judge};
 use clap::Args;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event as TerminalEvent};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use self::draw::Header;
-use self::mesh::Mesh;
+use self::mesh::{Mesh, SILENT_AFTER};
 use self::rows::Health;
 use self::state::{Sort, State};
 use self::view::{View, summary};
 use crate::arguments;
 use crate::ask::NodeOptions;
-use crate::failure::{Failure, print_stderr, print_warnings};
-use crate::member_list::Lives;
+use crate::facts;
+use crate::failure::{Failure, print_stderr};
 use crate::output::{self, Colour, Format, Paint};
 use crate::runtime::{StopSignals, block_on};
-use crate::service_list;
 use crate::snapshots::{self, Event};
-use crate::stream_list::{self, ListedStream};
 use crate::table;
 
 /// Interval between checks for pressed keys, too short to be noticed.
 const KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Longest time between two redraws, so that nodes that fall silent are shown as such.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
-/// Pause between two requests for the streams or the services, each of which asks many nodes.
+/// Pause between two requests for the lists, several of which ask many nodes.
 const MESH_LISTS_PAUSE: Duration = Duration::from_secs(3);
 /// Pause between two requests for the states of the members.
-const LIVES_PAUSE: Duration = Duration::from_secs(1);
+const ROSTER_PAUSE: Duration = Duration::from_secs(1);
 /// Most keys that are processed before the next redraw.
 const MAX_KEYS_PER_REDRAW: usize = 64;
 
@@ -73,15 +75,7 @@ impl Top {
         block_on(async {
             let client = self.node.connect().await?;
             match self.node.format() {
-                Format::Json => {
-                    let path = match self.view {
-                        View::Streams => "/v1/streams",
-                        View::Services => "/v1/services",
-                        _ => "/v1/mesh?format=json",
-                    };
-                    let all: Box<RawValue> = client.get(path).await?;
-                    output::print(all.get())
-                }
+                Format::Json => Self::print_json(&client, self.view).await,
                 Format::Text if self.once || !std::io::stdout().is_terminal() => Self::print(client, state).await,
                 Format::Text => Self::show(client, state).await,
             }
@@ -102,6 +96,42 @@ impl Top {
         Ok(sort)
     }
 
+    /// Prints the answer of the node as it is, with the further field `problems`. The list of streams has no place for that.
+    async fn print_json(client: &Client, view: View) -> Result<(), Failure> {
+        const MESH: &str = "/v1/mesh?format=json";
+        #[derive(Default, Deserialize)]
+        struct Reported {
+            snapshots: Vec<NodeReport>,
+        }
+
+        let path = match view {
+            View::Streams => "/v1/streams",
+            View::Services => "/v1/services",
+            _ => MESH,
+        };
+        let answer: Box<RawValue> = client.get(path).await?;
+        let Some(fields) = answer.get().strip_suffix('}') else {
+            return output::print(answer.get());
+        };
+        let reported = match path {
+            MESH => serde_json::from_str(answer.get()).map_err(|err| err.to_string()),
+            _ => client.get(MESH).await.map_err(|err| err.to_string()),
+        };
+        // A client may see services without the right to look.
+        let (roster, mut lists) = (facts::roster(client).await, facts::lists(client).await);
+        let Reported { snapshots } = lists.or_unread(Check::Node, reported);
+        let facts = Facts {
+            reports: snapshots
+                .into_iter()
+                .map(|report| (report.snapshot.node.clone(), report))
+                .collect(),
+            roster: lists.or_unread(Check::Members, roster),
+            lists,
+        };
+        let problems = serde_json::to_string(&judge(&facts).problems).context("cannot write the problems as JSON")?;
+        output::print(format!("{fields},\"problems\":{problems}}}"))
+    }
+
     /// Prints one table, with rates for the nodes that send two snapshots in time.
     async fn print(client: Client, mut state: State) -> Result<(), Failure> {
         let members = snapshots::members(&client).await?;
@@ -111,18 +141,24 @@ impl Top {
             return Err(Failure::new(reason));
         }
         let now = Instant::now();
-        mesh.streams = match stream_list::load(&client).await {
-            Err(err) if state.view == View::Streams => return Err(err.into()),
-            listed => listed.ok().flatten().unwrap_or_default(),
-        };
-        mesh.services = match service_list::load(&client).await {
-            Err(err) if state.view == View::Services => return Err(err.into()),
-            listed => listed.ok().flatten().unwrap_or_default().services,
-        };
-        mesh.lives = Lives::load(&client).await.unwrap_or_default();
+        mesh.facts.roster = facts::roster(&client).await?;
+        mesh.facts.lists = facts::lists(&client).await;
+        let shown = Check::from_name(state.view.name());
+        if let Some(why) = shown.and_then(|list| mesh.facts.lists.unread.remove(&list)) {
+            return Err(Failure::new(why));
+        }
+        mesh.judge(now);
         let rows = state.arrange(state.view.rows(&mesh, false, now));
         print_stderr(summary(&mesh, now));
-        print_warnings(stream_list::warnings(&mesh.streams));
+        for problem in &mesh.judgement.problems {
+            let level = if problem.severity == Severity::Info {
+                "note"
+            } else {
+                "warning"
+            };
+            let line = format!("{level}: {problem}. To do: {} [{}]", problem.remedy, problem.key);
+            print_stderr(output::printable(&line));
+        }
         let width = output::columns();
         let columns = state.view.table(&rows, width.is_some());
         let colour = |row: usize| match rows[row].health {
@@ -138,18 +174,23 @@ impl Top {
         let signals = StopSignals::new()?;
         let node = client.node().to_string();
         let snapshots = snapshots::watch(client.clone()).await?;
-        let lists = watch_lists(&client);
+        let (lists, mut mesh) = (watch_lists(&client), Mesh::default());
+        mesh.facts.roster = facts::roster(&client).await?;
+        mesh.facts
+            .lists
+            .unread
+            .insert(Check::Alerts, "the node has not answered yet".to_owned());
         let view = LiveView {
             header: Header {
                 node,
                 summary: String::new(),
                 error: Some("waiting for the first snapshot".to_owned()),
-                zone_problem: None,
-                stream_problem: None,
+                problem: None,
             },
             state,
-            mesh: Mesh::default(),
+            mesh,
             paused: None,
+            opened: Instant::now(),
         };
         // Last, so that earlier errors are printed on the normal screen. A panic restores that before its message.
         let opened = ratatui::try_init().context("cannot use the terminal for the live view; `--once` prints a table");
@@ -172,9 +213,8 @@ impl Top {
 
 /// What snapshots lack.
 enum Listed {
-    Streams(Vec<ListedStream>),
-    Services(Vec<Service>),
-    Lives(Lives),
+    Lists(Lists),
+    Roster(Roster),
 }
 
 /// Asks for each list again and again, until the receiver is dropped. The snapshots tell when the node is lost.
@@ -197,15 +237,10 @@ fn watch_lists(client: &Client) -> mpsc::Receiver<Listed> {
     let (sender, lists) = mpsc::channel(1);
     let ends = || (client.clone(), sender.clone());
     repeat(ends(), MESH_LISTS_PAUSE, |client| async move {
-        Some(Listed::Streams(
-            stream_list::load(&client).await.ok()?.unwrap_or_default(),
-        ))
+        Some(Listed::Lists(facts::lists(&client).await))
     });
-    repeat(ends(), MESH_LISTS_PAUSE, |client| async move {
-        Some(Listed::Services(service_list::load(&client).await.ok()??.services))
-    });
-    repeat(ends(), LIVES_PAUSE, |client| async move {
-        Lives::load(&client).await.ok().map(Listed::Lives)
+    repeat(ends(), ROSTER_PAUSE, |client| async move {
+        facts::roster(&client).await.ok().map(Listed::Roster)
     });
     lists
 }
@@ -216,6 +251,7 @@ struct LiveView {
     mesh: Mesh,
     /// When the display was paused; none if it is not.
     paused: Option<Instant>,
+    opened: Instant,
 }
 
 impl LiveView {
@@ -239,11 +275,9 @@ impl LiveView {
                 },
                 Some(listed) = lists.recv(), if !self.state.is_paused => {
                     match listed {
-                        Listed::Streams(streams) => self.mesh.streams = streams,
-                        Listed::Services(services) => self.mesh.services = services,
-                        Listed::Lives(lives) => self.mesh.lives = lives,
+                        Listed::Lists(lists) => self.mesh.facts.lists = lists,
+                        Listed::Roster(roster) => self.mesh.facts.roster = roster,
                     }
-                    self.header.stream_problem = self.mesh.stream_problem();
                     false
                 }
                 _ = keys.tick() => self.on_keys()? || last_drawn.elapsed() >= REDRAW_INTERVAL,
@@ -302,8 +336,11 @@ impl LiveView {
                 Instant::now()
             }
         };
+        self.mesh.judge(now);
         self.header.summary = summary(&self.mesh, now);
-        self.header.zone_problem = self.mesh.zone_problem(now);
+        // Until then, a node without a snapshot is not silent.
+        let has_waited = now >= self.opened + SILENT_AFTER;
+        self.header.problem = self.mesh.worst_problem(has_waited);
         let rows = self.state.view.rows(&self.mesh, self.state.per_node, now);
         let rows = self.state.arrange(rows);
         let (header, state, with_colours) = (&self.header, &self.state, output::colours_allowed());

@@ -4,15 +4,15 @@ use std::ops::RangeInclusive;
 
 use bellwether::config::TlsFiles;
 use bellwether_message::Timestamp;
+use bellwether_problems::limits::{EXPIRES_SOON_FOR_DOCTOR, EXPIRES_VERY_SOON};
 use bellwether_transport::CertifiedKey;
 
 use super::finding::{Finding, Verdict};
 
 const CHECK: &str = "certificate";
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// Remaining days below which the check warns. Automatic renewal happens well before the last three weeks.
-const WARNING_DAYS: i64 = 21;
-const CRITICAL_DAYS: i64 = 3;
+const WARNING_DAYS: i64 = EXPIRES_SOON_FOR_DOCTOR.as_millis() as i64 / DAY_MS;
+const CRITICAL_DAYS: i64 = EXPIRES_VERY_SOON.as_millis() as i64 / DAY_MS;
 /// Tags in DER: of the version of a certificate, which is optional, and of times.
 const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;

@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 
 use bellwether_client::Snapshot;
 use bellwether_message::{NodeId, Timestamp};
+use bellwether_problems::limits::{CLOCK_ERROR_MS, CLOCK_WARNING_MS};
 
 use super::finding::{Finding, Verdict};
 
 const CHECK: &str = "clocks";
-/// Difference above which the check warns: people can no longer compare the times in messages of two nodes.
-const WARNING_MS: u64 = 1_000;
-/// Difference above which the check is critical: some nodes refuse new tokens as not valid yet, or accept expired ones.
-const CRITICAL_MS: u64 = 60_000;
 
 /// How far a clock is ahead of this host's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,10 +77,10 @@ fn evaluate(offsets: &[(&NodeId, Offset)]) -> Finding {
     let off_by =
         |(name, ahead_ms, error_ms): (String, i64, u64)| (name, ahead_ms.unsigned_abs().saturating_sub(error_ms));
     let all = std::iter::once(this_host).chain(others).map(off_by);
-    let (wrong, off_by): (Vec<String>, Vec<u64>) = all.filter(|(_, ms)| *ms > WARNING_MS).unzip();
+    let (wrong, off_by): (Vec<String>, Vec<u64>) = all.filter(|(_, ms)| *ms > CLOCK_WARNING_MS).unzip();
     let verdict = match off_by.iter().max() {
         None => return Finding::ok(CHECK, found),
-        Some(..=CRITICAL_MS) => Verdict::Warning,
+        Some(..=CLOCK_ERROR_MS) => Verdict::Warning,
         Some(_) => Verdict::Critical,
     };
     Finding::new(CHECK, verdict, found)

@@ -3,9 +3,6 @@
 use bellwether_message::named;
 use serde::Serialize;
 
-/// Maximum number of names in a list.
-const MAX_NAMED: usize = 10;
-
 named! {
     /// The verdict of a check, in order of severity.
     pub(crate) enum Verdict {
@@ -75,17 +72,6 @@ impl Finding {
     }
 }
 
-/// Joins the first ten names, and counts the others.
-pub(super) fn shortened(names: impl IntoIterator<Item = impl Into<String>>, separator: &str) -> String {
-    let mut names: Vec<String> = names.into_iter().map(Into::into).collect();
-    let more = names.len().saturating_sub(MAX_NAMED);
-    names.truncate(MAX_NAMED);
-    match more {
-        0 => names.join(separator),
-        more => format!("{}{separator}and {more} more", names.join(separator)),
-    }
-}
-
 #[cfg(test)]
 impl Finding {
     /// The verdict and the finding.
@@ -97,13 +83,6 @@ impl Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_long_list_is_shortened() {
-        let names = |count: u32| (0..count).map(|number| number.to_string());
-        assert_eq!(shortened(names(3), ", "), "0, 1, 2");
-        assert_eq!(shortened(names(12), "; "), "0; 1; 2; 3; 4; 5; 6; 7; 8; 9; and 2 more");
-    }
 
     #[test]
     fn the_exit_code_is_that_of_the_worst_verdict() {

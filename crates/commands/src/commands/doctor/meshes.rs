@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use bellwether_client::{CallError, Client, Member, Path, Snapshot};
 use bellwether_message::NodeId;
 use bellwether_outside::rules::endpoint_of;
+use bellwether_problems::words::shortened;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::finding::{Finding, Verdict, shortened};
+use super::finding::{Finding, Verdict};
 
 const CHECK: &str = "meshes";
 

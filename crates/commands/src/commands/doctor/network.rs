@@ -6,10 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use bellwether::host::{NoAddress, PathState, SocketFactory, UdpSockets, examine_path, host_network};
 use bellwether::{Config, remembered_members};
 use bellwether_client::Member;
+use bellwether_message::views::roster::{Joining, ListedLife, Liveness, Lives, Seed};
+use bellwether_problems::Kind;
+use bellwether_problems::words::shortened;
 
-use super::finding::{Finding, Verdict, shortened};
-use crate::join_problems::{Joining, Seed};
-use crate::member_list::{ListedLife, Lives};
+use super::finding::{Finding, Verdict};
 
 const ADDRESS: &str = "address";
 /// Maximum number of addresses that are probed.
@@ -60,13 +61,11 @@ pub(super) fn defer_to_node(of_host: &mut [Finding], of_node: &mut Vec<Finding>)
 }
 
 /// The result if other hosts cannot reach the node.
-pub(super) fn no_address(found: String) -> Finding {
+fn no_address(found: String) -> Finding {
+    let row = Kind::AddressLost.row();
     Finding::new(ADDRESS, Verdict::Critical, found)
-        .why("other hosts cannot reach the node, and it cannot reach them: they are not at fault")
-        .advice(
-            "compare `ip address` and `ip route` with `listen`; that may also be an interface (eth0), a subnet, or \
-             0.0.0.0:7400, with which the node follows its host",
-        )
+        .why(row.why)
+        .advice(row.remedy)
 }
 
 /// The addresses at which no answer is expected: of lost ephemeral members, and of stopped members that are not overdue.
@@ -75,7 +74,7 @@ pub(super) fn excused(lives: &Lives, members: &[Member], has_joined: bool) -> BT
     let is_suspect = |life: &ListedLife| {
         members
             .iter()
-            .any(|member| member.node == life.node && member.state == "suspect")
+            .any(|member| member.node == life.node && member.liveness() == Liveness::Suspect)
     };
     let excused = lives.all.iter().filter(|life| match life.is_ephemeral {
         true => life.is_absent() || is_suspect(life),
@@ -94,7 +93,10 @@ pub(super) fn unanswered(
 ) -> Vec<(SocketAddr, String)> {
     let mut sought = Vec::new();
     // A node that has found its mesh does not need its seeds, which may be retired.
-    if !members.iter().any(|member| member.state == "alive" && member.outbound) {
+    if !members
+        .iter()
+        .any(|member| member.liveness() == Liveness::Alive && member.outbound)
+    {
         let is_silent = |seed: &&Seed| matches!(seed.reason.as_deref(), Some("no_answer" | "no_socket"));
         let addresses = seeds.iter().filter(is_silent).flat_map(|seed| &seed.addresses);
         sought.extend(addresses.map(|&address| (address, format!("the seed {address}"))));
@@ -170,7 +172,7 @@ fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member_list::tests::lives;
+    use crate::facts::tests::lives;
 
     #[test]
     fn no_answer_is_expected_from_a_member_that_nobody_misses() {

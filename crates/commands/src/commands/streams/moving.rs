@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use bellwether::streams::StreamName;
 use bellwether_message::NodeId;
+use bellwether_message::views::roster::{ListedMember, Liveness};
+use bellwether_message::views::stream::ListedStream;
 use clap::Args;
 use serde_json::Value;
 
 use super::{MOVED_WITHIN, PATH, failure, path_of, print_stream};
 use crate::ask::{Answer, Method, NodeOptions};
 use crate::failure::{Failure, print_stderr};
-use crate::member_list::ListedMember;
 use crate::output::{self, Format, printable};
-use crate::stream_list::ListedStream;
 
 #[derive(Debug, Args)]
 #[command(override_usage = "bellwether streams move [OPTIONS] <STREAM> <NODE>
@@ -70,7 +70,7 @@ impl Move {
         for stream in &streams {
             *homes.entry(stream.home.clone()).or_default() += 1;
         }
-        let is_known = members.iter().any(|member| member.node == from)
+        let is_known = members.iter().any(|row| row.member.node.as_str() == from)
             || streams
                 .iter()
                 .any(|stream| stream.holders.iter().any(|holder| holder == from));
@@ -81,7 +81,7 @@ impl Move {
         }
         let is_running = members
             .iter()
-            .any(|member| member.node == from && member.state != "down");
+            .any(|row| row.member.node.as_str() == from && row.member.liveness() != Liveness::Down);
         if !streams.is_empty() && !is_running && !self.lost {
             let hint = "start it; if it is lost for good, make sure that it is off, and add `--lost`";
             return Err(Failure::new(format!("`{from}` is not running")).hint(hint));
@@ -147,19 +147,19 @@ impl Move {
         if let Some(to) = &self.to {
             return vec![to.as_str()];
         }
-        let home = members.iter().find(|member| member.node == stream.home);
+        let home = members.iter().find(|row| row.member.node.as_str() == stream.home);
         let others = members
             .iter()
-            .filter(|member| member.node != stream.home && member.state != "down");
+            .filter(|row| row.member.node.as_str() != stream.home && row.member.liveness() != Liveness::Down);
         let mut others: Vec<&ListedMember> = others.collect();
-        others.sort_by_key(|member| homes.get(&member.node));
-        let has_copy = |member: &&ListedMember| stream.holders.contains(&member.node);
+        others.sort_by_key(|row| homes.get(row.member.node.as_str()));
+        let has_copy = |row: &&ListedMember| stream.holders.contains(&row.member.node.to_string());
         if self.lost || others.iter().any(has_copy) {
             others.retain(has_copy);
         } else {
             others.retain(|member| home.is_some_and(|home| home.zone == member.zone));
             others.truncate(1);
         }
-        others.into_iter().map(|member| member.node.as_str()).collect()
+        others.into_iter().map(|row| row.member.node.as_str()).collect()
     }
 }

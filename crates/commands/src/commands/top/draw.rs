@@ -15,7 +15,7 @@ use crate::table::TextColumn;
 /// Space between two columns of the table, in terminal columns.
 const SPACING: u16 = 2;
 
-/// Most lines for the problem of a stream.
+/// Most lines for the worst problem.
 const MAX_PROBLEM_LINES: usize = 5;
 
 const KEYS: &str = "Tab view  <> sort  r reverse  / filter  n per node  p pause  ? help  q quit";
@@ -43,10 +43,8 @@ pub(super) struct Header {
     pub(super) summary: String,
     /// Why no data arrives; none while it does.
     pub(super) error: Option<String>,
-    /// Gets a line of its own: the rows of zones are the last ones, and too narrow for a remedy.
-    pub(super) zone_problem: Option<String>,
-    /// The worst problem of a stream, which all views show.
-    pub(super) stream_problem: Option<String>,
+    /// The worst problem, which all views show.
+    pub(super) problem: Option<String>,
 }
 
 /// Draws these rows, which are filtered and sorted already.
@@ -55,13 +53,12 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
         true => Style::new().fg(colour),
         false => Style::new(),
     };
-    let of_streams = header.stream_problem.as_deref().unwrap_or_default();
+    let problem = header.problem.as_deref().unwrap_or_default();
     // Breaks between words leave some of each line empty.
     let per_line = usize::from(frame.area().width).saturating_sub(12).max(1);
-    let lines = of_streams.width().div_ceil(per_line).min(MAX_PROBLEM_LINES);
-    let [top, zones, streams, tabs, table, bottom] = Layout::vertical([
+    let lines = problem.width().div_ceil(per_line).min(MAX_PROBLEM_LINES);
+    let [top, worst, tabs, table, bottom] = Layout::vertical([
         Constraint::Length(1),
-        Constraint::Length(header.zone_problem.is_some().into()),
         Constraint::Length(columns(lines)),
         Constraint::Length(1),
         Constraint::Min(1),
@@ -86,10 +83,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
         ));
     }
     frame.render_widget(Line::from(title), top);
-    let problem = header.zone_problem.as_deref().unwrap_or_default();
-    frame.render_widget(Span::styled(problem, paint(Color::Red)), zones);
-    let of_streams = Paragraph::new(of_streams).wrap(Wrap { trim: true });
-    frame.render_widget(of_streams.style(paint(Color::Red)), streams);
+    let problem = Paragraph::new(problem).wrap(Wrap { trim: true });
+    frame.render_widget(problem.style(paint(Color::Red)), worst);
     let grid = Grid::of(state, rows, table.width.into());
     frame.render_widget(views(state, grid.hidden), tabs);
     frame.render_widget(grid.table(state, rows, &paint), table);
@@ -239,10 +234,11 @@ mod tests {
         let now = Instant::now();
         let mut mesh = mesh(now);
         if keys.starts_with('5') {
-            mesh.streams = vec![
+            mesh.facts.lists.streams = Some(vec![
                 troubled("mail", 1, "near_limit", "warning"),
                 troubled("orders", 1, "lost", "critical"),
-            ];
+            ]);
+            mesh.judge(now);
         }
         let mut state = State::new(View::Members, View::Members.default_sort());
         for key in keys.chars() {
@@ -252,8 +248,7 @@ mod tests {
             node: "http://127.0.0.1:7480".to_owned(),
             summary: summary(&mesh, now),
             error: error.map(str::to_owned),
-            zone_problem: mesh.zone_problem(now),
-            stream_problem: mesh.stream_problem(),
+            problem: mesh.worst_problem(false),
         };
         let rows_of = state.view.rows(&mesh, state.per_node, now);
         let shown = state.arrange(rows_of);
@@ -281,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_problem_of_a_stream_is_above_every_view() {
+    fn the_worst_problem_is_above_every_view() {
         let shown = screen("5", (100, 8), None);
         assert_eq!(shown[1], "orders lost (+1). To do: act");
         assert!(shown[4].starts_with("orders  stream  a     lost "), "{shown:#?}");

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_client::{InstanceSnapshot, Member, OtherZone, Snapshot};
-use bellwether_message::{Instance, NodeId};
+use bellwether_message::views::report::NodeReport;
+use bellwether_message::views::roster::{LifeState, ListedLife, Liveness};
+use bellwether_message::{Instance, NodeId, Severity};
+use bellwether_problems::{Facts, Judged, Judgement, Kind, judge};
 use tokio::time::Instant;
 
-use crate::member_list::{ListedLife, Lives};
 use crate::output::printable;
-use crate::stream_list::{self, ListedStream, Problem};
 
 /// Time without a snapshot after which a node counts as silent. Nodes send one every second.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
@@ -20,12 +21,9 @@ const REMOVED_AFTER: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Mesh {
     nodes: BTreeMap<NodeId, NodeSnapshots>,
-    /// Not from snapshots: the home of a stream may be the node that sends none.
-    pub(super) streams: Vec<ListedStream>,
-    /// Without their healthy hosts.
-    pub(super) services: Vec<bellwether_client::Service>,
-    /// Not from snapshots, which lack the members that have stopped.
-    pub(super) lives: Lives,
+    /// Has the reports of the nodes that are not silent.
+    pub(super) facts: Facts,
+    pub(super) judgement: Judgement,
 }
 
 /// The last snapshots of a node.
@@ -39,7 +37,8 @@ pub(super) struct NodeSnapshots {
 
 impl Mesh {
     /// Stores a snapshot. One that is older than the latest of its node is ignored.
-    pub(super) fn update(&mut self, snapshot: Snapshot, now: Instant) {
+    pub(super) fn update(&mut self, report: NodeReport, now: Instant) {
+        let snapshot = report.snapshot.clone();
         let previous = match self.nodes.remove(&snapshot.node) {
             Some(known) if is_newer(&known.latest, &snapshot) => {
                 (known.latest.epoch == snapshot.epoch).then_some(known.latest)
@@ -55,6 +54,7 @@ impl Mesh {
             received_at: now,
             latest: snapshot,
         };
+        self.facts.reports.insert(known.latest.node.clone(), report);
         self.nodes.insert(known.latest.node.clone(), known);
         self.remove_stale(now);
     }
@@ -66,16 +66,17 @@ impl Mesh {
 
     /// The nodes that are shown with their snapshots, by name: all but the [absent](Self::absent) and the forgotten.
     pub(super) fn present(&self, now: Instant) -> impl Iterator<Item = &NodeSnapshots> {
-        self.nodes()
-            .filter(move |known| match self.lives.of(known.latest.node.as_str()) {
+        self.nodes().filter(
+            move |known| match self.facts.roster.lives.of(known.latest.node.as_str()) {
                 Some(life) => !self.is_away(life),
-                None => self.lives.all.is_empty() || !known.is_silent(now),
-            })
+                None => self.facts.roster.lives.all.is_empty() || !known.is_silent(now),
+            },
+        )
     }
 
     /// The members that are shown without figures: stopped, ephemeral and down, or down for so long that no node lists them.
     pub(super) fn absent(&self) -> impl Iterator<Item = &ListedLife> {
-        self.lives.near().filter(|life| self.is_away(life))
+        self.facts.roster.lives.near().filter(|life| self.is_away(life))
     }
 
     fn is_away(&self, life: &ListedLife) -> bool {
@@ -85,13 +86,13 @@ impl Mesh {
             known.is_some() || members.any(|member| member.node == life.node)
         };
         let is_back = known.is_some_and(|known| known.latest.epoch > life.epoch);
-        life.is_absent() && !is_back && (life.state == "stopped" || life.is_ephemeral || !is_listed())
+        life.is_absent() && !is_back && (life.state == LifeState::Stopped || life.is_ephemeral || !is_listed())
     }
 
     /// `stopping` or `retiring`, if that is the state of this epoch of a node.
     pub(super) fn parting(&self, node: &Snapshot) -> Option<&str> {
-        let life = self.lives.of(node.node.as_str())?;
-        (life.is_parting() && life.epoch >= node.epoch).then_some(&*life.state)
+        let life = self.facts.roster.lives.of(node.node.as_str())?;
+        (life.is_parting() && life.epoch >= node.epoch).then_some(life.state.name())
     }
 
     /// The nodes that are not silent, by name. The last counters of silent ones are out of date.
@@ -105,24 +106,31 @@ impl Mesh {
         known.find(|zones| !zones.is_empty()).unwrap_or_default()
     }
 
-    /// The worst problem with another zone, with its remedy.
-    pub(super) fn zone_problem(&self, now: Instant) -> Option<String> {
-        let is_troubled = |zone: &&OtherZone| !zone.problem.is_empty() && !zone.never_reached;
-        let troubled = || self.other_zones(now).iter().filter(is_troubled);
-        let OtherZone { zone, problem, .. } = troubled().min_by_key(|zone| !zone.is_unreachable())?;
-        Some(match troubled().count() - 1 {
-            0 => format!("zone {zone}: {}", printable(problem)),
-            more => format!("zone {zone} (+{more}): {}", printable(problem)),
-        })
+    /// Judges what is known now.
+    pub(super) fn judge(&mut self, now: Instant) {
+        self.facts
+            .reports
+            .retain(|node, _| self.nodes.get(node).is_some_and(|known| !known.is_silent(now)));
+        self.judgement = judge(&self.facts);
     }
 
-    /// The worst problem of a stream, with its remedy.
-    pub(super) fn stream_problem(&self) -> Option<String> {
-        let all = stream_list::problems(&self.streams);
-        let Problem { words, remedy, .. } = all.first()?;
-        let text = match all.len() - 1 {
-            0 => format!("{words}. To do: {remedy}"),
-            more => format!("{words} (+{more}). To do: {remedy}"),
+    /// The problems, without notes.
+    pub(super) fn problems(&self) -> impl Iterator<Item = &Judged> {
+        self.judgement
+            .problems
+            .iter()
+            .filter(|problem| problem.severity > Severity::Info)
+    }
+
+    /// The first problem, with its remedy. Missing answers count only after `has_waited` for them.
+    pub(super) fn worst_problem(&self, has_waited: bool) -> Option<String> {
+        let mut problems = self
+            .problems()
+            .filter(|problem| has_waited || !matches!(problem.kind, Kind::NodeSilent | Kind::NotChecked));
+        let worst = problems.next()?;
+        let text = match problems.count() {
+            0 => format!("{worst}. To do: {}", worst.remedy),
+            more => format!("{worst} (+{more}). To do: {}", worst.remedy),
         };
         Some(printable(&text).into_owned())
     }
@@ -142,17 +150,12 @@ impl Mesh {
     }
 
     /// The worst state in which other nodes see a member.
-    pub(super) fn worst_state(&self, node: &NodeId) -> Option<&str> {
+    pub(super) fn worst_state(&self, node: &NodeId) -> Option<Liveness> {
         let others = self.nodes.values().filter(|known| known.latest.node != *node);
-        let states = others.filter_map(|known| {
-            let member = known.latest.members.iter().find(|member| member.node == *node)?;
-            Some(member.state.as_str())
-        });
-        states.max_by_key(|state| match *state {
-            "down" => 2,
-            "suspect" => 1,
-            _ => 0,
-        })
+        let seen = others
+            .flat_map(|known| &known.latest.members)
+            .filter(|member| member.node == *node);
+        seen.map(Member::liveness).max()
     }
 
     fn remove_stale(&mut self, now: Instant) {
@@ -210,7 +213,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A snapshot of a node that has published `published` alerts.
-    pub(in crate::commands::top) fn snapshot(node: &str, epoch: u64, uptime_ms: u64, published: u64) -> Snapshot {
+    pub(in crate::commands::top) fn snapshot(node: &str, epoch: u64, uptime_ms: u64, published: u64) -> NodeReport {
         let members: Vec<Value> = ["a", "b"]
             .map(|member| {
                 let state = if member == node { "self" } else { "alive" };
@@ -263,20 +266,11 @@ pub(super) mod tests {
         mesh
     }
 
-    #[test]
-    fn of_twenty_zones_the_one_that_is_unreachable_is_named_with_its_remedy() {
-        let (now, mut mesh, mut viewer) = (Instant::now(), Mesh::default(), snapshot("a", 1, 1, 0));
-        viewer.other_zones = (1..20)
-            .map(|number| OtherZone::new(format!("z{number}").parse().unwrap()))
-            .collect();
-        mesh.update(viewer.clone(), now);
-        assert_eq!(mesh.zone_problem(now), None);
-        viewer.other_zones[2].problem = "widen the line".to_owned();
-        let cut = &mut viewer.other_zones[6];
-        (cut.state, cut.problem) = ("unreachable".to_owned(), "let UDP pass".to_owned());
-        viewer.uptime_ms += 1;
-        mesh.update(viewer, now);
-        assert_eq!(mesh.zone_problem(now).unwrap(), "zone z7 (+1): let UDP pass");
+    /// Judges with the members that `a` knows.
+    pub(in crate::commands::top) fn judged(mut mesh: Mesh, now: Instant) -> Mesh {
+        mesh.facts.roster.members = serde_json::from_value(json!(snapshot("a", 1, 1, 0).snapshot.members)).unwrap();
+        mesh.judge(now);
+        mesh
     }
 
     fn published(snapshot: &Snapshot) -> u64 {
@@ -323,7 +317,10 @@ pub(super) mod tests {
         mesh.update(snapshot("b", 1, 1_000, 0), start);
         mesh.update(snapshot("c", 1, 1_000, 0), start);
         assert_eq!((mesh.nodes().count(), mesh.unreported().len()), (3, 0));
-        assert_eq!((mesh.worst_state(&b), mesh.worst_state(&c)), (Some("alive"), None));
+        assert_eq!(
+            (mesh.worst_state(&b), mesh.worst_state(&c)),
+            (Some(Liveness::Alive), None)
+        );
         let later = start + SILENT_AFTER;
         mesh.update(snapshot("a", 1, 5_000, 0), later);
         let is_silent = |mesh: &Mesh, node| mesh.nodes[node].is_silent(later);

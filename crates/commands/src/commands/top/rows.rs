@@ -8,13 +8,13 @@ pub(super) mod streams;
 pub(super) mod subscribers;
 
 use bellwether_client::InstanceSnapshot;
+use bellwether_message::Severity;
+use bellwether_problems::Judged;
+use bellwether_problems::limits::BUFFER_NEARLY_FULL;
 
 use super::cell::Cell;
 use super::mesh::NodeSnapshots;
 use crate::table::TextColumn;
-
-/// Fill level from which a buffer is marked, since it may lose messages soon.
-const NEARLY_FULL_PERCENT: f64 = 80.0;
 
 /// How urgently a row needs attention, which decides its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +22,17 @@ pub(super) enum Health {
     Fine,
     Poor,
     Bad,
+}
+
+impl Health {
+    /// The health of a row with these problems.
+    fn of<'a>(problems: impl IntoIterator<Item = &'a Judged>) -> Self {
+        match problems.into_iter().map(|problem| problem.severity).max() {
+            None | Some(Severity::Info) => Self::Fine,
+            Some(Severity::Warning) => Self::Poor,
+            Some(Severity::Error | Severity::Critical) => Self::Bad,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -55,7 +66,7 @@ fn scopes<'a>(nodes: &'a [&'a NodeSnapshots], per_node: bool) -> Vec<(&'a str, &
 fn health_of(dropped: Option<f64>, full: Option<f64>) -> Health {
     match (dropped, full) {
         (Some(rate), _) if rate > 0.0 => Health::Bad,
-        (_, Some(percent)) if percent >= NEARLY_FULL_PERCENT => Health::Poor,
+        (_, Some(percent)) if percent >= BUFFER_NEARLY_FULL * 100.0 => Health::Poor,
         _ => Health::Fine,
     }
 }
@@ -66,13 +77,14 @@ mod tests {
 
     use bellwether_client::{Service, ServiceHost};
     use bellwether_message::{Instance, Timestamp};
+    use bellwether_problems::{Kind, Problem, own};
     use tokio::time::Instant;
 
-    use super::super::mesh::tests::{mesh, snapshot};
+    use super::super::mesh::tests::{judged, mesh, snapshot};
     use super::super::mesh::{Mesh, SILENT_AFTER};
     use super::super::view::{View, summary};
     use super::*;
-    use crate::member_list::tests::lives;
+    use crate::facts::tests::lives;
     use crate::stream_list::tests::troubled;
 
     /// The cells of a row as they are shown.
@@ -85,9 +97,13 @@ mod tests {
         let now = Instant::now();
         let mut mesh = mesh(now);
         mesh.update(snapshot("c", 1, 1, 0), now);
-        mesh.streams = vec![troubled("orders", 1, "damaged", "critical")];
+        mesh.facts.lists.streams = Some(vec![troubled("orders", 1, "damaged", "critical")]);
         let host = ServiceHost::unknown("a".into(), "a".parse().unwrap(), "t".into());
-        mesh.services.extend(Service::of("web".into(), vec![host]));
+        mesh.facts
+            .lists
+            .services
+            .services
+            .extend(Service::of("web".into(), vec![host]));
         for view in View::ALL {
             for per_node in [false, true] {
                 let rows = view.rows(&mesh, per_node, now);
@@ -112,8 +128,6 @@ mod tests {
                 "0.1.0"
             ]
         );
-        // The node drops messages.
-        assert_eq!(rows[0].health, Health::Poor);
         let late = View::Members.rows(&mesh(now), false, now + SILENT_AFTER);
         assert_eq!(late[1].cells[1].text, "silent");
         assert_eq!(late[1].health, Health::Bad);
@@ -142,7 +156,7 @@ mod tests {
         }
         // `d` has restarted since the states were asked for, and `g` is forgotten.
         mesh.update(snapshot("d", 2, 1_000, 0), now);
-        mesh.lives = lives(&[
+        mesh.facts.roster.lives = lives(&[
             "a retiring",
             "b down ephemeral",
             "c stopped",
@@ -151,6 +165,10 @@ mod tests {
             "f down",
             "h stopped zone=far",
         ]);
+        mesh.facts.reports.clear();
+        let mut mesh = judged(mesh, now);
+        mesh.facts.roster.members[1].member.node = "d".parse().unwrap();
+        mesh.judge(now);
         let rows = View::Members.rows(&mesh, false, now);
         assert!(rows.iter().all(|row| row.cells.len() == View::Members.titles().len()));
         let rows: Vec<String> = rows
@@ -168,18 +186,22 @@ mod tests {
                 "f down lost 3m ago Bad",
             ]
         );
-        assert_eq!(summary(&mesh, now), "2 nodes, - published/s, 2 stopped, 1 down");
+        assert_eq!(summary(&mesh, now), "2 of 5 nodes, - published/s, 2 stopped, 1 down");
     }
 
     #[test]
     fn a_node_with_problems_shows_the_worst_one() {
         let now = Instant::now();
         let row = |problems: &[&str], after: Duration| {
-            let mut snapshot = snapshot("a", 1, 1_000, 0);
-            snapshot.problems = problems.iter().map(|problem| (*problem).to_owned()).collect();
+            let mut report = snapshot("a", 1, 1_000, 0);
+            let problem = |words: &&str| Problem::new(Kind::ResourceWarning, words, *words);
+            report.own_problems = Some(own::reported(problems.iter().map(problem).collect()));
+            report.snapshot.instances.clear();
             let mut mesh = Mesh::default();
-            mesh.update(snapshot, now);
-            let row = View::Members.rows(&mesh, false, now + after).remove(0);
+            mesh.update(report, now);
+            let row = View::Members
+                .rows(&judged(mesh, now + after), false, now + after)
+                .remove(0);
             (row.cells[2].text.clone(), row.health)
         };
         let at_once = Duration::ZERO;
@@ -194,7 +216,7 @@ mod tests {
     #[test]
     fn work_groups_are_summed_or_listed_for_each_node() {
         let now = Instant::now();
-        let sums = View::Groups.rows(&mesh(now), false, now);
+        let sums = View::Groups.rows(&judged(mesh(now), now), false, now);
         assert_eq!(
             shown(&sums[0]),
             ["mail", "all", "8", "2", "100", "0", "0", "1m 0s", "60 %", "6"]
@@ -231,11 +253,12 @@ mod tests {
         let events = |problem: Option<&str>| {
             let mut mesh = Mesh::default();
             for (node, problem) in [("a", None), ("b", problem)] {
-                let mut snapshot = snapshot(node, 1, 1_000, 0);
+                let mut report = snapshot(node, 1, 1_000, 0);
+                let snapshot = &mut report.snapshot;
                 let of = &mut snapshot.instances[1];
                 (of.stored_bytes, of.storage_problem) = (Some(1_024), problem.map(str::to_owned));
                 of.stored_since = Some(Timestamp::from_millis(snapshot.at.as_millis() - 7_200_000));
-                mesh.update(snapshot, now);
+                mesh.update(report, now);
             }
             let rows = View::Instances.rows(&mesh, false, now);
             let events = rows.iter().find(|row| row.cells[0].text == "events").unwrap();

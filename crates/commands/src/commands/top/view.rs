@@ -2,6 +2,8 @@
 
 use bellwether_client::Snapshot;
 use bellwether_message::named;
+use bellwether_message::views::roster::LifeState;
+use bellwether_problems::MemberCount;
 use tokio::time::Instant;
 
 use super::cell::Cell;
@@ -96,9 +98,16 @@ impl View {
             Self::Members => members::rows(mesh, now),
             Self::Instances => instances::rows(&nodes, per_node),
             Self::Subscribers => nodes.into_iter().flat_map(subscribers::rows).collect(),
-            Self::Groups => groups::rows(&nodes, per_node),
-            Self::Streams => mesh.streams.iter().map(streams::row).collect(),
-            Self::Services => mesh.services.iter().map(services::row).collect(),
+            Self::Groups => groups::rows(mesh, &nodes, per_node),
+            Self::Streams => mesh.facts.lists.streams.iter().flatten().map(streams::row).collect(),
+            Self::Services => mesh
+                .facts
+                .lists
+                .services
+                .services
+                .iter()
+                .map(|service| services::row(mesh, service))
+                .collect(),
         }
     }
 }
@@ -106,7 +115,10 @@ impl View {
 /// A summary of the mesh: the number of nodes, their publish rate, how many are silent, stopped or down, and the
 /// services that fail.
 pub(super) fn summary(mesh: &Mesh, now: Instant) -> String {
-    let nodes = mesh.present(now).count();
+    let nodes = match mesh.judgement.members {
+        MemberCount { up, all } if up < all => format!("{up} of {all}"),
+        _ => mesh.present(now).count().to_string(),
+    };
     let silent = mesh.present(now).filter(|known| known.is_silent(now)).count() + mesh.unreported().len();
     let published = mesh
         .reporting(now)
@@ -114,13 +126,19 @@ pub(super) fn summary(mesh: &Mesh, now: Instant) -> String {
     let published = Cell::rate(published.reduce(|one, other| one + other));
     let mut text = format!("{nodes} nodes, {} published/s", published.text);
     let lasting = || mesh.absent().filter(|life| !life.is_ephemeral);
-    let absent = |state| (lasting().filter(|life| life.state == state).count(), state);
-    for (count, state) in [(silent, "silent"), absent("stopped"), absent("down")] {
+    let absent = |state: LifeState| (lasting().filter(|life| life.state == state).count(), state.name());
+    for (count, state) in [(silent, "silent"), absent(LifeState::Stopped), absent(LifeState::Down)] {
         if count > 0 {
             text += &format!(", {count} {state}");
         }
     }
-    let failing = mesh.services.iter().filter(|service| service.status.is_failing());
+    let failing = mesh
+        .facts
+        .lists
+        .services
+        .services
+        .iter()
+        .filter(|service| service.status.is_failing());
     match Vec::from_iter(failing.map(|service| printable(&service.service)))[..] {
         [] => text,
         [ref only] => format!("{text}, the service {only} fails"),

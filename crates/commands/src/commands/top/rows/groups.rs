@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use bellwether_client::{GroupFigures, Snapshot};
+use bellwether_problems::Check;
 
 use super::super::cell::Cell;
-use super::super::mesh::NodeSnapshots;
+use super::super::mesh::{Mesh, NodeSnapshots};
 use super::{Health, Row, scopes};
-use crate::commands::doctor::{RETENTION_NEARLY_OVER, RETENTION_USED};
 
-pub(in crate::commands::top) fn rows(nodes: &[&NodeSnapshots], per_node: bool) -> Vec<Row> {
+pub(in crate::commands::top) fn rows(mesh: &Mesh, nodes: &[&NodeSnapshots], per_node: bool) -> Vec<Row> {
     let names: BTreeSet<&str> = nodes
         .iter()
         .flat_map(|known| known.latest.groups.keys().map(String::as_str))
@@ -18,13 +18,13 @@ pub(in crate::commands::top) fn rows(nodes: &[&NodeSnapshots], per_node: bool) -
     let rows = names.into_iter().flat_map(|name| {
         let has_it = move |known: &&NodeSnapshots| known.latest.groups.contains_key(name);
         let with_it = scopes.iter().filter(move |(_, nodes)| nodes.iter().any(has_it));
-        with_it.map(move |(of, nodes)| group_row(name, of, nodes))
+        with_it.map(move |(of, nodes)| group_row(mesh, name, of, nodes))
     });
     rows.collect()
 }
 
 /// The row of a work group, summed over these nodes.
-fn group_row(name: &str, of: &str, nodes: &[&NodeSnapshots]) -> Row {
+fn group_row(mesh: &Mesh, name: &str, of: &str, nodes: &[&NodeSnapshots]) -> Row {
     let rate = |count: fn(&GroupFigures) -> u64| {
         let total = |snapshot: &Snapshot| snapshot.groups.get(name).map_or(0, count);
         let rates = nodes.iter().filter_map(|known| known.rate(total));
@@ -41,15 +41,10 @@ fn group_row(name: &str, of: &str, nodes: &[&NodeSnapshots]) -> Row {
         let age = metrics.oldest.map(|oldest| known.latest.at.since(oldest));
         oldest_ms = oldest_ms.max(age.map(|age| age.as_millis() as u64));
     }
-    let used = sum.retention_used.unwrap_or(0.0);
-    let loses = rate(|metrics| metrics.deleted).is_some_and(|rate| rate > 0.0);
-    let health = if loses || used >= RETENTION_NEARLY_OVER {
-        Health::Bad
-    } else if used >= RETENTION_USED || (sum.pending > 0 && sum.workers == 0) {
-        Health::Poor
-    } else {
-        Health::Fine
-    };
+    let health = Health::of(
+        mesh.problems()
+            .filter(|problem| problem.check == Check::Groups && problem.subject == name),
+    );
     Row {
         cells: vec![
             Cell::text(name),

@@ -1,13 +1,14 @@
 //! The members of the mesh, a row each, and one row for each other zone.
 
 use bellwether_client::{InstanceSnapshot, Link, OtherZone, Snapshot};
-use bellwether_message::Timestamp;
+use bellwether_message::NodeId;
+use bellwether_message::views::roster::{ListedLife, Liveness};
+use bellwether_problems::Judged;
 use tokio::time::Instant;
 
 use super::super::cell::Cell;
 use super::super::mesh::{Mesh, NodeSnapshots};
 use super::{Health, Row, dropped};
-use crate::member_list::ListedLife;
 
 /// Longest text about the first problem of a node, in characters, so that other columns have space.
 const MAX_PROBLEM_CHARS: usize = 36;
@@ -15,10 +16,11 @@ const MAX_PROBLEM_CHARS: usize = 36;
 pub(in crate::commands::top) fn rows(mesh: &Mesh, now: Instant) -> Vec<Row> {
     let reported = mesh.present(now).map(|known| member(mesh, known, now));
     let unreported = mesh.unreported().into_values().map(|member| {
-        let known = [member.node.as_str(), &member.state, ""];
+        let problems = summary(&problems_of(mesh, &member.node));
+        let known = [member.node.as_str(), &member.state, &problems];
         without_figures(known, &member.version, Health::Bad)
     });
-    let absent = mesh.absent().map(|life| absent(life, mesh.lives.at));
+    let absent = mesh.absent().map(|life| absent(mesh, life));
     let zones = mesh.other_zones(now).iter();
     reported
         .chain(unreported)
@@ -39,15 +41,15 @@ fn without_figures(known: [&str; 3], version: &str, health: Health) -> Row {
     }
 }
 
-fn absent(life: &ListedLife, now: Timestamp) -> Row {
-    let health = match life.is_missed(now) {
-        false => Health::Fine,
-        true if life.is_overdue(now) => Health::Poor,
-        true => Health::Bad,
-    };
+fn problems_of<'a>(mesh: &'a Mesh, node: &NodeId) -> Vec<&'a Judged> {
+    mesh.problems().filter(|problem| problem.nodes.contains(node)).collect()
+}
+
+fn absent(mesh: &Mesh, life: &ListedLife) -> Row {
+    let (now, health) = (mesh.facts.roster.lives.at, Health::of(problems_of(mesh, &life.node)));
     let lost = || life.ago(now).map(|ago| format!("lost {ago}"));
     let note = life.expectation(now).or_else(lost).unwrap_or_default();
-    without_figures([life.node.as_str(), &life.state, &note], "", health)
+    without_figures([life.node.as_str(), life.state.name(), &note], "", health)
 }
 
 /// Another zone: its nodes that are up in place of links, and the round trip between the relays.
@@ -83,12 +85,11 @@ fn member(mesh: &Mesh, known: &NodeSnapshots, now: Instant) -> Row {
     let rate = |total: &dyn Fn(&Snapshot) -> u64| known.rate(total).filter(|_| !is_silent);
     let total =
         |of: fn(&InstanceSnapshot) -> u64| Cell::rate(rate(&|snapshot| snapshot.instances.iter().map(of).sum()));
-    let (state, mut health) = match mesh.worst_state(&latest.node) {
-        _ if is_silent => ("silent", Health::Bad),
-        Some("down") => ("down", Health::Bad),
-        Some("suspect") => ("suspect", Health::Poor),
-        _ if !latest.ready => ("joining", Health::Poor),
-        _ => (mesh.parting(latest).unwrap_or("alive"), Health::Fine),
+    let state = match mesh.worst_state(&latest.node) {
+        _ if is_silent => "silent",
+        Some(Liveness::Suspect) => "suspect",
+        _ if !latest.ready => "joining",
+        _ => mesh.parting(latest).unwrap_or("alive"),
     };
     let others: Vec<_> = latest
         .members
@@ -96,21 +97,13 @@ fn member(mesh: &Mesh, known: &NodeSnapshots, now: Instant) -> Row {
         .filter(|member| member.node != latest.node)
         .collect();
     let linked = others.iter().filter(|member| member.inbound && member.outbound).count();
-    if linked < others.iter().filter(|member| member.state == "alive").count() {
-        health = Health::Bad;
-    }
     let dropped = rate(&|snapshot| snapshot.instances.iter().map(dropped).sum());
-    if dropped.is_some_and(|rate| rate > 0.0) {
-        health = health.max(Health::Poor);
-    }
-    if latest.instances.iter().any(|of| of.storage_problem.is_some()) {
-        health = health.max(Health::Poor);
-    }
-    // What a silent node has reported may be over.
-    let problems: &[String] = if is_silent { &[] } else { &latest.problems };
-    if !problems.is_empty() {
-        health = health.max(Health::Poor);
-    }
+    let problems = problems_of(mesh, &latest.node);
+    let health = if is_silent {
+        Health::Bad
+    } else {
+        Health::of(problems.iter().copied())
+    };
     let process = latest.process.as_ref();
     // 1,000 ms of CPU time per second are one CPU.
     let cpu = rate(&|snapshot| snapshot.process.as_ref().map_or(0, |process| process.cpu_ms));
@@ -119,7 +112,7 @@ fn member(mesh: &Mesh, known: &NodeSnapshots, now: Instant) -> Row {
         cells: vec![
             Cell::text(latest.node.as_str()),
             Cell::text(state),
-            Cell::text(&summary(problems)),
+            Cell::text(&summary(&problems)),
             Cell::age(Some(latest.uptime_ms)),
             total(|of| of.published),
             total(|of| of.received),
@@ -139,8 +132,8 @@ fn member(mesh: &Mesh, known: &NodeSnapshots, now: Instant) -> Row {
 }
 
 /// The first problem, and the number of the others: `92 % of disk is used +2`.
-fn summary(problems: &[String]) -> String {
-    let Some(first) = problems.first() else {
+fn summary(problems: &[impl ToString]) -> String {
+    let Some(first) = problems.first().map(ToString::to_string) else {
         return String::new();
     };
     let mut text: String = first.chars().take(MAX_PROBLEM_CHARS).collect();

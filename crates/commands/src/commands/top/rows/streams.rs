@@ -1,8 +1,9 @@
 //! The streams and buckets of the mesh.
 
+use bellwether_message::views::stream::ListedStream;
+
 use super::super::cell::Cell;
 use super::{Health, Row};
-use crate::stream_list::ListedStream;
 
 pub(in crate::commands::top) fn row(stream: &ListedStream) -> Row {
     let ((kind, name), problems) = (stream.known_as(), stream.problems());
@@ -14,8 +15,8 @@ pub(in crate::commands::top) fn row(stream: &ListedStream) -> Row {
         Some(_) => (kinds.join(","), Health::Poor),
     };
     let copies = stream.missing_copies.map(|missing| {
-        let current = stream.copies.saturating_sub(missing);
-        format!("{current}/{}", stream.copies)
+        let current = stream.settings.copies.saturating_sub(missing);
+        format!("{current}/{}", stream.settings.copies)
     });
     Row {
         cells: vec![
