@@ -171,6 +171,11 @@ pub(crate) fn report(node: &Node) {
         node.id(),
         Vec::from_iter(node.former_names().iter().map(NodeId::as_str)),
     );
+    for former in &names {
+        // The alert that this node has raised under that name: no other node would end it.
+        let over = Problem::new(Kind::FormerName, former, format!("{former} is now called {own}"));
+        node.keeper().end(over);
+    }
     let problem = |words| Problem::new(Kind::FormerName, own, words).context(json!({"former_names": names}));
     if names.is_empty() {
         return node
