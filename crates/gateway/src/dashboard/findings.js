@@ -29,7 +29,7 @@ const SECTIONS = {
 const levelOf = ({ severity }) => LEVELS[severity] ?? 'bad';
 
 /**
- * The lines, in the order of the problems.
+ * The lines, in the order of the problems, but each consequence below its cause.
  * @param {Problem[]} problems
  * @param {Map<string, number>} deadLetters by work group, the dead letters that the user of this browser has not settled
  * @returns {Finding[]}
@@ -45,7 +45,10 @@ export function findings(problems, deadLetters) {
     if (!alike.has(id)) alike.set(id, []);
     alike.get(id)?.push({ ...problem, words });
   }
-  return [...alike].flatMap(([id, these]) => (these.length > MAX_SINGLE ? [line(id, these)] : these.map((one) => line(`${one.kind} ${one.key}`, [one]))));
+  const lines = [...alike].flatMap(([id, these]) => (these.length > MAX_SINGLE ? [line(id, these)] : these.map((one) => line(`${one.kind} ${one.key}`, [one]))));
+  const places = new Map(lines.flatMap((of, at) => (of.follows ? [] : of.problems.map(({ key }) => [key, at]))));
+  const placed = lines.map((of, at) => ({ of, at: places.get(of.problems[0].follows ?? '') ?? at }));
+  return placed.sort((one, other) => one.at - other.at).map(({ of }) => of);
 }
 
 /**

@@ -188,7 +188,7 @@ function draw() {
   showSummary();
   showMetrics();
   showScope();
-  members.show(mesh, scope, services.hosts, troubledNodes);
+  members.show(mesh, scope, services.hosts, troubledNodes, judgement?.members);
   zones.show(mesh);
   topology.show(mesh, scope);
   frame = requestAnimationFrame(drawRest);

@@ -42,8 +42,8 @@ export class Members {
     this.#rows = new Children(byId('members-table').tBodies[0], (item) => createMember(item, onChoose));
   }
 
-  /** `hosts` has the tags and the load of each host, and `troubled` the names of the members with a problem. */
-  show(mesh, chosen, hosts, troubled) {
+  /** `hosts` has the tags and the load of each host, `troubled` the names of the members with a problem, and `counted` how many are up. */
+  show(mesh, chosen, hosts, troubled, counted) {
     const isCrowded = mesh.list().length > MAX_DRAWN;
     const members = isCrowded ? mesh.list().toSorted((a, b) => troubled.has(b.name) - troubled.has(a.name)) : mesh.list();
     setAttribute(byId('members-split'), 'data-crowded', isCrowded);
@@ -51,8 +51,7 @@ export class Members {
     this.#rows.show(members.map((node) => ({ mesh, node, host: host(node), isChosen: node.name === chosen })), ({ node }) => `member ${node.name}`);
     this.#absent.show(mesh.absent(), ({ node }) => node);
     setHidden(byId('absent'), mesh.absent().length === 0);
-    const up = members.filter((node) => mesh.isUp(node)).length;
-    setText(byId('members-note'), members.length === 0 ? '' : `${count(up)} of ${count(members.length)} up, as seen by ${mesh.viewer ?? 'this node'}. Select one to see only its metrics.`);
+    setText(byId('members-note'), counted === undefined ? '' : `${count(counted.up)} of ${count(counted.all)} up, as seen by ${mesh.viewer ?? 'this node'}. Select one to see only its metrics.`);
     const from = mesh.nodes.get(chosen ?? mesh.viewer);
     let others = from ? members.filter((node) => node !== from) : [];
     let title = from ? `Links of ${from.name}` : 'Links';
