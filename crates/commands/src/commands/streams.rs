@@ -544,7 +544,14 @@ fn path_of(stream: &str) -> Path {
 /// Prints a list of streams or buckets, and on stderr their problems.
 pub(super) fn print_with_problems(answer: &Answer, columns: Columns) -> Result<(), Failure> {
     answer.print_list(columns)?;
-    print_warnings(stream_list::warnings(&answer.parse::<Vec<ListedStream>>()?));
+    let mut rows: Vec<serde_json::Map<String, Value>> = answer.parse()?;
+    for row in &mut rows {
+        // The row of a bucket lacks the name of its stream, which the warnings do not show.
+        row.entry("stream").or_insert_with(|| "".into());
+    }
+    let streams: Vec<ListedStream> =
+        serde_json::from_value(rows.into()).map_err(|err| Failure::new(err.to_string()))?;
+    print_warnings(stream_list::warnings(&streams));
     Ok(())
 }
 
