@@ -59,5 +59,7 @@ fn a_lost_bucket_and_a_full_stream_are_named_with_their_remedies() {
 
     run("kv delete flags").output();
     run("streams set orders --max-messages 10").output();
-    assert!(run("doctor").stdout.contains("streams without problems: 1; buckets: 0"));
+    // An alert counts until the node's next check has ended it.
+    let is_well = || run("doctor").stdout.contains("streams without problems: 1; buckets: 0");
+    assert!((0..30).any(|_| is_well()), "{:?}", run("doctor"));
 }
