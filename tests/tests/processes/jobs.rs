@@ -151,7 +151,7 @@ async fn jobs_in_memory_survive_a_stop_and_their_loss_is_reported() {
     node.run("groups rewind mail now").await.expect(0, &[]);
     patiently("nothing waits", async || has(&node, "pending", 0).await).await;
     let doctor = node.run("doctor").await;
-    assert!(doctor.stdout.contains("mail: messages were lost"), "{doctor:?}");
+    assert!(doctor.stdout.contains("for work groups: mail (1)"), "{doctor:?}");
 
     node.run("pub events letters:new unwritten").await.expect(0, &[]);
     fs::rename(&waiting, waiting.with_extension("moved")).expect("it is there");
