@@ -32,6 +32,10 @@ pub(crate) struct Backlog {
     open_at: Duration,
     /// Seq of the newest message; 0 if there was none yet.
     head: u64,
+    /// No message of the feed has a later timestamp.
+    latest: Timestamp,
+    /// No evicted message has a later timestamp.
+    latest_evicted: Timestamp,
     len: usize,
     bytes: usize,
     /// Last seq that is on disk. Later messages are not evicted. The maximum if the feed is in memory only.
@@ -58,6 +62,8 @@ struct ClosedBatch {
     batch: Batch,
     /// When its messages were published.
     at: Duration,
+    /// No message of the feed up to its last has a later timestamp.
+    latest: Timestamp,
     first_seq: u64,
     last_seq: u64,
     /// Cost of each message, if all have the same.
@@ -80,6 +86,8 @@ impl Backlog {
             open: BatchBuilder::new(source),
             open_at: Duration::ZERO,
             head: 0,
+            latest: Timestamp::from_millis(0),
+            latest_evicted: Timestamp::from_millis(0),
             len: 0,
             bytes: 0,
             stored: u64::MAX,
@@ -169,6 +177,7 @@ impl Backlog {
         let seq = self.head + 1;
         self.bytes += sealer.seal_with((absorbed, payload), draft, (seq, time), &mut self.open)?;
         self.open_at = now;
+        self.latest = self.latest.max(time);
         self.head = seq;
         self.len += 1;
         Ok(seq)
@@ -179,6 +188,9 @@ impl Backlog {
         self.open.finish();
         self.closed.clear();
         (self.head, self.len, self.bytes) = (seq, 0, 0);
+        // The timestamps of the skipped messages are unknown.
+        self.latest = Timestamp::from_millis(i64::MAX);
+        self.latest_evicted = self.latest;
     }
 
     /// Evicts the oldest messages that exceed the bounds in messages and bytes. The newest is always kept.
@@ -225,6 +237,7 @@ impl Backlog {
             return;
         };
         self.bytes -= closed.cost_of(oldest);
+        self.latest_evicted = closed.latest;
         self.len -= 1;
         if oldest >= closed.last_seq {
             self.closed.pop_front();
@@ -234,7 +247,8 @@ impl Backlog {
     /// Closes the open batch, so that readers can share it.
     fn close(&mut self) {
         if let Some(batch) = self.open.finish() {
-            self.closed.push_back(ClosedBatch::new(batch, self.open_at));
+            self.closed
+                .push_back(ClosedBatch::new(batch, self.open_at, self.latest));
         }
     }
 
@@ -278,6 +292,10 @@ impl Backlog {
         matching.map(|message| message.seq())
     }
 
+    pub(crate) fn latest_evicted(&self) -> Timestamp {
+        self.latest_evicted
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -293,11 +311,12 @@ fn exceeds((messages, bytes): (usize, usize), (max_messages, max_bytes): (usize,
 }
 
 impl ClosedBatch {
-    fn new(batch: Batch, at: Duration) -> Self {
+    fn new(batch: Batch, at: Duration, latest: Timestamp) -> Self {
         let cost = batch.cost_at(0);
         let is_common = (1..batch.len()).all(|index| batch.cost_at(index) == cost);
         Self {
             at,
+            latest,
             first_seq: batch.first_seq(),
             last_seq: batch.last_seq(),
             common_cost: is_common.then_some(cost),

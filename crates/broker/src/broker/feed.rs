@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether_message::{Envelope, Instance};
+use bellwether_message::{Envelope, Instance, Timestamp};
 
 use super::{Broker, Exchange};
 use crate::backlog::BatchTail;
@@ -33,6 +33,11 @@ impl Broker {
     /// The part of this node's own feed that can be read here. Reads no messages.
     pub fn backlog_extent(&self, instance: Instance) -> BacklogExtent {
         self.exchange(instance).lock().backlog_extent()
+    }
+
+    /// Whether a message with this timestamp, or a later one, may have left the backlog.
+    pub fn may_have_evicted_since(&self, instance: Instance, time: Timestamp) -> bool {
+        self.exchange(instance).lock().backlog.latest_evicted() >= time
     }
 
     /// Appends up to `max` messages of this node's own feed to `out`, from `seq` on.

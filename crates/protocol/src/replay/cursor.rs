@@ -116,7 +116,10 @@ impl ReplayCursor {
                 let is_missed = match &self.seeking {
                     None => true,
                     Some(Seeking::Last { .. }) => false,
-                    Some(Seeking::Time(from)) => envelopes.first().is_none_or(|oldest| oldest.timestamp() >= *from),
+                    Some(Seeking::Time(from)) => {
+                        envelopes.first().is_none_or(|oldest| oldest.timestamp() >= *from)
+                            && (self.is_on_disk_only || broker.may_have_evicted_since(self.instance, *from))
+                    }
                 };
                 if is_missed && first <= last {
                     let gap = Gap::up_to(self.source.clone(), self.instance, first, last, cause);

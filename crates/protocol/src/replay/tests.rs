@@ -151,6 +151,23 @@ fn a_time_is_the_first_message_that_is_not_older() {
 }
 
 #[test]
+fn messages_that_have_aged_out_are_missed_only_if_they_are_not_older_than_the_time() {
+    let (broker, keyring) = broker(99);
+    broker.tick(2 * broker.settings(INSTANCE).backlog_age);
+    let since = |second| {
+        let request = request("*", ReplayStart::Time(at(second).as_millis()), u64::MAX);
+        received(&broker, &keyring, answer(&broker, &request))
+    };
+    assert_eq!(since(11), ("".into(), 10));
+    SECOND.set(20);
+    broker
+        .publish(INSTANCE, &Draft::new(Topic::new("a").unwrap(), "e"))
+        .unwrap();
+    assert_eq!(since(11), ("11".into(), 11));
+    assert_eq!(since(10), ("gap 1-10 backlog_overrun 11".into(), 11));
+}
+
+#[test]
 fn messages_signed_with_a_removed_key_are_replayed_under_the_current_key() {
     let (broker, old) = broker(99);
     let new = keyring(&["fedcba9876543210fedcba9876543210"]);
