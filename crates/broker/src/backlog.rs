@@ -292,6 +292,10 @@ impl Backlog {
         matching.map(|message| message.seq())
     }
 
+    pub(crate) fn latest(&self) -> Timestamp {
+        self.latest
+    }
+
     pub(crate) fn latest_evicted(&self) -> Timestamp {
         self.latest_evicted
     }

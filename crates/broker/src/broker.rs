@@ -4,6 +4,7 @@ mod capacity;
 mod catch_up;
 mod continuation;
 mod deliver;
+mod earlier_epochs;
 mod exchange;
 mod feed;
 mod publish;
@@ -32,6 +33,7 @@ use tokio::sync::Notify;
 
 pub use self::capacity::FreeCapacity;
 pub use self::catch_up::Waiting;
+pub use self::earlier_epochs::{EarlierEpoch, FeedEnd};
 pub(crate) use self::exchange::Exchange;
 use self::exchange::Pushed;
 pub use self::feed::{BacklogExtent, FeedWatch};
@@ -75,6 +77,7 @@ struct Inner {
     clock: WallClock,
     /// Earlier epochs of this node whose feeds the present one continues.
     continued: OnceLock<Vec<Epoch>>,
+    earlier: OnceLock<Vec<EarlierEpoch>>,
 }
 
 impl Broker {
@@ -114,6 +117,7 @@ impl Broker {
                 now_ms: AtomicU64::new(0),
                 clock,
                 continued: OnceLock::new(),
+                earlier: OnceLock::new(),
             }),
             is_nodes_own: false,
             client: None,

@@ -35,8 +35,9 @@ mod signal;
 
 pub use self::backlog::BatchTail;
 pub use self::broker::{
-    Attempt, BacklogExtent, Broker, FeedWatch, FreeCapacity, NotPublished, NotStored, PublishError, QueueSeat, Queues,
-    StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch, Waiting, Wakeups,
+    Attempt, BacklogExtent, Broker, EarlierEpoch, FeedEnd, FeedWatch, FreeCapacity, NotPublished, NotStored,
+    PublishError, QueueSeat, Queues, StorageProblem, SubscribeError, SubscriptionInfo, Tap, TapOverflow, TopicWatch,
+    Waiting, Wakeups,
 };
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 pub use self::counters::{Counters, DropReason};

@@ -26,10 +26,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 impl Mesh {
     /// Answers the questions for this node's history, and runs catch-ups from now on.
     pub(crate) fn start_catch_ups(&self) {
-        let earlier = self.shared.earlier_epochs.clone();
         let (broker, started) = (self.shared.broker.clone(), self.shared.started);
         self.answer(&HISTORY, move |question| {
-            std::future::ready(Some(History::of(&broker, &question, &earlier, started.elapsed())))
+            std::future::ready(Some(History::of(&broker, &question, started.elapsed())))
         });
         let mesh = self.clone();
         self.shared.supervisor.spawn_forever("catch-ups", async move {
@@ -67,7 +66,7 @@ impl Mesh {
             history.timeline.extend(arrived_at.elapsed());
             histories.insert(node, history);
         }
-        let own_history = || History::of(&shared.broker, &question, &shared.earlier_epochs, self.uptime());
+        let own_history = || History::of(&shared.broker, &question, self.uptime());
         histories.extend(own.into_iter().map(|own| (own, own_history())));
         (histories, asked.all().await.1)
     }

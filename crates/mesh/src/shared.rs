@@ -108,8 +108,6 @@ pub(crate) struct Shared {
     pub(crate) lives: Lives,
     pub(crate) absences: Absences,
     pub(crate) clocks: Mutex<Clocks>,
-    /// The epochs of this node before the present one, the oldest first.
-    pub(crate) earlier_epochs: Vec<Epoch>,
     /// Notified when the known members may have changed.
     pub(crate) known_changed: watch::Sender<()>,
     /// Whether the coming stop is for good, so that this node and its members forget each other.

@@ -59,6 +59,7 @@
 #[doc(hidden)]
 pub mod backup;
 mod builder;
+mod clean_stops;
 mod directory_lock;
 mod disk_alerts;
 mod epoch_file;

@@ -25,6 +25,7 @@ use tokio::sync::Semaphore;
 pub use self::starting::StartError;
 pub use self::stopping::Stopped;
 use crate::builder::NodeBuilder;
+use crate::clean_stops::CleanStops;
 use crate::directory_lock::DirectoryLock;
 use crate::event_types::EventTypes;
 use crate::known_members::MembersFile;
@@ -59,6 +60,7 @@ struct Inner {
     nats_own_subjects: Option<bool>,
     /// `None` if the node remembers no members.
     members_file: Option<Arc<MembersFile>>,
+    clean_stops: CleanStops,
     /// In milliseconds; changes when a new configuration is [applied](Node::take_over).
     drain_timeout: AtomicU64,
     /// See [`Node::lost_at_stop`].

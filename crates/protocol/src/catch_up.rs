@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bellwether_broker::matcher::Matcher;
-use bellwether_broker::{Broker, Delivery, Moment, Timeline, Waiting};
+use bellwether_broker::{Broker, Delivery, FeedEnd, Moment, Timeline, Waiting};
 use bellwether_message::{Epoch, Instance, Pattern, Place, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,9 @@ pub struct History {
     pub epoch: Epoch,
     /// The earlier epochs that it remembers, the oldest first.
     pub earlier: Vec<Epoch>,
+    /// The ends of its earlier feeds, as far as it knows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ends: Vec<(Epoch, FeedEnd)>,
     /// Earlier epochs whose messages the present one has taken over. They are not among `earlier`.
     pub continued: Vec<Epoch>,
     /// Whether it may have messages of earlier epochs on disk.
@@ -64,16 +67,17 @@ pub struct History {
 }
 
 impl History {
-    /// The history of the node of a broker at `now`, by the clock of its ticks. `earlier` are its earlier epochs.
-    pub fn of(broker: &Broker, question: &Question, earlier: &[Epoch], now: Duration) -> Self {
+    /// The history of the node of a broker at `now`, by the clock of its ticks.
+    pub fn of(broker: &Broker, question: &Question, now: Duration) -> Self {
         let instance = question.instance;
         let unchosen = question.queue_groups.iter().take(MAX_QUEUE_GROUPS);
         let unchosen =
             unchosen.filter_map(|text| Some((text.clone(), broker.last_unchosen(instance, &Pattern::new(text).ok()?))));
-        let (continued, earlier) = earlier.iter().partition(|epoch| broker.has_continued(**epoch));
+        let (continued, earlier) = broker.earlier_epochs().partition(|epoch| broker.has_continued(*epoch));
         Self {
             epoch: broker.source().epoch,
             earlier,
+            ends: broker.earlier_ends(instance).collect(),
             continued,
             is_stored: broker.store(instance).or_else(|| broker.kept(instance)).is_some(),
             is_kept: broker.store(instance).is_none() && broker.kept(instance).is_some(),

@@ -18,6 +18,7 @@ const NATS: &str = "nats";
 const ENDPOINTS: &str = "endpoints";
 const TYPES: &str = "types";
 const NOTICES: &str = "notices";
+const STOPS: &str = "stops";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
 const EXCHANGES: &str = "exchanges";
@@ -163,6 +164,15 @@ impl StateFolder {
         }
     }
 
+    /// The folder with the ends of the feeds at the last clean stops.
+    pub fn stops(data_dir: &Path) -> Self {
+        Self {
+            path: data_dir.join(STOPS),
+            holds: "the last seqs at clean stops",
+            has_many: false,
+        }
+    }
+
     /// The nodes that have a [folder of streams](Self::streams) in a data directory, by name.
     ///
     /// # Errors
@@ -179,6 +189,7 @@ impl StateFolder {
             Self::endpoints(data_dir),
             Self::event_types(data_dir),
             Self::notices(data_dir),
+            Self::stops(data_dir),
         ];
         for node in nodes(STREAMS)? {
             let streams = Self::streams(data_dir, &node);

@@ -97,7 +97,6 @@ impl World {
                 let history = History::of(
                     &peer.broker,
                     &Question::new(instance, &waiting),
-                    &peer.earlier,
                     duration(self.now - peer.started),
                 );
                 vec![Stage::Answered(waiting, history)]

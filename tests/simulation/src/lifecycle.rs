@@ -1,5 +1,6 @@
 //! Start and end of processes: a process is started, and later killed, or stopped cleanly after it has drained.
 
+use bellwether_broker::EarlierEpoch;
 use bellwether_history::Kind;
 use bellwether_message::{Epoch, NodeId};
 use bellwether_protocol::control::FromDialer;
@@ -43,7 +44,12 @@ impl World {
         if previous.map(|previous| &previous.source.epoch) != earlier.last() {
             self.record(process, Kind::OtherData {});
         }
-        self.processes[process].earlier = earlier;
+        let without_ends = |epoch| EarlierEpoch {
+            epoch,
+            ends: Vec::new(),
+        };
+        let earlier = earlier.into_iter().map(without_ends).collect();
+        self.processes[process].broker.set_earlier_epochs(earlier);
         self.listed[host].push(Epoch(epoch));
         self.after(0, Step::Tick(process));
         let wait = self.random.below(self.plan.gossip_every);

@@ -68,8 +68,6 @@ pub(crate) struct Process {
     pub(crate) name: usize,
     pub(crate) source: Source,
     pub(crate) node_epoch: NodeEpoch,
-    /// The epochs that its disk had listed at its start.
-    pub(crate) earlier: Vec<Epoch>,
     pub(crate) catch_ups: Vec<CatchingUp>,
     pub(crate) phase: Phase,
     pub(crate) started: u64,
@@ -125,7 +123,6 @@ impl Process {
             name,
             node_epoch: NodeEpoch::new(source.node.as_str(), epoch),
             source,
-            earlier: Vec::new(),
             catch_ups: Vec::new(),
             phase: Phase::Running,
             started: now,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bellwether_broker::Broker;
 use bellwether_lock::Mutex;
-use bellwether_message::{Epoch, KeyRing, Source, ZoneName};
+use bellwether_message::{KeyRing, Source, ZoneName};
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::known_members::{KnownMember, KnownMembers};
 use bellwether_protocol::member::{Member, MemberState};
@@ -62,8 +62,6 @@ pub struct MeshSettings {
     pub seeds: Vec<String>,
     /// The members that the node has remembered at its last stop. Default: none.
     pub known_members: Vec<KnownMember>,
-    /// The earlier epochs of the node, the oldest first. Other nodes report those that they have missed. Default: none.
-    pub earlier_epochs: Vec<Epoch>,
     /// Interval at which the node gossips.
     pub gossip_interval: Duration,
     /// Version of this program, shown to other nodes.
@@ -98,7 +96,6 @@ impl MeshSettings {
             listen_also: None,
             seeds: Vec::new(),
             known_members: Vec::new(),
-            earlier_epochs: Vec::new(),
             gossip_interval: Duration::from_millis(200),
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             copies: None,
@@ -203,7 +200,6 @@ impl Mesh {
                 answerers: Answerers::default(),
                 absences: Absences::default(),
                 clocks: Mutex::default(),
-                earlier_epochs: settings.earlier_epochs,
                 members: watch::Sender::new(vec![own_member.clone()]),
                 roster: Mutex::new(Roster::new(own_member, settings.gossip_interval * SETTLE_INTERVALS)),
                 member_log: MemberLog::default(),

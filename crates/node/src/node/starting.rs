@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::{Inner, Node};
+use crate::clean_stops::CleanStops;
 use crate::directory_lock::DirectoryLock;
 use crate::epoch_file;
 use crate::event_types::EventTypes;
@@ -123,6 +124,12 @@ impl Node {
             let was_writable = was_writable || !disk.may_block();
             // Before anything is published.
             let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
+            let clean_stops = match was_writable {
+                true => CleanStops::open(disk.clone(), &data_dir),
+                false => CleanStops::default(),
+            };
+            let earlier_epochs = epoch_file::remember(&data_dir, earlier_epochs, epoch).into_iter();
+            broker.set_earlier_epochs(earlier_epochs.map(|epoch| clean_stops.with_ends(epoch)).collect());
             let supervisor = Supervisor::default();
             let (sender, work_streams) = mpsc::channel(WORK_STREAMS);
             let members_file = MembersFile::of(&config, &data_dir, disk.may_block(), health_of_files.clone());
@@ -130,7 +137,6 @@ impl Node {
                 Some(ring) => {
                     let mut settings = mesh_settings(&config, ring);
                     (settings.work_streams, settings.copies) = (Some(sender), copies);
-                    settings.earlier_epochs = epoch_file::remember(&data_dir, earlier_epochs, epoch);
                     settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
                     settings.notices = NoticeFiles {
                         disk: disk.clone(),
@@ -216,6 +222,7 @@ impl Node {
                     former_names,
                     nats_own_subjects: config.nats.map(|_| config.nats_own_subjects),
                     members_file,
+                    clean_stops,
                     reporting,
                     spans,
                     feeds,

@@ -123,6 +123,9 @@ impl Node {
             lost += self.keep_uncaptured(uncaptured).await;
             lost += inner.groups.close(keeps_waiting).await;
             inner.lost_at_stop.fetch_add(lost, Ordering::Relaxed);
+            if keeps_waiting {
+                inner.clean_stops.close(&inner.broker).await;
+            }
             drop(inner.lock.lock().take());
             Stopped { unconfirmed }
         })

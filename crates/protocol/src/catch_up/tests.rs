@@ -93,8 +93,7 @@ impl Apart {
     }
 
     fn catch_up(&self, waiting: Vec<Waiting>, tells_history: bool) {
-        let history =
-            tells_history.then(|| History::of(&self.origin, &Question::new(INSTANCE, &waiting), &[], self.uptime));
+        let history = tells_history.then(|| History::of(&self.origin, &Question::new(INSTANCE, &waiting), self.uptime));
         let (uptime, time) = (self.uptime, self.here.timestamp());
         for mut catch_up in CatchUp::plan(waiting, history.as_ref(), Moment { uptime, time }) {
             while let Some((patterns, start, through)) = catch_up.request(&self.here) {

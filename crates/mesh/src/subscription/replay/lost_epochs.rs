@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bellwether_broker::{Delivery, Gap, GapCause, Located};
+use bellwether_broker::{Delivery, FeedEnd, Gap, GapCause, Located};
 use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 use bellwether_protocol::catch_up::{History, begun_at};
 use bellwether_protocol::upstream::PastEpoch;
@@ -45,6 +45,14 @@ impl Owed {
         }
     }
 
+    /// The time by which messages are selected. A resume wants them whatever their timestamps are.
+    fn since(self) -> Option<Timestamp> {
+        match self {
+            Self::Since(time) => Some(time),
+            _ => None,
+        }
+    }
+
     fn includes(self, past: &PastEpoch) -> bool {
         match self.time() {
             Some(time) => past.ended_at >= time,
@@ -63,6 +71,8 @@ pub(super) struct Account {
     pub(super) seen: Vec<(Arc<Source>, u64)>,
     /// The feeds whose end this replay has reported.
     pub(super) ended: BTreeSet<Arc<Source>>,
+    /// The last seqs of owed feeds, as their nodes have told them.
+    last_seqs: BTreeMap<Source, u64>,
     /// Nodes that have not told their history. They are asked again once the subscription is live.
     pub(super) untold: BTreeSet<NodeId>,
 }
@@ -77,6 +87,24 @@ impl Account {
         let known = self.owed.entry(node.clone()).or_insert(owed);
         if owed.epoch() <= known.epoch() {
             *known = owed;
+        }
+    }
+
+    /// Takes the ends of a node's feeds. Removes the `epochs` whose messages are all older than `since`, by that node's clock.
+    fn learn_ends(
+        &mut self,
+        node: &NodeId,
+        ends: impl Iterator<Item = (Epoch, FeedEnd)>,
+        since: Option<Timestamp>,
+        epochs: &mut BTreeSet<Epoch>,
+    ) {
+        for (epoch, end) in ends {
+            if since.is_some_and(|since| end.is_before(since)) {
+                epochs.remove(&epoch);
+            } else if epochs.contains(&epoch) {
+                let node = node.clone();
+                self.last_seqs.insert(Source { node, epoch }, end.last);
+            }
         }
     }
 
@@ -154,12 +182,14 @@ impl ReplayTask<'_> {
 
     /// The earlier epochs of a source that are lost unless they can be read. Has them read if no token names the node.
     fn owed_in_history(&mut self, source: &Arc<Source>, owed: Owed, history: &History) -> BTreeSet<Epoch> {
-        let moment = match owed.time() {
+        let (moment, since) = match owed.time() {
             Some(time) => match history.timeline.locate(self.broker.timestamp().since(time)) {
-                Some(Located::BeforeEpoch(by_its_clock)) => begun_at(by_its_clock),
+                Some(Located::BeforeEpoch(by_its_clock)) => {
+                    (begun_at(by_its_clock), owed.since().min(Some(by_its_clock)))
+                }
                 _ => return BTreeSet::new(),
             },
-            None => owed.epoch(),
+            None => (owed.epoch(), None),
         };
         let past = self.past_of(&source.node);
         let was_over = |epoch| (past.as_ref()).is_some_and(|past| past.source.epoch == epoch && !owed.includes(past));
@@ -192,6 +222,8 @@ impl ReplayTask<'_> {
             epochs.extend(Some(past.source.epoch).filter(|_| !(has_all && is_remembered && is_searched)));
         }
         epochs.retain(|epoch| !history.continued.contains(epoch));
+        let ends = history.ends.iter().copied();
+        self.account.learn_ends(&source.node, ends, since, &mut epochs);
         epochs
     }
 
@@ -232,9 +264,11 @@ impl ReplayTask<'_> {
             }
             let seen = last_seq(&self.account.seen, &source).unwrap_or(0);
             let last_linked = self.mesh.map_or(0, |mesh| mesh.last_seen(&source, self.instance));
-            let (last, is_whole) = match past.as_ref().filter(|past| past.source == source) {
-                Some(past) => self.extent_of(past),
-                None => (last_linked, false),
+            let told = self.account.last_seqs.get(&*source);
+            let (last, is_whole) = match (told, past.as_ref().filter(|past| past.source == source)) {
+                (Some(last), _) => (*last, true),
+                (None, Some(past)) => self.extent_of(past),
+                (None, None) => (last_linked, false),
             };
             if seen < last {
                 let gap = Gap::up_to(source.clone(), self.instance, seen + 1, last, cause);
