@@ -2,6 +2,7 @@
 
 mod absent;
 mod parting;
+mod restarts;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -210,19 +211,6 @@ impl Shared {
         }
     }
 
-    /// Writes the notices that are due, if this node has the turn.
-    fn act_as_registrar(&self) {
-        let (members, now) = (self.members.borrow().clone(), self.started.elapsed());
-        let due = {
-            let (mut registrar, state) = (self.lives.registrar.lock(), self.lives.register.read());
-            registrar.on_members(&members, &state.notices, now);
-            let has_turn = registrar.turns(&members, &state.notices).next() == Some(&self.own.node);
-            has_turn.then(|| registrar.due(&members, &state.notices, now, self.broker.timestamp()))
-        };
-        // This node may be the one that is cut off. With the earliest time, it overrules nothing that it has missed.
-        self.write_notices(due.unwrap_or_default(), Timestamp::from_millis(0));
-    }
-
     /// Replaces a notice about this node that it does not want: it is from an earlier epoch, or from behind a cut.
     fn correct_own_notice(&self) {
         let (own, intent) = (self.own.node.clone(), self.lives.intent.lock().clone());
@@ -294,6 +282,7 @@ impl SharedRecords for Sharing {
 impl Mesh {
     pub(crate) fn start_lives(&self) {
         self.answer_partings();
+        self.share_restarts();
         let (supervisor, register) = (&self.shared.supervisor, self.shared.lives.register.clone());
         supervisor.spawn("store notices", async move {
             register.keep_stored(&CancellationToken::new()).await;
@@ -325,11 +314,31 @@ impl Mesh {
             if !(1..CHECKS_FOR_STOP).contains(&waited) {
                 shared.correct_own_notice();
             }
-            shared.act_as_registrar();
+            self.act_as_registrar();
             if !shared.lives.register.read().notices.is_empty() {
                 shared.drop_forgotten();
             }
         }
+    }
+
+    /// Writes the notices that are due, if this node has the turn.
+    fn act_as_registrar(&self) {
+        let shared = &self.shared;
+        let (members, now) = (shared.members.borrow().clone(), shared.started.elapsed());
+        let due = {
+            let (mut registrar, state) = (shared.lives.registrar.lock(), shared.lives.register.read());
+            registrar.on_members(&members, &state.notices, now);
+            let has_turn = registrar.turns(&members, &state.notices).next() == Some(&shared.own.node);
+            has_turn.then(|| registrar.due(&members, &state.notices, now, shared.broker.timestamp()))
+        };
+        let mut due = due.unwrap_or_default();
+        for (node, notice) in &mut due {
+            if let Some(notice) = notice {
+                notice.earlier = self.epochs_before(node, notice.epoch);
+            }
+        }
+        // This node may be the one that is cut off. With the earliest time, it overrules nothing that it has missed.
+        shared.write_notices(due, Timestamp::from_millis(0));
     }
 
     /// The members of all zones with their states, sorted by name: those that run, and those that have stopped, are down or

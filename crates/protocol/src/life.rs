@@ -4,6 +4,7 @@
 //! and store the notices; a member that just runs has none. [`Life::of`] combines the two, and everything that depends on
 //! the state of a member asks it: placement, alerts, dialing and the lists for operators.
 
+mod ended_epochs;
 mod registrar;
 
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bellwether_message::{Epoch, NodeId, Timestamp, ZoneName, named};
 use serde::{Deserialize, Serialize};
 
+pub use self::ended_epochs::EndedEpochs;
 pub use self::registrar::{Notices, Registrar, Traits};
 use crate::member::{Member, MemberState};
 
@@ -60,6 +62,9 @@ named! {
 pub struct Notice {
     /// The epoch that it is about. A later epoch makes it void.
     pub epoch: Epoch,
+    /// The member's earlier epochs, by the latest clock that the writer knows.
+    #[serde(default, skip_serializing_if = "EndedEpochs::is_empty")]
+    pub earlier: EndedEpochs,
     /// What happens.
     pub parting: Parting,
     /// When it was written, by the clock of its writer.

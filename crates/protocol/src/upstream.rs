@@ -11,6 +11,7 @@ use bellwether_message::{Epoch, Instance, NodeId, Source, Timestamp};
 
 use crate::floods::FloodCounts;
 use crate::incoming_feed::IncomingFeed;
+use crate::life::EndedEpochs;
 
 /// Maximum number of nodes whose feeds are remembered, and of nodes whose last ended epoch is. When full, a node that
 /// is long gone is forgotten, or the oldest epoch, which is then no longer reported to replays.
@@ -48,6 +49,8 @@ pub struct Upstream<C> {
     pub carrier: C,
     /// When its first link was accepted, by this node's clock.
     pub linked_at: Timestamp,
+    /// The earlier epochs of its node, as seen here or told by that node. By this node's clock.
+    pub earlier: Mutex<EndedEpochs>,
     feeds: [Mutex<IncomingFeed>; Instance::COUNT],
     /// Number of the link that may deliver. Frames of older links are ignored.
     link: AtomicU64,
@@ -83,6 +86,8 @@ pub struct PastEpoch {
     pub is_whole: [bool; Instance::COUNT],
     /// When this node learned of its end, by this node's clock.
     pub ended_at: Timestamp,
+    /// This epoch and the known earlier epochs of its node.
+    ended: EndedEpochs,
 }
 
 /// Why a link may not deliver.
@@ -219,12 +224,14 @@ impl<C: Carrier> Upstreams<C> {
         } else {
             IncomingFeed::default()
         };
+        let earlier = self.past_epoch(&source.node).map(|past| past.ended);
         Upstream {
             source,
             slot,
             scope,
             is_relayed,
             carrier: C::default(),
+            earlier: Mutex::new(earlier.unwrap_or_default()),
             feeds: std::array::from_fn(|_| Mutex::new(feed.clone())),
             link: AtomicU64::new(RELAYED),
             linked_at: self.broker.timestamp(),
@@ -301,6 +308,14 @@ impl<C: Carrier> Upstreams<C> {
         self.past.lock().get(node).cloned()
     }
 
+    /// The epochs of a node that are known to be over, by this node's clock.
+    pub fn ended_epochs(&self, node: &NodeId) -> EndedEpochs {
+        match self.of(node) {
+            Some(upstream) => upstream.earlier.lock().clone(),
+            None => self.past_epoch(node).map(|past| past.ended).unwrap_or_default(),
+        }
+    }
+
     /// The upstream of a source, unless its node is known in another epoch.
     pub fn find(&self, source: &Source) -> Option<Arc<Upstream<C>>> {
         self.of(&source.node).filter(|known| *known.source == *source)
@@ -314,12 +329,15 @@ impl<C: Carrier> Upstreams<C> {
         upstream.carrier.on_epoch_over();
         self.report_gone(upstream);
         self.broker.detach(upstream.slot);
+        let (ended_at, mut ended) = (self.broker.timestamp(), upstream.earlier.lock().clone());
+        ended.add([(upstream.source.epoch, ended_at)]);
         let ended = PastEpoch {
             source: upstream.source.clone(),
             scope: upstream.scope,
             last: Instance::ALL.map(|instance| upstream.feed(instance).seen()),
             is_whole: Instance::ALL.map(|instance| upstream.feed(instance).has_ended()),
-            ended_at: self.broker.timestamp(),
+            ended_at,
+            ended,
         };
         let mut past = self.past.lock();
         if past.len() >= self.max_sources && !past.contains_key(&ended.source.node) {

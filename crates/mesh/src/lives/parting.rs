@@ -6,7 +6,7 @@ use std::time::Duration;
 use bellwether_message::NodeId;
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::lane::Lane;
-use bellwether_protocol::life::{Life, MemberLife, Notice, Parting};
+use bellwether_protocol::life::{EndedEpochs, Life, MemberLife, Notice, Parting};
 use bellwether_protocol::member::MemberState;
 use futures_core::future::BoxFuture;
 
@@ -41,6 +41,7 @@ fn notice_about(member: &MemberLife, parting: Parting, mesh: &Mesh, back_within:
     let since = mesh.shared.broker.timestamp();
     Notice {
         epoch: member.epoch,
+        earlier: mesh.epochs_before(&member.node, member.epoch),
         parting,
         since,
         behind_ms: Some(mesh.clock_behind().as_millis() as u64).filter(|ms| *ms > 0),
@@ -176,6 +177,7 @@ impl Mesh {
             let known = known.find(|known| known.node == *node)?;
             let notice = Notice {
                 epoch: known.epoch,
+                earlier: EndedEpochs::default(),
                 parting: Parting::Lost,
                 since: self.shared.broker.timestamp(),
                 behind_ms: None,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bellwether_message::{Epoch, NodeId, Source, Timestamp, ZoneName};
 
-use super::{Life, Notice, Parting};
+use super::{EndedEpochs, Life, Notice, Parting};
 use crate::member::{Member, MemberState};
 use crate::roster::MAX_MEMBERS;
 
@@ -173,6 +173,7 @@ impl Registrar {
             };
             let notice = Notice {
                 epoch: seen.epoch,
+                earlier: EndedEpochs::default(),
                 parting,
                 since: clock.before(
                     seen.down_since

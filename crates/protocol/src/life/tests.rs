@@ -23,6 +23,7 @@ fn member(name: &str, epoch: u64, state: MemberState) -> Member {
 fn notice(epoch: u64, parting: Parting) -> Notice {
     Notice {
         epoch: Epoch(epoch),
+        earlier: EndedEpochs::default(),
         parting,
         since: CLOCK,
         behind_ms: None,

@@ -89,6 +89,49 @@ fn a_forgotten_member_is_reported_for_its_time_and_makes_no_later_replay_incompl
 }
 
 #[test]
+fn each_epoch_of_a_forgotten_member_is_reported() {
+    let runs = "open 1, close, sell 2, restart 2, wait 5, sell 2, kill 2, start 2, wait 10, sell 2";
+    for (end, reader) in [("stop 2", "open 3"), ("kill 2, wait 30", "replay 3 120")] {
+        gets(
+            &format!("{runs}, {end}, forget 2, {reader}"),
+            ["| | end? end? end? live"; 2],
+        );
+    }
+}
+
+#[test]
+fn the_epochs_of_a_forgotten_member_outlast_the_nodes_that_have_seen_them() {
+    let (begin, rollout) = (
+        "open 1, close, sell 2, restart 2",
+        "restart 1, wait 5, restart 3, wait 5",
+    );
+    for (zones, end) in [
+        (TWO_ZONES, format!("stop 2, {rollout}, forget 2")),
+        (ONE_MESH, format!("kill 2, wait 30, {rollout}, forget 2")),
+        (ONE_MESH, format!("kill 2, wait 8, forget 2, {rollout}")),
+    ] {
+        // The second resume is told nothing of the member again.
+        let story = format!("{begin}, {rollout}, {end}, open 3, wait 60, open 1");
+        assert_eq!(holds(&zones, &story).got, ["| | end? end? live | live"; 2], "{story}");
+    }
+}
+
+#[test]
+fn a_forgotten_member_is_not_reported_for_epochs_before_the_period() {
+    let story = "sell 2, restart 2, wait 40, open 1, close, stop 2, forget 2, open 3, replay 3 20";
+    gets(story, ["| | end? live | end? live"; 2]);
+}
+
+#[test]
+fn a_clean_restart_is_reported_only_for_messages_that_may_be_wanted() {
+    gets(
+        "open 1, close, restart 2, restart 2, restart 3, restart 1, wait 10, open 3",
+        ["| | live"; 2],
+    );
+    gets("sell 2, wait 60, restart 2, wait 10, replay 1 30", ["| live"; 2]);
+}
+
+#[test]
 fn a_resume_reports_the_epochs_of_a_node_that_its_token_does_not_name() {
     let story = "open 1, close, sell 2, restart 2, sell 2, kill 2, start 2, wait 10, sell 2, open 3";
     gets(story, ["| | end? end? 3 live", "| | 1 end 2 end 3 live"]);
@@ -140,6 +183,10 @@ fn a_clock_that_is_an_hour_off_hides_nothing() {
             &format!("{begin}, open 1, kill 1, sell 2, restart 2, restart 3, open 3"),
         );
         holds(&ONE_MESH, &format!("{begin}, sell 2, stop 2, restart 3, replay 3 30"));
+        holds(
+            &ONE_MESH,
+            &format!("{begin}, sell 2, restart 2, stop 2, forget 2, restart 3, replay 3 30"),
+        );
     }
 }
 

@@ -1,5 +1,5 @@
 //! Nodes that cannot even be asked for a replay, and have no copies. A member is named and awaited; of a former member, the
-//! last epoch is reported.
+//! owed epochs are reported.
 
 use std::sync::Arc;
 
@@ -94,7 +94,11 @@ impl<'a> ReplayTask<'a> {
     ) -> Result<(), Unsubscribed> {
         let Source { node, epoch } = &absent.source;
         let mut epochs = self.owed_as_known_here(node, owed);
-        if self.broker.catches_up() && owed != Owed::Retained && !self.lacks_nothing_of(absent) {
+        if let Some(mesh) = self.mesh_for_programs()
+            && owed != Owed::Retained
+            && !self.lacks_nothing_of(absent)
+        {
+            epochs.extend(owed.among(mesh.epochs_before(node, *epoch).iter(), *epoch));
             epochs.insert(*epoch);
         }
         let next = epochs.last().map_or(*epoch, |last| *last.max(epoch)).next();

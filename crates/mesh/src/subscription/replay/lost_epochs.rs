@@ -53,6 +53,21 @@ impl Owed {
         }
     }
 
+    /// The owed epochs among those that have `ended` before the epoch `last`, of which nothing but their ends is known.
+    pub(super) fn among(self, ended: impl Iterator<Item = (Epoch, Timestamp)>, last: Epoch) -> BTreeSet<Epoch> {
+        let mut ended: BTreeMap<Epoch, Timestamp> = ended.collect();
+        match self {
+            Self::Retained => ended.clear(),
+            Self::From(first) => ended.retain(|epoch, _| *epoch >= first),
+            Self::Unplaced(moment) => {
+                let running = ended.keys().copied().chain([last]).rfind(|epoch| *epoch <= moment);
+                ended.retain(|epoch, _| Some(*epoch) >= running);
+            }
+            Self::Since(time) | Self::Unnamed(time) => ended.retain(|_, end| *end >= time),
+        }
+        ended.into_keys().collect()
+    }
+
     fn includes(self, past: &PastEpoch) -> bool {
         match self.time() {
             Some(time) => past.ended_at >= time,
