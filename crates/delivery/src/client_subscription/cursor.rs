@@ -47,7 +47,7 @@ impl Cursor {
 
     /// Records that a subscription has ended, because its node stops.
     pub(super) fn on_stop(&mut self, ended: &Subscription, node: &Node) {
-        // Without a mesh, a token has no time, so a resume reports no empty feed.
+        // Without a mesh, the client resumes at this node, which knows the ends of its feeds.
         if node.mesh().is_some() {
             self.is_last_due |= self.position.follow(ended, node.mesh()) | self.position.on_stop(ended);
         }

@@ -29,6 +29,8 @@ pub struct StreamPosition {
     /// Instances that are kept on disk. A resume continues there with the feeds that a node wrote after the feed that
     /// the token names.
     on_disk: Vec<Instance>,
+    /// Whether the node has no mesh. Its tokens have no time.
+    is_alone: bool,
     /// The ends that were reported of feeds that the token names. Their nodes may have come back since.
     ends: Vec<EpochEnded>,
     following: BTreeMap<Instance, Following>,
@@ -61,6 +63,7 @@ impl StreamPosition {
         members: impl FnOnce() -> Vec<Member>,
     ) {
         let (instance, mut from) = (subscription.instance(), from.clone());
+        self.is_alone = mesh.is_none();
         let following = self.following.entry(instance).or_default();
         following.began = mesh.map(Mesh::earliest_now);
         following.time = match from {
@@ -140,7 +143,7 @@ impl StreamPosition {
             match live_from {
                 // The broker still lists a feed after its end, with the seq at which the subscription began.
                 _ if self.token.has_passed(instance, source) => {}
-                Some(seq) if self.on_disk.contains(&instance) => self.token.name(instance, source, seq - 1),
+                Some(seq) if self.names_empty_feeds(instance) => self.token.name(instance, source, seq - 1),
                 Some(seq) => self.token.raise(instance, source, seq - 1),
                 None if is_live && !self.token.contains(instance, source) => {
                     self.token.set(instance, source, FeedPosition::LIVE);
@@ -148,6 +151,11 @@ impl StreamPosition {
                 None => {}
             }
         }
+    }
+
+    /// Whether the token names feeds without messages. Otherwise its time stands for them.
+    fn names_empty_feeds(&self, instance: Instance) -> bool {
+        self.is_alone || self.on_disk.contains(&instance)
     }
 
     /// Whether the token names a feed whose position is still unknown.

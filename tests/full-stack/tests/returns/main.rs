@@ -30,6 +30,8 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(330);
 /// The hosts of a stream's home and of a node that publishes or works.
 const HUB: usize = 1;
 const SHOP: usize = 2;
+/// The zones of a single host. Its node has no mesh.
+const WITHOUT_SECRET: [&str; 1] = [""];
 
 /// Hosts that count from 1, each with the zone of its node, or an empty text. Each node has all others as seeds.
 struct Hosted {
@@ -81,8 +83,6 @@ impl Hosted {
     async fn start(&mut self, host: usize) {
         let sockets = HostSockets::new(&self.net);
         let mut builder = Node::builder(NodeId::new(&format!("n{host}")).unwrap())
-            .secrets([SECRET])
-            .unwrap()
             .listen(address_of(host))
             .data_dir(self.folder.path().join(host.to_string()))
             .disk(Arc::new(self.disks[host - 1].clone()))
@@ -91,6 +91,9 @@ impl Hosted {
                 sockets: Arc::new(sockets.clone()),
                 clock: clock::of(host),
             });
+        if self.zones != WITHOUT_SECRET {
+            builder = builder.secrets([SECRET]).unwrap();
+        }
         for other in (1..=self.zones.len()).filter(|other| *other != host) {
             builder = builder.seed(address_of(other).to_string());
         }

@@ -10,6 +10,7 @@ use bellwether_lock::RwLock;
 use bellwether_message::planted::{Planted, plant};
 
 use self::story::{Played, play};
+use crate::WITHOUT_SECRET;
 
 const ONE_MESH: [&str; 3] = [""; 3];
 const TWO_ZONES: [&str; 3] = ["hub", "shop", "hub"];
@@ -135,6 +136,17 @@ fn a_clean_restart_is_reported_only_for_messages_that_may_be_wanted() {
 fn a_resume_reports_the_epochs_of_a_node_that_its_token_does_not_name() {
     let story = "open 1, close, sell 2, restart 2, sell 2, kill 2, start 2, wait 10, sell 2, open 3";
     gets(story, ["| | end? end? 3 live", "| | 1 end 2 end 3 live"]);
+}
+
+#[test]
+fn a_node_without_a_secret_reports_its_earlier_epochs() {
+    for reader in ["open 1", "replay 1 60"] {
+        let story = format!("open 1, close, sell 1, restart 1, restart 1, sell 1, kill 1, start 1, {reader}, open 1");
+        assert_eq!(
+            holds(&WITHOUT_SECRET, &story).got,
+            ["| | gap:1 end end? live | live", "| | 1 end 2 end live | live"]
+        );
+    }
 }
 
 #[test]

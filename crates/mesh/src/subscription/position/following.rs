@@ -119,7 +119,7 @@ impl StreamPosition {
     /// Records that everything up to `seq` of a feed, and in the earlier epochs of its node, is accounted for.
     pub(super) fn move_to(&mut self, instance: Instance, source: &Arc<Source>, seq: u64, must_name: bool) {
         let is_named = self.token.names_node(instance, &source.node);
-        let is_needed = seq > 0 || must_name || is_named || self.on_disk.contains(&instance);
+        let is_needed = seq > 0 || must_name || is_named || self.names_empty_feeds(instance);
         if is_needed && !self.token.names_later(instance, source) {
             self.token.remove_older_epochs(instance, source);
             self.token.name(instance, source, seq);

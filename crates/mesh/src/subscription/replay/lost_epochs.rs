@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bellwether_broker::{Delivery, FeedEnd, Gap, GapCause, Located};
 use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 use bellwether_protocol::catch_up::{History, begun_at};
+use bellwether_protocol::life::EndedEpochs;
 use bellwether_protocol::upstream::PastEpoch;
 
 use super::positions::Start;
@@ -155,6 +156,7 @@ impl ReplayTask<'_> {
             let epochs = match histories.get(&source.node) {
                 Some(history) => self.owed_in_history(&source, owed, history),
                 None if self.awaits_history(&source.node) => continue,
+                None if self.mesh.is_none() && !self.is_on_disk() => self.owed_without_mesh(&source, owed),
                 None => self.owed_as_known_here(&source.node, owed),
             };
             lost.push((source, epochs));
@@ -239,6 +241,15 @@ impl ReplayTask<'_> {
         epochs.retain(|epoch| !history.continued.contains(epoch));
         let ends = history.ends.iter().copied();
         self.account.learn_ends(&source.node, ends, since, &mut epochs);
+        epochs
+    }
+
+    /// The owed earlier epochs of this node, which has no mesh, in an instance in memory.
+    fn owed_without_mesh(&mut self, own: &Source, owed: Owed) -> BTreeSet<Epoch> {
+        let mut epochs = self.seen_epochs(&own.node, owed);
+        epochs.extend(owed.among(EndedEpochs::of(self.broker), own.epoch));
+        let ends = self.broker.earlier_ends(self.instance);
+        self.account.learn_ends(&own.node, ends, owed.since(), &mut epochs);
         epochs
     }
 
