@@ -2,6 +2,7 @@
 
 mod cursor;
 mod open_subscription;
+mod report;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -63,8 +64,8 @@ pub enum SubscriptionEvent {
     /// The nodes on which it is live. Comes when it has begun, again when nodes are back or have confirmed it, and
     /// when this node is cut off.
     Live(Subscribed),
-    /// The [resume token](ClientSubscription::token) has moved without a delivery. Has the nodes on which it is live.
-    Heartbeat(Subscribed),
+    /// The [resume token](ClientSubscription::token) has moved since the listener last took it.
+    Heartbeat,
     /// A message, a gap, or another delivery.
     Delivery(Delivery),
     /// The subscription was refused. The last event.
@@ -132,12 +133,12 @@ impl ClientSubscription {
         }
     }
 
-    /// Brings the resume token up to date for a heartbeat that the listener sends by itself. Returns the nodes on which the
-    /// subscription is live now; `None` before its first event.
-    pub fn heartbeat(&mut self) -> Option<Subscribed> {
+    /// The nodes on which the subscription is live now, for a heartbeat; `None` before its first event. The listener has to
+    /// send the report, because no event repeats the changes in it.
+    pub fn next_report(&mut self) -> Option<Subscribed> {
         match &mut self.0 {
             State::Opening(_) => None,
-            State::Open(open) => Some(open.heartbeat()),
+            State::Open(open) => Some(open.next_report()),
         }
     }
 
@@ -152,7 +153,8 @@ impl ClientSubscription {
         }
     }
 
-    /// The resume token after the last delivery. `None` if this position has no token, or positions are not tracked.
+    /// The resume token after the last delivery. `None` if this position has no token, or positions are not tracked. Take it
+    /// only to send it: no heartbeat follows for a token that was taken.
     pub fn token(&mut self) -> Option<&mut ResumeToken> {
         match &mut self.0 {
             State::Opening(_) => None,

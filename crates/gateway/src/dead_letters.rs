@@ -88,7 +88,7 @@ pub(crate) async fn list(Call { api, client, query }: Call<LettersQuery>, path: 
                     }
                 }
                 SubscriptionEvent::Live(_)
-                | SubscriptionEvent::Heartbeat(_)
+                | SubscriptionEvent::Heartbeat
                 | SubscriptionEvent::Delivery(Delivery::Gap(_) | Delivery::EpochEnded(_)) => {}
                 // The end of the retained messages.
                 SubscriptionEvent::Delivery(Delivery::Live(live)) => return live.incomplete.is_empty(),

@@ -54,9 +54,7 @@ impl Items for Deliveries {
     }
 
     fn heartbeat(&mut self, out: &mut Output) {
-        if let Some(report) = self.subscription.heartbeat() {
-            out.format.heartbeat(&report, self.subscription.token(), &mut out.chunk);
-        }
+        out.format.heartbeat(&mut self.subscription, &mut out.chunk);
     }
 
     fn fill(&mut self, out: &mut Output, context: &mut Context<'_>) {
@@ -70,15 +68,18 @@ impl Items for Deliveries {
                 SubscriptionEvent::Delivery(Delivery::Message(envelope)) => envelope.payload().len(),
                 _ => 0,
             });
-            let token = self.subscription.token();
             match event {
-                SubscriptionEvent::Live(report) => out.format.notice("subscribed", &report, token, &mut out.chunk),
-                SubscriptionEvent::Heartbeat(report) => out.format.heartbeat(&report, token, &mut out.chunk),
+                SubscriptionEvent::Live(report) => {
+                    out.format
+                        .notice("subscribed", &report, self.subscription.token(), &mut out.chunk)
+                }
+                SubscriptionEvent::Heartbeat => self.heartbeat(out),
                 SubscriptionEvent::Delivery(delivery) if out.watch.may_receive(&delivery) => {
                     if let Some(session) = &mut self.session {
                         session.on_delivery(&delivery);
                     }
-                    out.format.delivery(&delivery, token, &mut out.chunk);
+                    out.format
+                        .delivery(&delivery, self.subscription.token(), &mut out.chunk);
                 }
                 SubscriptionEvent::Delivery(_) => {}
                 SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bellwether::{Delivery, Epoch, MessageJson, NodeId, Timestamp};
-use bellwether_delivery::{Refusal, ResumeToken, Subscribed, notice};
+use bellwether_delivery::{ClientSubscription, Refusal, ResumeToken, notice};
 use bellwether_message::cloud_event::{CloudEvent, SPEC_VERSION};
 use bellwether_message::json::add_cursor;
 use serde::Serialize;
@@ -59,10 +59,14 @@ impl StreamFormat {
     }
 
     /// Writes the heartbeat of a subscription.
-    pub(crate) fn heartbeat(&self, report: &Subscribed, token: Option<&mut ResumeToken>, out: &mut Vec<u8>) {
+    pub(crate) fn heartbeat(&self, subscription: &mut ClientSubscription, out: &mut Vec<u8>) {
         let Self::Sse = self else {
-            return self.notice("subscribed", report, token, out);
+            if let Some(report) = subscription.next_report() {
+                self.notice("subscribed", report, subscription.token(), out);
+            }
+            return;
         };
+        let token = subscription.token();
         out.extend_from_slice(b":\n\n");
         if token.is_some() {
             write_id(token, out);

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;
 
-use bellwether::subscriptions::StreamPosition;
+use bellwether::subscriptions::{ResumeToken, StreamPosition};
 use bellwether::{Delivery, Node, Subscription};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -18,8 +18,9 @@ pub(super) struct Cursor {
     pub(super) position: StreamPosition,
     /// Ends [`HEARTBEAT`] after the last look at the feeds.
     timer: Pin<Box<Sleep>>,
-    /// Whether the client has yet to get the position at which its subscription has ended.
-    pub(super) is_last_due: bool,
+    /// Whether the position has moved since the listener last took the token. A listener takes no token for a delivery that
+    /// its client may not receive.
+    is_unsent: bool,
 }
 
 impl Cursor {
@@ -27,7 +28,7 @@ impl Cursor {
         Self {
             position,
             timer: Box::pin(sleep(HEARTBEAT)),
-            is_last_due: false,
+            is_unsent: false,
         }
     }
 
@@ -35,21 +36,39 @@ impl Cursor {
     /// message of a flood.
     pub(super) fn record(&mut self, delivery: &Delivery, begins_turn: bool, all: &[Subscription], node: &Node) {
         self.position.record(delivery);
-        self.is_last_due = false;
+        // Following restarts the timer, which would put off the heartbeat that an unsent position waits for.
+        let may_follow = !std::mem::replace(&mut self.is_unsent, true) && begins_turn;
         if let Delivery::Live(live) = delivery {
-            let replayed = all.iter().filter(|each| each.instance() == live.instance);
-            replayed.for_each(|subscription| self.position.on_replayed(subscription));
-            self.follow(all, node);
-        } else if begins_turn && Instant::now() + HEARTBEAT >= self.timer.deadline() + LOOK_EVERY {
+            for replayed in all.iter().filter(|each| each.instance() == live.instance) {
+                self.position.on_replayed(replayed);
+                self.position.follow(replayed, node.mesh());
+            }
+        } else if may_follow && Instant::now() + HEARTBEAT >= self.timer.deadline() + LOOK_EVERY {
             self.follow(all, node);
         }
+    }
+
+    /// Gives a position to the feeds of nodes that have confirmed `all` subscriptions late.
+    pub(super) fn place(&mut self, all: &[Subscription]) {
+        all.iter().for_each(|each| self.position.place(each));
+    }
+
+    /// The resume token, which counts as sent.
+    pub(super) fn token(&mut self) -> Option<&mut ResumeToken> {
+        self.is_unsent = false;
+        self.position.token()
+    }
+
+    /// Whether the client lacks the present position. The caller has to send a heartbeat then.
+    pub(super) fn take_unsent(&mut self) -> bool {
+        std::mem::take(&mut self.is_unsent)
     }
 
     /// Records that a subscription has ended, because its node stops.
     pub(super) fn on_stop(&mut self, ended: &Subscription, node: &Node) {
         // Without a mesh, the client resumes at this node, which knows the ends of its feeds.
         if node.mesh().is_some() {
-            self.is_last_due |= self.position.follow(ended, node.mesh()) | self.position.on_stop(ended);
+            self.is_unsent |= self.position.follow(ended, node.mesh()) | self.position.on_stop(ended);
         }
     }
 
@@ -57,15 +76,17 @@ impl Cursor {
     pub(super) fn has_moved(&mut self, all: &[Subscription], node: &Node, context: &mut Context<'_>) -> bool {
         let mut has_moved = false;
         while self.timer.as_mut().poll(context).is_ready() {
-            has_moved |= self.follow(all, node);
+            self.follow(all, node);
+            has_moved |= self.take_unsent();
         }
         has_moved
     }
 
-    /// Moves the position as far as the client has read. Returns whether it has changed.
-    pub(super) fn follow(&mut self, all: &[Subscription], node: &Node) -> bool {
+    /// Moves the position as far as the client has read.
+    pub(super) fn follow(&mut self, all: &[Subscription], node: &Node) {
         self.timer.as_mut().reset(Instant::now() + HEARTBEAT);
-        let moved = all.iter().filter(|each| self.position.follow(each, node.mesh()));
-        moved.count() > 0
+        for each in all {
+            self.is_unsent |= self.position.follow(each, node.mesh());
+        }
     }
 }

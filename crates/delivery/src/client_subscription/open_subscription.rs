@@ -1,12 +1,13 @@
 //! The subscriptions behind one subscription of a client: one per instance, read in turns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use bellwether::subscriptions::{KnownNodes, ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
-use bellwether::{Delivery, GapCause, Instance, LiveReport, Node, NodeId, Pattern, ReplayFrom, Subscription};
+use bellwether::subscriptions::{ResumeToken, StreamPosition, SubscribeOptions, SubscriptionScope};
+use bellwether::{Delivery, GapCause, Instance, Node, Pattern, ReplayFrom, Subscription};
 use bellwether_access::{Caller, Denied, Permit, Session};
+use bellwether_message::Source;
 use futures_core::Stream;
 use tokio::task::JoinSet;
 
@@ -18,8 +19,6 @@ use crate::refusal::{Reason, Refusal};
 
 /// Deliveries taken from one instance before the next one gets its turn.
 const TURN_DELIVERIES: usize = 64;
-/// Maximum number of unreached nodes that a report names. All are counted.
-const MAX_NAMED: usize = 64;
 
 /// The subscriptions of one client subscription, one per instance.
 pub(super) struct OpenSubscription {
@@ -35,13 +34,10 @@ pub(super) struct OpenSubscription {
     reach: ReachWatch,
     /// Whether a busy subscription is to look at its reach before the next delivery.
     is_reach_due: bool,
-    /// Whether the last report has said that this node is cut off.
-    is_cut_off: bool,
-    /// The nodes that the last report has named as unreached.
-    unreached: Vec<NodeId>,
     /// `None` if no resume tokens are needed.
     cursor: Option<Cursor>,
-    last_report: Option<Subscribed>,
+    /// The report that the client has got last.
+    last_report: Subscribed,
     /// A subscription was disconnected for reading too slowly. To continue without it would hide a loss.
     is_disconnected: bool,
     _permits: Vec<Permit>,
@@ -85,88 +81,53 @@ impl OpenSubscription {
             let subscription = subscribed.map_err(|err| Refusal::new(Reason::Internal, err.to_string()))??;
             subscriptions.push(subscription);
         }
-        let mut this = Self {
+        // Before the report, so that no change in between is missed.
+        let reach = ReachWatch::new(node);
+        let subscribed = Subscribed::now(node, filter.scope, &subscriptions, false);
+        let this = Self {
             node: node.clone(),
             scope: filter.scope,
-            live: None,
-            reach: ReachWatch::new(node),
+            live: (!subscribed.report.is_complete()).then(|| live_on_all(node, &subscriptions)),
+            reach,
             is_reach_due: false,
-            is_cut_off: false,
-            unreached: Vec::new(),
             subscriptions,
             turn: 0,
             taken_in_turn: 0,
             cursor: None,
-            last_report: None,
+            last_report: subscribed.clone(),
             is_disconnected: false,
             _permits: permits,
         };
-        let subscribed = this.report();
-        this.live = (!subscribed.report.is_complete()).then(|| live_on_all(node, &this.subscriptions));
         Ok((this, subscribed))
     }
 
-    /// See [`ClientSubscription::heartbeat`](super::ClientSubscription::heartbeat).
-    pub(super) fn heartbeat(&mut self) -> Subscribed {
-        if let Some(cursor) = &mut self.cursor {
-            cursor.follow(&self.subscriptions, &self.node);
+    /// See [`ClientSubscription::next_report`](super::ClientSubscription::next_report).
+    pub(super) fn next_report(&mut self) -> Subscribed {
+        // The last report stays when the node stops, and so reaches no other.
+        if !self.subscriptions.is_empty() {
+            let last = &self.last_report;
+            let next = Subscribed::now(&self.node, self.scope, &self.subscriptions, last.cut_off);
+            let is_any_back =
+                last.cut_off && !next.cut_off || last.unreached.iter().any(|node| !next.unreached.contains(node));
+            if is_any_back && self.live.is_none() && !next.report.is_complete() {
+                self.live = Some(live_on_all(&self.node, &self.subscriptions));
+            }
+            self.last_report = next;
         }
-        self.repeated_report()
-    }
-
-    /// The report for a heartbeat. Not every client reads these, so a change is still reported by itself.
-    fn repeated_report(&mut self) -> Subscribed {
-        let told = (self.is_cut_off, self.unreached.clone());
-        let report = self.report();
-        self.is_cut_off = told.0;
-        self.unreached
-            .extend(told.1.into_iter().filter(|node| !report.unreached.contains(node)));
-        report
-    }
-
-    /// The nodes on which it is live now.
-    fn report(&mut self) -> Subscribed {
-        let known = self.node.known_nodes(self.scope);
-        let reports = self.subscriptions.iter();
-        let reports = reports.map(|each| known.report(each.instance(), each.patterns()));
-        let report = merge_reports(reports.collect());
-        self.is_cut_off = self.finds_cut(&known);
-        let unreached: Vec<NodeId> = known.unreached().iter().take(MAX_NAMED).cloned().collect();
-        self.unreached.clone_from(&unreached);
-        let mut zones = match self.scope {
-            SubscriptionScope::Zone => Vec::new(),
-            _ => self.node.other_zones(),
-        };
-        zones.retain(|zone| !matches!(&*zone.state, "up" | "stopped"));
-        let subscribed = Subscribed {
-            report,
-            warning: None,
-            known: (!unreached.is_empty()).then(|| known.count()),
-            unreached,
-            cut_off: self.is_cut_off,
-            unreached_zones: zones.into_iter().map(|zone| zone.zone).collect(),
-        };
-        self.last_report.insert(subscribed).clone()
-    }
-
-    /// Whether this node is cut off. That ends only when messages of another node arrive again, not with its first link.
-    fn finds_cut(&self, known: &KnownNodes) -> bool {
-        let unreached = known.unreached().len();
-        let reached = known.count().saturating_sub(unreached);
-        self.node.is_cut_off() || self.is_cut_off && reached <= 1 && unreached > 0
+        self.last_report.clone()
     }
 
     /// Tracks the position of the stream from now on, for [resume tokens](Self::token).
     pub(super) fn track_position(&mut self, node: &Node, from: &Beginning) {
         let position = &mut self.cursor.insert(Cursor::new(StreamPosition::default())).position;
+        let own = Source {
+            node: node.id().clone(),
+            epoch: node.epoch(),
+        };
         for subscription in &self.subscriptions {
             let instance = subscription.instance();
             let from = from.for_instance(instance);
-            let members = || match subscription.scope() {
-                SubscriptionScope::Zone => node.zone_members(),
-                _ => node.members(),
-            };
-            position.add_subscription(subscription, &from, (node.mesh(), node.is_on_disk(instance)), members);
+            position.add_subscription(subscription, &from, (&own, node.mesh()), node.is_on_disk(instance));
         }
     }
 
@@ -179,7 +140,7 @@ impl OpenSubscription {
 
     /// The resume token after the last delivery, if the position is tracked and has one.
     pub(super) fn token(&mut self) -> Option<&mut ResumeToken> {
-        self.cursor.as_mut()?.position.token()
+        self.cursor.as_mut()?.token()
     }
 
     /// The next event. Deliveries are only taken if `may_deliver`.
@@ -188,16 +149,15 @@ impl OpenSubscription {
             && live.as_mut().poll(context).is_ready()
         {
             self.live = None;
-            if let Some(Cursor { position, .. }) = &mut self.cursor {
-                for subscription in &self.subscriptions {
-                    position.update(subscription.instance(), &subscription.positions());
-                }
+            if let Some(cursor) = &mut self.cursor {
+                cursor.place(&self.subscriptions);
+                cursor.follow(&self.subscriptions, &self.node);
             }
-            return Poll::Ready(SubscriptionEvent::Live(self.report()));
+            return Poll::Ready(SubscriptionEvent::Live(self.next_report()));
         }
         // Not for each delivery: it takes a lock.
         if std::mem::take(&mut self.is_reach_due) && self.has_new_reach(context) {
-            return Poll::Ready(SubscriptionEvent::Live(self.report()));
+            return Poll::Ready(SubscriptionEvent::Live(self.next_report()));
         }
         let polled = match may_deliver {
             true => self.poll_delivery(context),
@@ -205,20 +165,16 @@ impl OpenSubscription {
         };
         let Poll::Ready(delivery) = polled else {
             if self.has_new_reach(context) {
-                return Poll::Ready(SubscriptionEvent::Live(self.report()));
+                return Poll::Ready(SubscriptionEvent::Live(self.next_report()));
             }
             let cursor = self.cursor.as_mut();
             return match cursor.is_some_and(|cursor| cursor.has_moved(&self.subscriptions, &self.node, context)) {
-                true => Poll::Ready(SubscriptionEvent::Heartbeat(self.repeated_report())),
+                true => Poll::Ready(SubscriptionEvent::Heartbeat),
                 false => Poll::Pending,
             };
         };
-        // With the last report, since a node that stops reaches no other.
-        if delivery.is_none()
-            && self.cursor.as_ref().is_some_and(|cursor| cursor.is_last_due)
-            && let Some(report) = self.last_report.take()
-        {
-            return Poll::Ready(SubscriptionEvent::Heartbeat(report));
+        if delivery.is_none() && self.cursor.as_mut().is_some_and(Cursor::take_unsent) {
+            return Poll::Ready(SubscriptionEvent::Heartbeat);
         }
         Poll::Ready(match delivery {
             Some(delivery) => SubscriptionEvent::Delivery(delivery),
@@ -236,22 +192,10 @@ impl OpenSubscription {
         if !self.reach.has_changed(context) {
             return false;
         }
-        let position = self.cursor.as_mut().map(|cursor| &mut cursor.position);
-        if let Some(position) = position.filter(|position| position.has_unplaced()) {
-            self.subscriptions
-                .iter()
-                .for_each(|subscription| position.place(subscription));
+        if let Some(cursor) = self.cursor.as_mut().filter(|cursor| cursor.position.has_unplaced()) {
+            cursor.place(&self.subscriptions);
         }
-        let Some(first) = self.subscriptions.first().filter(|_| !self.unreached.is_empty()) else {
-            return self.node.is_cut_off() != self.is_cut_off;
-        };
-        let known = self.node.known_nodes(self.scope);
-        let is_any_back = self.unreached.iter().any(|node| !known.unreached().contains(node));
-        let is_due = is_any_back || self.finds_cut(&known) != self.is_cut_off;
-        if is_due && self.live.is_none() && !known.report(first.instance(), first.patterns()).is_complete() {
-            self.live = Some(live_on_all(&self.node, &self.subscriptions));
-        }
-        is_due
+        self.last_report.is_outdated(&self.node, self.scope)
     }
 
     /// The next delivery of any instance. `None` once the node has stopped and everything is delivered, or one
@@ -304,20 +248,6 @@ impl OpenSubscription {
     }
 }
 
-/// Combines the reports of several subscriptions: a node counts as live only if it is live for each of them.
-fn merge_reports(reports: Vec<LiveReport>) -> LiveReport {
-    let nodes = reports.iter().map(|report| report.nodes).max().unwrap_or_default();
-    let joined = reports.iter().all(|report| report.joined);
-    let least_live = reports.iter().map(|report| report.live).min().unwrap_or_default();
-    let not_yet: BTreeSet<_> = reports.into_iter().flat_map(|report| report.not_yet).collect();
-    LiveReport {
-        live: nodes.saturating_sub(not_yet.len()).min(least_live),
-        nodes,
-        not_yet: not_yet.into_iter().collect(),
-        joined,
-    }
-}
-
 /// Returns a future that does not borrow the subscriptions, since they are read while it is pending.
 fn live_on_all(node: &Node, subscriptions: &[Subscription]) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     let each: Vec<_> = subscriptions
@@ -329,36 +259,4 @@ fn live_on_all(node: &Node, subscriptions: &[Subscription]) -> Pin<Box<dyn Futur
             live.await;
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use bellwether::NodeId;
-
-    use super::*;
-
-    fn report(live: usize, nodes: usize, not_yet: &[&str]) -> LiveReport {
-        LiveReport {
-            live,
-            nodes,
-            not_yet: not_yet.iter().map(|id| NodeId::new(id).unwrap()).collect(),
-            joined: true,
-        }
-    }
-
-    #[test]
-    fn a_node_is_live_only_if_every_subscription_is_live_on_it() {
-        assert_eq!(
-            merge_reports(vec![report(3, 3, &[]), report(3, 3, &[])]),
-            report(3, 3, &[])
-        );
-        assert_eq!(
-            merge_reports(vec![report(3, 3, &[]), report(2, 3, &["c"])]),
-            report(2, 3, &["c"])
-        );
-        assert_eq!(
-            merge_reports(vec![report(2, 3, &["c"]), report(1, 3, &["b", "c"])]),
-            report(1, 3, &["b", "c"])
-        );
-    }
 }

@@ -284,7 +284,12 @@ impl<C: Carrier> SocketTask<C> {
                     self.socket.push(self.channels.push(channel, &event));
                 }
             }
-            SubscriptionEvent::Live(report) | SubscriptionEvent::Heartbeat(report) => {
+            SubscriptionEvent::Heartbeat => {
+                if let Some(report) = subscription.next_report() {
+                    self.on_subscription_event(key, SubscriptionEvent::Live(report));
+                }
+            }
+            SubscriptionEvent::Live(report) => {
                 let cursor = subscription.cursor();
                 let response = join_response(&report, cursor.as_deref());
                 match self.channels.joined(channel, &response) {

@@ -223,7 +223,15 @@ impl SocketTask {
             _ => 0,
         });
         let (text, has_ended) = match event {
-            SourceEvent::Subscription(SubscriptionEvent::Live(report) | SubscriptionEvent::Heartbeat(report)) => {
+            SourceEvent::Subscription(SubscriptionEvent::Heartbeat) => {
+                if let Source::Subscription(subscription) = source
+                    && let Some(report) = subscription.next_report()
+                {
+                    self.on_event(key, SourceEvent::Subscription(SubscriptionEvent::Live(report)));
+                }
+                return;
+            }
+            SourceEvent::Subscription(SubscriptionEvent::Live(report)) => {
                 self.watch.force_recheck();
                 let (report, cursor) = (&report, source.cursor());
                 (ServerFrame::Subscribed { id, report, cursor }.text(), false)

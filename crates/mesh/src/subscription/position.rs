@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use bellwether_broker::{Delivery, EpochEnded, GapCause, Position};
 use bellwether_message::{Epoch, Instance, Source};
-use bellwether_protocol::member::Member;
 
 use self::following::Following;
 use super::{FeedPosition, ReplayFrom, Subscription};
@@ -53,14 +52,13 @@ enum InstanceState {
 }
 
 impl StreamPosition {
-    /// Adds a new subscription that starts at `from`. `members` returns this node and all others; it is needed if the
-    /// instance is kept on disk.
+    /// Adds a new subscription that starts at `from`, at the node `own`.
     pub fn add_subscription(
         &mut self,
         subscription: &Subscription,
         from: &ReplayFrom,
-        (mesh, is_on_disk): (Option<&Mesh>, bool),
-        members: impl FnOnce() -> Vec<Member>,
+        (own, mesh): (&Source, Option<&Mesh>),
+        is_on_disk: bool,
     ) {
         let (instance, mut from) = (subscription.instance(), from.clone());
         self.is_alone = mesh.is_none();
@@ -70,8 +68,8 @@ impl StreamPosition {
             ReplayFrom::Resume(_) | ReplayFrom::Token(..) => from.take_time(),
             _ => following.began.map(|began| began.time),
         };
-        let absent = mesh.map(|mesh| mesh.in_scope(subscription.scope()).absentees([]));
-        let absent = absent.unwrap_or_default();
+        let mesh = mesh.map(|mesh| mesh.in_scope(subscription.scope()));
+        let absent = mesh.as_ref().map(|mesh| mesh.absentees([])).unwrap_or_default();
         let state = match from {
             ReplayFrom::Earliest | ReplayFrom::Resume(_) => InstanceState::FromFirst,
             ReplayFrom::Last(_) | ReplayFrom::Time(_) | ReplayFrom::After(_) => InstanceState::NotResumable,
@@ -82,6 +80,7 @@ impl StreamPosition {
             self.on_disk.push(instance);
         }
         self.date_token();
+        let nodes = (own, mesh.as_ref());
         match &from {
             ReplayFrom::Live => {
                 self.update(instance, &subscription.positions());
@@ -101,10 +100,10 @@ impl StreamPosition {
                     });
                 }
                 let newest = positions.iter().map(|position| position.source.epoch).max();
-                self.name_others(subscription, members, newest.map_or(Epoch(u64::MAX), Epoch::next));
+                self.name_others(subscription, nodes, newest.map_or(Epoch(u64::MAX), Epoch::next));
             }
             ReplayFrom::Earliest if is_on_disk => {
-                self.name_others(subscription, members, Epoch(0));
+                self.name_others(subscription, nodes, Epoch(0));
                 for absent in absent.into_iter().filter(|absent| absent.fate.is_member()) {
                     let (node, epoch) = (absent.source.node, Epoch(0));
                     self.token.set(instance, &Arc::new(Source { node, epoch }), 0);
@@ -116,7 +115,7 @@ impl StreamPosition {
 
     /// Names the nodes that the token does not name yet, if the instance is on disk: their feeds are read from epoch
     /// `from` on.
-    fn name_others(&mut self, subscription: &Subscription, members: impl FnOnce() -> Vec<Member>, from: Epoch) {
+    fn name_others(&mut self, subscription: &Subscription, (own, mesh): (&Source, Option<&Mesh>), from: Epoch) {
         let instance = subscription.instance();
         if !self.on_disk.contains(&instance) {
             return;
@@ -127,8 +126,11 @@ impl StreamPosition {
             .iter()
             .filter(|source| source.epoch >= from);
         let absent = absent.map(|source| (source.node.clone(), source.epoch.next()));
-        let members = members().into_iter().map(|member| (member.node, member.epoch));
-        for (node, epoch) in absent.chain(members) {
+        let members = mesh
+            .into_iter()
+            .flat_map(Mesh::members)
+            .map(|member| (member.node, member.epoch));
+        for (node, epoch) in absent.chain(members).chain([(own.node.clone(), own.epoch)]) {
             if !self.token.names_node(instance, &node) {
                 let epoch = from.min(epoch);
                 self.token.set(instance, &Arc::new(Source { node, epoch }), 0);
@@ -136,8 +138,8 @@ impl StreamPosition {
         }
     }
 
-    /// Updates the seq from which the subscription receives each feed known now.
-    pub fn update(&mut self, instance: Instance, positions: &[Position]) {
+    /// Records the seq from which the subscription receives each of these feeds.
+    fn update(&mut self, instance: Instance, positions: &[Position]) {
         let is_live = self.states.get(&instance) == Some(&InstanceState::Live);
         for Position { source, live_from } in positions {
             match live_from {
@@ -163,14 +165,16 @@ impl StreamPosition {
         self.token.feeds().any(|feed| feed.seq == FeedPosition::LIVE)
     }
 
-    /// Sets the positions that were unknown, as far as the subscription knows them now.
+    /// Gives a position to the feeds that had none, as far as their nodes have confirmed the subscription. Unlike
+    /// [`follow`](Self::follow), it does not wait for unread deliveries.
     pub fn place(&mut self, subscription: &Subscription) {
-        let instance = subscription.instance();
-        for Position { source, live_from } in subscription.positions() {
-            if let Some(seq) = live_from.filter(|_| self.token.seq(instance, &source) == Some(FeedPosition::LIVE)) {
-                self.token.set(instance, &source, seq - 1);
-            }
-        }
+        let (instance, mut positions) = (subscription.instance(), subscription.positions());
+        positions.retain(|Position { source, live_from }| {
+            let is_unplaced = self.token.seq(instance, source) == Some(FeedPosition::LIVE);
+            // Before a feed that is wanted whole, deliveries of earlier epochs may be unread.
+            live_from.is_some_and(|first| is_unplaced || first > 1 && !self.token.names_node(instance, &source.node))
+        });
+        self.update(instance, &positions);
     }
 
     /// Marks the end of the subscription's replay, or of the part that a silent node has sent later.

@@ -2,15 +2,18 @@
 
 mod story;
 
+use std::task::{Context, Poll, Waker};
+
 use bellwether::subscriptions::ResumeToken;
+use bellwether_delivery::SubscriptionEvent;
 use bellwether_full_stack::randomness;
 use bellwether_full_stack::rng::Rng;
 use bellwether_history::{Checker, Invariant, Rules, Violation};
 use bellwether_lock::RwLock;
 use bellwether_message::planted::{Planted, plant};
 
-use self::story::{Played, play};
-use crate::WITHOUT_SECRET;
+use self::story::{Played, play, subscribe};
+use crate::*;
 
 const ONE_MESH: [&str; 3] = [""; 3];
 const TWO_ZONES: [&str; 3] = ["hub", "shop", "hub"];
@@ -200,6 +203,26 @@ fn a_clock_that_is_an_hour_off_hides_nothing() {
             &format!("{begin}, sell 2, restart 2, stop 2, forget 2, restart 3, replay 3 30"),
         );
     }
+}
+
+/// A listener takes no token for a message that its client may not receive.
+#[tokio::test(start_paused = true)]
+async fn messages_that_are_withheld_from_a_client_cause_heartbeats() {
+    let hosts = Hosted::linked(&WITHOUT_SECRET).await;
+    let (mut subscription, _) = subscribe(hosts.node(1), Instance::Events, "live").await;
+    let mut heartbeats = Vec::new();
+    for second in 1..=70 {
+        if second <= 20 {
+            hosts.node(1).publish(Instance::Events, &sale(second)).unwrap();
+        }
+        sleep(Duration::from_secs(1)).await;
+        while let Poll::Ready(event) = subscription.poll_event(&mut Context::from_waker(Waker::noop()), true) {
+            if let SubscriptionEvent::Heartbeat = event {
+                heartbeats.extend(subscription.token().unwrap().feeds().map(|feed| feed.seq));
+            }
+        }
+    }
+    assert_eq!(heartbeats, [15, 20]);
 }
 
 /// A story of three hosts, one of which is absent for [`LONG`]. In the end all run, and the client is connected.

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 
 use bellwether::Timestamp;
 use bellwether::access::{Access, Credentials};
-use bellwether_delivery::{ClientSubscription, SubscriptionEvent, SubscriptionFilter};
+use bellwether_delivery::{ClientSubscription, Subscribed, SubscriptionEvent, SubscriptionFilter};
 use bellwether_full_stack::record::Record;
 use bellwether_full_stack::rng::Fingerprint;
 use bellwether_full_stack::subscriber::kind_of;
@@ -184,14 +184,7 @@ impl Stage {
             };
             let noted = looks_back.map_or(from.clone(), |time| format!("ago:{}", time.as_millis()));
             self.note(host, Kind::subscribe_call(sub, instance, ["sales:*"], noted));
-            let caller = Access::open().authenticate(Credentials::Anonymous, Timestamp::now());
-            let (node, session) = (self.hosts.node(host).clone(), caller.unwrap().open_session().unwrap());
-            let (wanted, all) = (
-                BTreeMap::from([(instance, patterns().into())]),
-                SubscriptionFilter::default(),
-            );
-            let opening = ClientSubscription::open(node, Arc::new(session), wanted, from.parse().unwrap(), all, true);
-            let (subscription, subscribed) = opening.await.unwrap();
+            let (subscription, subscribed) = subscribe(self.hosts.node(host), instance, &from).await;
             let unconfirmed = subscribed.report.not_yet.iter().chain(&subscribed.unreached);
             let unconfirmed = unconfirmed.map(|node| node.as_str().into()).collect();
             self.note(host, Kind::SubscribeOk { sub, unconfirmed });
@@ -207,6 +200,15 @@ impl Stage {
     }
 }
 
+pub(super) async fn subscribe(node: &Node, instance: Instance, from: &str) -> (ClientSubscription, Subscribed) {
+    let caller = Access::open().authenticate(Credentials::Anonymous, Timestamp::now());
+    let session = Arc::new(caller.unwrap().open_session().unwrap());
+    let wanted = BTreeMap::from([(instance, patterns().into())]);
+    let (from, all) = (from.parse().unwrap(), SubscriptionFilter::default());
+    let opening = ClientSubscription::open(node.clone(), session, wanted, from, all, true);
+    opening.await.unwrap()
+}
+
 async fn read(mut subscription: ClientSubscription, sub: u64, client: Arc<Mutex<Client>>, note: impl Fn(Delivery)) {
     loop {
         client.lock().cursor = subscription.cursor().map(|token| (sub, token));
@@ -215,7 +217,7 @@ async fn read(mut subscription: ClientSubscription, sub: u64, client: Arc<Mutex<
                 client.lock().got.push(describe(std::slice::from_ref(&delivery)));
                 note(delivery);
             }
-            SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat(_) => {}
+            SubscriptionEvent::Live(_) | SubscriptionEvent::Heartbeat => {}
             SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => return,
         }
     }
