@@ -88,10 +88,10 @@ pub(in crate::commands) fn gap_text(gap: &Gap) -> String {
         "disconnected" => "this subscriber read too slowly and is disconnected",
         "link_overrun" => "the link to this node fell too far behind",
         "backlog_overrun" => "the node no longer keeps them",
-        "restarted" => "the node has restarted and forgotten them",
+        "restarted" => "they were lost when the node stopped or restarted",
         "unverified" => "they arrived with a wrong signature",
         "unreachable" => {
-            "a node was out of reach; some may be older than asked for, or have reached another member of a queue group"
+            "the node was out of reach, or is gone for good; some may not have been meant for this subscriber"
         }
         "storage" => "the files of that node are damaged",
         other => &printable(other),
@@ -106,27 +106,25 @@ fn ended_text(ended: &EpochEnded) -> String {
         last_seq,
         ..
     } = ended;
-    if ended.tail_unknown && *last_seq == 0 {
-        format!(
-            "-- the run {} of node {node} is over: none of its messages of {instance} was seen here, some may be lost with it",
-            ended.epoch
-        )
-    } else if ended.tail_unknown {
-        format!(
-            "-- node {node} is gone: its last message of {instance} seen here has seq {last_seq}, later ones may be \
-             lost with it"
-        )
-    } else {
-        format!("-- node {node} has stopped: its last message of {instance} has seq {last_seq}")
+    let over = format!("-- run {} of node {node} is over", ended.epoch);
+    match (ended.tail_unknown, last_seq) {
+        (true, 0) => format!("{over}: if it published messages of {instance}, they are missing"),
+        (true, _) => format!(
+            "-- node {node} is gone, or was restarted: if it published messages of {instance} after seq {last_seq}, they are missing"
+        ),
+        (false, 0) => format!("{over}: it published no message of {instance}"),
+        (false, _) => format!("{over}: its last message of {instance} has seq {last_seq}"),
     }
 }
 
 fn live_text(live: &Live) -> String {
     let Live { instance, replayed, .. } = live;
-    let text = format!("-- {instance} is live: {replayed} messages were replayed");
     match live.incomplete[..] {
-        [] => text,
-        _ => format!("{text}; nodes that could not be asked: {}", names(&live.incomplete)),
+        [] => format!("-- {instance} is live: {replayed} messages were replayed"),
+        _ => format!(
+            "-- {instance} is incomplete: {replayed} messages were replayed; nodes that could not be asked: {}",
+            names(&live.incomplete)
+        ),
     }
 }
 
@@ -172,7 +170,7 @@ mod tests {
             ),
             (
                 gap(r#""cause":"restarted","exact":false"#),
-                format!("-- missing: up to {of_gap}: the node has restarted and forgotten them"),
+                format!("-- missing: up to {of_gap}: they were lost when the node stopped or restarted"),
             ),
             (
                 gap(r#""cause":"new\ncause","exact":false"#),
@@ -181,11 +179,11 @@ mod tests {
             (
                 r#"{"epoch_ended":{"instance":"alerts","node":"b","epoch":1,"last_seq":7,"tail_unknown":false}}"#
                     .into(),
-                "-- node b has stopped: its last message of alerts has seq 7".into(),
+                "-- run 1 of node b is over: its last message of alerts has seq 7".into(),
             ),
             (
                 r#"{"live":{"instance":"alerts","replayed":0,"incomplete":["b","c"]}}"#.into(),
-                "-- alerts is live: 0 messages were replayed; nodes that could not be asked: b, c".into(),
+                "-- alerts is incomplete: 0 messages were replayed; nodes that could not be asked: b, c".into(),
             ),
         ] {
             let notice = notice_of(&Bytes::from(json)).unwrap();
