@@ -3,6 +3,7 @@
 pub(super) mod filter;
 pub(super) mod notice;
 mod retained;
+mod until;
 
 use bellwether_client::{
     Beginning, Client, Continuation, Cursor, Delivery, Item, Loss, NodeAddress, StreamError, Subscribe as Request,

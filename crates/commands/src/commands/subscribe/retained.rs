@@ -9,9 +9,9 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 
 use super::notice::notice_of;
+use super::until::Until;
 use super::{Printer, Subscribe};
 use crate::failure::{Failure, print_warnings};
-use crate::message_line::published_at;
 use crate::past::End;
 
 impl Subscribe {
@@ -40,7 +40,7 @@ impl Subscribe {
 /// not be asked.
 pub(super) async fn print(printer: Printer, subscriptions: Vec<Subscription>, until: End) -> Result<(), Failure> {
     let mut reader = Reader {
-        until,
+        until: Until::new(until, Timestamp::now()),
         has_cursors: subscriptions.len() == 1,
         is_complete: true,
         is_loss_known: false,
@@ -79,7 +79,7 @@ struct Next {
 /// Reads messages, and prints gaps and other notices between them.
 struct Reader {
     printer: Printer,
-    until: End,
+    until: Until,
     /// Whether to print resume tokens. Each belongs to one subscription, and is no position in the others.
     has_cursors: bool,
     /// Whether all nodes have returned what they retain.
@@ -98,13 +98,16 @@ impl Reader {
                     self.printer.on_item(item, subscription)?;
                     continue;
                 }
+                Item::Reconnected(_) => {
+                    self.until.on_reconnected();
+                    continue;
+                }
                 _ => continue,
             };
             let cursor = subscription.cursor().filter(|_| self.has_cursors);
             match notice_of(&json) {
                 None => {
-                    let published_at = published_at(&json).unwrap_or(Timestamp::from_millis(i64::MIN));
-                    if self.until.includes(published_at) {
+                    if let Some(published_at) = self.until.on_message(&json) {
                         let cursor = cursor.cloned();
                         return Ok(Some(Next {
                             published_at,
@@ -115,12 +118,15 @@ impl Reader {
                 }
                 // On how many nodes it is live matters for new messages only.
                 Some(Delivery::Subscribed(report)) => print_warnings(report.warning),
-                Some(Delivery::Live(live)) => {
+                Some(Delivery::Live(mut live)) => {
+                    live.incomplete
+                        .retain(|node| !self.until.has_passed(live.instance, node));
                     self.is_complete &= live.incomplete.is_empty();
                     self.printer.print(Some(Delivery::Live(live)), &json, cursor)?;
                     return Ok(None);
                 }
-                Some(notice) => self.printer.print(Some(notice), &json, cursor)?,
+                Some(notice) if self.until.includes(&notice) => self.printer.print(Some(notice), &json, cursor)?,
+                Some(_) => {}
             }
         }
         Ok(None)
