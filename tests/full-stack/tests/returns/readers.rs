@@ -127,6 +127,12 @@ fn a_forgotten_member_is_not_reported_for_epochs_before_the_period() {
 }
 
 #[test]
+fn epochs_are_reported_that_their_node_has_lost_with_its_data_directory() {
+    let story = "open 1, close, sell 2, restart 2, wait 5, sell 2, stop 2, wipe 2, start 2, wait 10, open 3";
+    gets(story, ["| | end? end? live"; 2]);
+}
+
+#[test]
 fn a_clean_restart_is_reported_only_for_messages_that_may_be_wanted() {
     gets(
         "open 1, close, restart 2, restart 2, restart 3, restart 1, wait 10, open 3",

@@ -231,6 +231,10 @@ impl ReplayTask<'_> {
         if !has_all {
             epochs.extend(earlier().filter(|epoch| *epoch > moment));
         }
+        // A node that has lost its data directory has forgotten its epochs.
+        let known = self.mesh.map(|mesh| mesh.epochs_before(&source.node, source.epoch));
+        let known = owed.among(known.unwrap_or_default().iter(), source.epoch);
+        epochs.extend(known.into_iter().filter(|epoch| !history.earlier.contains(epoch)));
         let is_passed_over = matches!(owed, Owed::Unplaced(_) | Owed::Unnamed(_));
         epochs.extend(running.filter(|_| !has_all || is_passed_over));
         if let Some(past) = past.filter(|past| owed.includes(past)) {

@@ -51,6 +51,7 @@ struct Stage {
 ///
 /// - `sell H` publishes a message that matches, `chat H` one that does not;
 /// - `stop H`, `kill H`, `start H`, `restart H`, `forget H`, `cut H`, `heal`, `clock H SECONDS` and `wait SECONDS`;
+/// - `wipe H` deletes the data directory of a node that does not run;
 /// - `open H` subscribes or resumes, `replay H SECONDS` looks back, and `close` disconnects.
 pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
     let mut stage = Stage {
@@ -99,6 +100,10 @@ impl Stage {
                 self.hosts.start(host()).await;
                 self.note(host(), Kind::Start {});
                 sleep(Duration::from_secs(2)).await;
+            }
+            "wipe" => {
+                self.hosts.disks[host() - 1] = RecordedDisk::default();
+                std::fs::remove_dir_all(self.hosts.folder.path().join(words[1])).unwrap();
             }
             "forget" => {
                 let node = NodeId::new(&format!("n{}", host())).unwrap();
