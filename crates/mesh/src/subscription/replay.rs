@@ -208,6 +208,7 @@ impl<'a> ReplayTask<'a> {
         let sink = self.begin(from).await?;
         self.report_absent().await?;
         self.catch_up(sink).await?;
+        self.report_uncopied().await?;
         let Ok(live) = self.broker.subscribe(self.instance, self.patterns.clone()) else {
             return Ok(());
         };

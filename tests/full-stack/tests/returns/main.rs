@@ -39,6 +39,8 @@ struct Hosted {
     folder: TempDir,
     zones: Vec<&'static str>,
     disks: Vec<RecordedDisk>,
+    /// Whether the nodes that start from now on have a copy of the instance on disk.
+    has_copies: bool,
     running: Vec<Option<(Node, HostSockets)>>,
 }
 
@@ -57,6 +59,7 @@ impl Hosted {
             net,
             folder: tempfile::tempdir().unwrap(),
             zones: zones.to_vec(),
+            has_copies: false,
             disks: zones.iter().map(|_| RecordedDisk::default()).collect(),
             running: zones.iter().map(|_| None).collect(),
         }
@@ -86,7 +89,9 @@ impl Hosted {
             .listen(address_of(host))
             .data_dir(self.folder.path().join(host.to_string()))
             .disk(Arc::new(self.disks[host - 1].clone()))
-            .instance(AUDIT, |audit| audit.storage = Storage::Disk)
+            .instance(AUDIT, |audit| {
+                (audit.storage, audit.copies) = (Storage::Disk, self.has_copies.into())
+            })
             .host(Host {
                 sockets: Arc::new(sockets.clone()),
                 clock: clock::of(host),

@@ -127,6 +127,16 @@ fn a_forgotten_member_is_not_reported_for_epochs_before_the_period() {
 }
 
 #[test]
+fn an_epoch_that_the_copies_of_a_forgotten_member_lack_is_reported() {
+    let story = "copies, restart 1, restart 2, restart 3, wait 40, open 1, close, sell 2, wait 5, restart 2, wait 5, \
+                 cut 2, sell 2, kill 2, heal, wait 30, forget 2, open 3";
+    assert_eq!(
+        holds(&ONE_MESH, story).got,
+        ["| | end? end? live", "| | 1 end end? live"]
+    );
+}
+
+#[test]
 fn epochs_are_reported_that_their_node_has_lost_with_its_data_directory() {
     let story = "open 1, close, sell 2, restart 2, wait 5, sell 2, stop 2, wipe 2, start 2, wait 10, open 3";
     gets(story, ["| | end? end? live"; 2]);

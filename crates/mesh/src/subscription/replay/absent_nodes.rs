@@ -1,11 +1,12 @@
 //! Nodes that cannot even be asked for a replay, and have no copies. A member is named and awaited; of a former member, the
 //! owed epochs are reported.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bellwether_broker::GapCause;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_message::{NodeId, Source};
+use bellwether_message::{Epoch, NodeId, Source};
 
 use super::lost_epochs::Owed;
 use super::positions::Start;
@@ -94,13 +95,7 @@ impl<'a> ReplayTask<'a> {
     ) -> Result<(), Unsubscribed> {
         let Source { node, epoch } = &absent.source;
         let mut epochs = self.owed_as_known_here(node, owed);
-        if let Some(mesh) = self.mesh_for_programs()
-            && owed != Owed::Retained
-            && !self.lacks_nothing_of(absent)
-        {
-            epochs.extend(owed.among(mesh.epochs_before(node, *epoch).iter(), *epoch));
-            epochs.insert(*epoch);
-        }
+        epochs.extend(self.owed_of_absentee(absent, owed));
         let next = epochs.last().map_or(*epoch, |last| *last.max(epoch)).next();
         self.report_epochs(node, epochs, cause).await?;
         self.unplaced.remove(node);
@@ -108,6 +103,39 @@ impl<'a> ReplayTask<'a> {
         // A node whose end was not seen may return in the same epoch, and then goes on where it was.
         if let Some(past) = self.past_of(node).filter(|past| *past.source == absent.source) {
             self.positions.set(&past.source, Start::of_epoch(next));
+        }
+        Ok(())
+    }
+
+    /// The owed epochs of a node that cannot name them, whether they had messages or not.
+    fn owed_of_absentee(&self, absent: &Absentee, owed: Owed) -> BTreeSet<Epoch> {
+        let Source { node, epoch } = &absent.source;
+        let is_owed = owed != Owed::Retained && !self.lacks_nothing_of(absent);
+        let Some(mesh) = self.mesh_for_programs().filter(|_| is_owed) else {
+            return BTreeSet::new();
+        };
+        let mut epochs = owed.among(mesh.epochs_before(node, *epoch).iter(), *epoch);
+        epochs.insert(*epoch);
+        epochs
+    }
+
+    /// Notes the owed epochs of a forgotten node that are later than all its copies.
+    pub(super) fn note_uncopied(&mut self, source: &Source, owed: Owed) {
+        let Some((mesh, newest)) = self.mesh.zip(self.newest_copied(source)) else {
+            return;
+        };
+        for absent in mesh.absentees([source.node.clone()]) {
+            if absent.source.node == source.node && matches!(absent.fate, Fate::Forgotten(_)) {
+                let later = self.owed_of_absentee(&absent, owed).split_off(&newest.next());
+                self.account.after_copies.push((absent.source.node, later));
+            }
+        }
+    }
+
+    /// Reports the [noted](Self::note_uncopied) epochs. Call it once the copies are read.
+    pub(super) async fn report_uncopied(&mut self) -> Result<(), Unsubscribed> {
+        for (node, epochs) in std::mem::take(&mut self.account.after_copies) {
+            self.report_epochs(&node, epochs, GapCause::Unreachable).await?;
         }
         Ok(())
     }

@@ -87,6 +87,8 @@ pub(super) struct Account {
     pub(super) seen: Vec<(Arc<Source>, u64)>,
     /// The feeds whose end this replay has reported.
     pub(super) ended: BTreeSet<Arc<Source>>,
+    /// The epochs of forgotten nodes that are reported after their copies.
+    pub(super) after_copies: Vec<(NodeId, BTreeSet<Epoch>)>,
     /// The last seqs of owed feeds, as their nodes have told them.
     last_seqs: BTreeMap<Source, u64>,
     /// Nodes that have not told their history. They are asked again once the subscription is live.
@@ -153,6 +155,7 @@ impl ReplayTask<'_> {
         let mut lost = Vec::new();
         for (source, owed) in unsettled {
             self.account.add(&source.node, owed);
+            self.note_uncopied(&source, owed);
             let epochs = match histories.get(&source.node) {
                 Some(history) => self.owed_in_history(&source, owed, history),
                 None if self.awaits_history(&source.node) => continue,

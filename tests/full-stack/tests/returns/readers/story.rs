@@ -51,7 +51,7 @@ struct Stage {
 ///
 /// - `sell H` publishes a message that matches, `chat H` one that does not;
 /// - `stop H`, `kill H`, `start H`, `restart H`, `forget H`, `cut H`, `heal`, `clock H SECONDS` and `wait SECONDS`;
-/// - `wipe H` deletes the data directory of a node that does not run;
+/// - `wipe H` deletes the data directory of a node that does not run, and `copies` turns these on for later starts;
 /// - `open H` subscribes or resumes, `replay H SECONDS` looks back, and `close` disconnects.
 pub(super) async fn play(zones: &[&'static str], story: &str) -> Played {
     let mut stage = Stage {
@@ -101,6 +101,7 @@ impl Stage {
                 self.note(host(), Kind::Start {});
                 sleep(Duration::from_secs(2)).await;
             }
+            "copies" => self.hosts.has_copies = true,
             "wipe" => {
                 self.hosts.disks[host() - 1] = RecordedDisk::default();
                 std::fs::remove_dir_all(self.hosts.folder.path().join(words[1])).unwrap();
