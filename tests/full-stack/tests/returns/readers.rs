@@ -137,6 +137,12 @@ fn an_epoch_that_the_copies_of_a_forgotten_member_lack_is_reported() {
 }
 
 #[test]
+fn a_forgotten_member_that_was_started_last_is_not_reported_at_every_resume() {
+    let story = "open 1, close, sell 3, restart 3, stop 3, forget 3, open 1, wait 60, open 1";
+    assert_eq!(holds(&ONE_MESH, story).got, ["| | end? end? live | live"; 2]);
+}
+
+#[test]
 fn epochs_are_reported_that_their_node_has_lost_with_its_data_directory() {
     let story = "open 1, close, sell 2, restart 2, wait 5, sell 2, stop 2, wipe 2, start 2, wait 10, open 3";
     gets(story, ["| | end? end? live"; 2]);

@@ -101,7 +101,33 @@ impl StreamPosition {
         self.name_absent(instance, &snapshot.absent);
         // A node that catches up may have further epochs to report.
         if arriving().all(|(source, seq)| seq.is_some() || self.token.names_node(instance, &source.node)) {
+            self.complete_forgotten(instance, &snapshot);
             self.advance_time(instance, &snapshot);
+        }
+    }
+
+    /// On disk, the newest feed stays in the token even if its node is forgotten. Marks that node's last epoch as reported.
+    fn complete_forgotten(&mut self, instance: Instance, snapshot: &Snapshot) {
+        let newest = self.token.feeds().filter(|feed| feed.instance == instance).last();
+        let Some(newest) = newest.filter(|_| self.on_disk.contains(&instance)) else {
+            return;
+        };
+        let node = &newest.source.node;
+        let is_open = snapshot.awaited.contains(node) || snapshot.progress.feeds.iter().any(|(of, _)| of.node == *node);
+        let absent = snapshot.absent.iter().find(|absent| absent.source.node == *node);
+        if let Some(Absentee {
+            source,
+            fate: Fate::Forgotten(_),
+        }) = absent
+            && !is_open
+            && source.epoch >= newest.source.epoch
+        {
+            let last = self
+                .token
+                .seq(instance, source)
+                .filter(|seq| *seq != FeedPosition::LIVE);
+            self.token
+                .complete(instance, &Arc::new(source.clone()), last.unwrap_or(0));
         }
     }
 
