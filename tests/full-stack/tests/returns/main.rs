@@ -86,7 +86,6 @@ impl Hosted {
     async fn start(&mut self, host: usize) {
         let sockets = HostSockets::new(&self.net);
         let mut builder = Node::builder(NodeId::new(&format!("n{host}")).unwrap())
-            .listen(address_of(host))
             .data_dir(self.folder.path().join(host.to_string()))
             .disk(Arc::new(self.disks[host - 1].clone()))
             .instance(AUDIT, |audit| {
@@ -97,7 +96,7 @@ impl Hosted {
                 clock: clock::of(host),
             });
         if self.zones != WITHOUT_SECRET {
-            builder = builder.secrets([SECRET]).unwrap();
+            builder = builder.secrets([SECRET]).unwrap().listen(address_of(host));
         }
         for other in (1..=self.zones.len()).filter(|other| *other != host) {
             builder = builder.seed(address_of(other).to_string());

@@ -69,12 +69,12 @@ fn gets(story: &str, expected: [&str; 2]) {
 fn a_replay_names_a_member_that_is_stopped_or_long_dead_and_reads_it_when_it_is_back() {
     gets(
         "sell 2, stop 2, replay 1 60, wait 30, start 2",
-        ["| live:n2 end? live", "| live:n2 1 end live"],
+        ["| live:n2 gap:1 end live", "| live:n2 1 end live"],
     );
     let story = "sell 2, kill 2, wait 330, restart 1, replay 1 3600, wait 330, start 2";
     assert_eq!(
         holds(&ONE_MESH, story).got,
-        ["| end? live:n2 end? live", "| live:n2 1 end live"]
+        ["| live:n2 end? live", "| live:n2 1 end live"]
     );
 }
 
@@ -95,11 +95,12 @@ fn a_forgotten_member_is_reported_for_its_time_and_makes_no_later_replay_incompl
 #[test]
 fn each_epoch_of_a_forgotten_member_is_reported() {
     let runs = "open 1, close, sell 2, restart 2, wait 5, sell 2, kill 2, start 2, wait 10, sell 2";
-    for (end, reader) in [("stop 2", "open 3"), ("kill 2, wait 30", "replay 3 120")] {
-        gets(
-            &format!("{runs}, {end}, forget 2, {reader}"),
-            ["| | end? end? end? live"; 2],
-        );
+    let expected = ["| | end? end? end? live"; 2];
+    gets(&format!("{runs}, stop 2, forget 2, open 3"), expected);
+    // Other zones list a crashed member for five minutes, even if it is forgotten.
+    for (zones, listed_for) in [(ONE_MESH, 2), (TWO_ZONES, 300)] {
+        let story = format!("{runs}, kill 2, wait 30, forget 2, wait {listed_for}, replay 3 600");
+        assert_eq!(holds(&zones, &story).got, expected, "{story}");
     }
 }
 
@@ -115,7 +116,7 @@ fn the_epochs_of_a_forgotten_member_outlast_the_nodes_that_have_seen_them() {
         (ONE_MESH, format!("kill 2, wait 8, forget 2, {rollout}")),
     ] {
         // The second resume is told nothing of the member again.
-        let story = format!("{begin}, {rollout}, {end}, open 3, wait 60, open 1");
+        let story = format!("{begin}, {rollout}, {end}, wait 2, open 3, wait 60, open 1");
         assert_eq!(holds(&zones, &story).got, ["| | end? end? live | live"; 2], "{story}");
     }
 }
@@ -129,7 +130,7 @@ fn a_forgotten_member_is_not_reported_for_epochs_before_the_period() {
 #[test]
 fn an_epoch_that_the_copies_of_a_forgotten_member_lack_is_reported() {
     let story = "copies, restart 1, restart 2, restart 3, wait 40, open 1, close, sell 2, wait 5, restart 2, wait 5, \
-                 cut 2, sell 2, kill 2, heal, wait 30, forget 2, open 3";
+                 cut 2, sell 2, kill 2, heal, wait 30, forget 2, wait 2, open 3";
     assert_eq!(
         holds(&ONE_MESH, story).got,
         ["| | end? end? live", "| | 1 end end? live"]
@@ -160,7 +161,7 @@ fn a_clean_restart_is_reported_only_for_messages_that_may_be_wanted() {
 #[test]
 fn a_resume_reports_the_epochs_of_a_node_that_its_token_does_not_name() {
     let story = "open 1, close, sell 2, restart 2, sell 2, kill 2, start 2, wait 10, sell 2, open 3";
-    gets(story, ["| | end? end? 3 live", "| | 1 end 2 end 3 live"]);
+    gets(story, ["| | gap:1 end end? 3 live", "| | 1 end 2 end 3 live"]);
 }
 
 #[test]
@@ -180,7 +181,10 @@ fn a_node_that_was_away_stays_owed_over_further_resumes() {
         "open 1, close, sell 2, restart 2, wait 10, sell 2, stop 2, open 3, wait 60, close, start 2, wait 10, open 1";
     gets(
         story,
-        ["| | live:n2 | end? end? live", "| | live:n2 | 1 end 2 end live"],
+        [
+            "| | live:n2 | gap:1 end gap:1 end live",
+            "| | live:n2 | 1 end 2 end live",
+        ],
     );
 }
 
@@ -220,11 +224,11 @@ fn a_clock_that_is_an_hour_off_hides_nothing() {
             &format!("{begin}, open 1, kill 1, sell 2, restart 2, restart 3, open 3"),
         );
         holds(&ONE_MESH, &format!("{begin}, sell 2, stop 2, restart 3, replay 3 30"));
-        holds(
-            &ONE_MESH,
-            &format!("{begin}, sell 2, restart 2, stop 2, forget 2, restart 3, replay 3 30"),
-        );
     }
+    holds(
+        &ONE_MESH,
+        "clock 2 -3600, restart 2, wait 35, sell 2, restart 2, stop 2, forget 2, restart 3, replay 3 30",
+    );
 }
 
 /// A listener takes no token for a message that its client may not receive.
