@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether_broker::Scope;
 use bellwether_message::{Epoch, NodeId, Source, Timestamp};
-use bellwether_protocol::life::{Life, Notice};
+use bellwether_protocol::life::{Life, Notice, Parting};
 use bellwether_protocol::member::MemberState;
 
 use crate::mesh::Mesh;
@@ -141,6 +141,8 @@ impl Mesh {
         let own_start = self.shared.broker.timestamp().before(self.uptime());
         match seen_at {
             Some(seen_at) => seen_at.max(announced),
+            // It was gone before this notice was written.
+            None if notice.parting == Parting::Forgotten => announced,
             None if own_start > announced => own_start.min(announced.after(STOP_TAKES)),
             None => announced.after(STOP_TAKES),
         }
