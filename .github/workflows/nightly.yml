@@ -18,6 +18,7 @@ jobs:
           - soak protocol
           - soak nodes
           - soak crowd
+          - soak days
           - soak scenarios
           - soak jobs
           - soak storage

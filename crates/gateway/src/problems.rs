@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::response::Response;
 use bellwether::catalogue::alert::severity_topics;
 use bellwether::services::ServiceHost;
-use bellwether::{AlertState, AlertView, Instance, Node, Timestamp};
+use bellwether::{AlertState, AlertView, Instance, Node};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_message::Severity;
@@ -64,7 +64,7 @@ fn roster(node: &Node) -> Result<Roster, String> {
         lives: Lives {
             all: as_read(node.member_lives())?,
             zone: node.zone_of(node.id()).map(|zone| zone.to_string()),
-            at: Timestamp::now(),
+            at: node.timestamp(),
         },
         joining: as_read(views::joining_of(node))?,
         seeds: as_read(node.seeds())?,

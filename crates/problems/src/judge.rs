@@ -15,6 +15,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bellwether_message::Severity;
+use bellwether_message::planted::{Planted, is_planted};
 
 pub use self::streams::{copies_commands, stream_problems, unprotected_streams};
 use crate::{Facts, Judged, Judgement, Kind, Problem};
@@ -54,6 +55,12 @@ pub fn judge(facts: &Facts) -> Judgement {
             .or(absent.since);
     }
     causes::mark(facts, &mut problems);
+    if is_planted(Planted::AcknowledgedLossIsWell) {
+        let is_in_roster = |problem: &Judged| problem.nodes.iter().any(|node| facts.member(node).is_some());
+        problems.retain(|problem| {
+            is_in_roster(problem) || (problem.alert_id.is_some() && problem.acknowledged_by.is_none())
+        });
+    }
     problems.sort_by_key(|problem| {
         (
             problem.severity == Severity::Info,

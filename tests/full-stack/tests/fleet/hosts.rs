@@ -60,6 +60,7 @@ pub(crate) struct Machine {
     pub(crate) follows_seed: bool,
     pub(crate) domain: Option<String>,
     pub(crate) is_ephemeral: bool,
+    pub(crate) gossip_interval: Option<Duration>,
     /// The host whose name its node has, if that is another host.
     pub(crate) clone_of: Option<usize>,
     /// Whether it keeps [`ON_DISK`] on disk, with copies at two other nodes.
@@ -157,6 +158,9 @@ impl Fleet {
         }
         if let Some(domain) = &machine.domain {
             builder = builder.domain(domain);
+        }
+        if let Some(interval) = machine.gossip_interval {
+            builder = builder.gossip_interval(interval);
         }
         if machine.stores_messages {
             builder = builder.instance(ON_DISK, |settings| {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bellwether_catalogue::alert::{is_about_itself, mark_as_end};
 use bellwether_message::Severity;
+use bellwether_message::planted::{Planted, is_planted};
 use bellwether_problems::{About, Kind};
 use serde_json::json;
 
@@ -62,6 +63,7 @@ fn gone_with<'a>(
         Some((_, About::OwnNode | About::Client)) => Some(reporter).filter(is_gone).or(forgotten),
         Some((_, About::Member)) => failing.first().copied().filter(is_gone),
         Some((_, About::Mesh)) => None,
+        None if is_planted(Planted::HostEndsForeignAlerts) => forgotten,
         // An alert that names no host is listed under the node through which it was published.
         None => forgotten.filter(|node| {
             let is_named = ["node", "failed_node"]

@@ -1,0 +1,77 @@
+//! Hours in the life of a small fleet with services and an on-call service. The test knows what is really wrong. Whenever the
+//! mesh has had time to notice, each real problem is shown at every node, has paged once if its severity pages, and has an
+//! open incident. Nothing else is shown or has paged.
+
+#![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
+
+mod checks;
+#[expect(dead_code, reason = "the tests in `fleet` use the rest")]
+#[path = "../fleet/hosts.rs"]
+mod hosts;
+mod pager;
+mod stage;
+mod story;
+mod truth;
+
+use bellwether_lock::RwLock;
+use bellwether_message::planted::{Planted, plant};
+
+use self::checks::{Place, Violation};
+use self::story::Step::{self, *};
+use self::story::Trouble::*;
+
+const HOSTS: usize = 5;
+
+/// Written while a bug is planted, which is in force for the whole process.
+static PLANTING: RwLock<()> = RwLock::new(());
+
+fn play(hosts: usize, story: &[Step]) -> Result<(), Violation> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().start_paused(true).build().unwrap();
+    runtime.block_on(stage::play(hosts, story))
+}
+
+fn holds(hosts: usize, story: &[Step]) {
+    let _no_bug = PLANTING.read();
+    if let Err(Violation { place, words }) = play(hosts, story) {
+        panic!("FLEET_SEED={}: {place:?}: {words}", hosts::seed());
+    }
+}
+
+/// `FLEET_SEED=7 FLEET_HOURS=48` plays another and longer story.
+#[test]
+fn a_fleet_lives_through_a_random_story() {
+    let hours = std::env::var("FLEET_HOURS").map_or(3, |hours| hours.parse().unwrap());
+    holds(HOSTS, &story::random(hosts::seed(), HOSTS, 60 * hours));
+}
+
+#[test]
+fn acknowledged_problems_outlast_an_hour_and_a_restart_of_all_nodes() {
+    let failures = [PayoutFails, RaidFails, Fail("db", 1), Kill(3)];
+    let acknowledgements = [Payout, Raid, Service("db"), Lost(3)].map(Acknowledge);
+    let ends = [
+        Wait(62),
+        RestartAll,
+        Resolve(Payout),
+        Resolve(Service("db")),
+        RaidWorks,
+        Start(3),
+    ];
+    holds(3, &[&failures[..], &acknowledgements, &ends].concat());
+}
+
+#[test]
+fn the_checks_find_the_planted_bugs() {
+    let stories: [(&[Step], Place); 3] = [
+        (&[Kill(3), Acknowledge(Lost(3)), Wait(62)], Place::Pager),
+        (&[Kill(3), Acknowledge(Lost(3)), Wait(5)], Place::Judge),
+        (&[PayoutFails], Place::Pager),
+    ];
+    let _planting = PLANTING.write();
+    for (bug, (story, place)) in Planted::PROBLEMS.into_iter().zip(stories) {
+        plant(Some(bug));
+        let played = play(3, story);
+        plant(None);
+        assert_eq!(played.map_err(|found| found.place), Err(place), "{bug:?}");
+    }
+}

@@ -1,0 +1,94 @@
+//! An on-call service with the Events API of PagerDuty. Every running host reaches it, also from behind a cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bellwether_full_stack::clock;
+use bellwether_lock::Mutex;
+use bellwether_outside::{Connection, Network, Pending};
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
+
+#[derive(Debug, Default)]
+pub(crate) struct Pager {
+    /// The key of the alert of each open incident, by the id of the incident.
+    incidents: BTreeMap<String, String>,
+    /// How often a person was called, by the key of the alert.
+    pub(crate) pages: BTreeMap<String, usize>,
+}
+
+impl Pager {
+    /// The keys of the alerts that have an open incident.
+    pub(crate) fn open(&self) -> BTreeSet<String> {
+        self.incidents.values().cloned().collect()
+    }
+
+    fn on_event(&mut self, event: &Value) {
+        let text = |pointer| {
+            event
+                .pointer(pointer)
+                .and_then(Value::as_str)
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let (action, id, key) = (
+            text("/event_action"),
+            text("/dedup_key"),
+            text("/payload/custom_details/key"),
+        );
+        println!(
+            "{:>7} s    {action} {id} {key} {}",
+            clock::elapsed_micros() / 1_000_000,
+            text("/payload/summary")
+        );
+        if action == "resolve" {
+            self.incidents.remove(&id);
+        } else if action == "trigger" && self.incidents.insert(id, key.clone()).is_none() {
+            *self.pages.entry(key).or_default() += 1;
+        }
+    }
+}
+
+/// The way from one process to the service, in memory.
+#[derive(Debug, Clone)]
+pub(crate) struct Uplink {
+    pub(crate) pager: Arc<Mutex<Pager>>,
+    /// Set when the host loses its power: the tasks of its node run a little longer.
+    pub(crate) is_dead: Arc<AtomicBool>,
+}
+
+impl Uplink {
+    async fn serve(self, connection: DuplexStream) -> io::Result<()> {
+        let (mut connection, mut body) = (BufReader::new(connection), Vec::new());
+        loop {
+            let mut line = String::new();
+            if connection.read_line(&mut line).await? == 0 || self.is_dead.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            if let Some(length) = line.to_lowercase().strip_prefix("content-length:") {
+                body.resize(length.trim().parse().unwrap(), 0);
+            } else if line == "\r\n" {
+                connection.read_exact(&mut body).await?;
+                self.pager.lock().on_event(&serde_json::from_slice(&body)?);
+                connection
+                    .write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n")
+                    .await?;
+            }
+        }
+    }
+}
+
+impl Network for Uplink {
+    fn resolve(&self, _: &str, port: u16) -> Pending<io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move { Ok(vec![([10, 9, 9, 9], port).into()]) })
+    }
+
+    fn connect(&self, _: SocketAddr) -> Pending<io::Result<Connection>> {
+        let (client, server) = duplex(64 * 1024);
+        tokio::spawn(self.clone().serve(server));
+        Box::pin(async move { Ok(Box::new(client) as Connection) })
+    }
+}

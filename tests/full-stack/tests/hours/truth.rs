@@ -1,0 +1,153 @@
+//! What is really wrong with a fleet. It follows from the steps alone, without a look at any node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::story::{Step, Trouble};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Connected,
+    CutOff,
+    Dead,
+    Stopped,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Truth {
+    pub(crate) minute: u64,
+    hosts: BTreeMap<usize, State>,
+    /// Whether two hosts are dead since the same moment, which may have been most voters of the stream.
+    may_lack_majority: bool,
+    pub(crate) failing: BTreeSet<(&'static str, usize)>,
+    /// The problems that are not of one host.
+    others: BTreeSet<Trouble>,
+    /// The minute in which each problem was acknowledged.
+    pub(crate) acknowledged: BTreeMap<Trouble, u64>,
+    /// How often each problem has had to call a person.
+    pub(crate) pages: BTreeMap<Trouble, usize>,
+}
+
+impl Truth {
+    pub(crate) fn new(hosts: usize) -> Self {
+        Self {
+            hosts: (1..=hosts).map(|host| (host, State::Connected)).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether a step is possible, and its problems are those that this type knows: most hosts stay together.
+    pub(crate) fn allows(&self, step: Step) -> bool {
+        let is = |host, state| self.hosts.get(&host) == Some(&state);
+        let (runs, has) = (
+            |host| is(host, State::Connected),
+            |trouble| self.troubles().contains(&trouble),
+        );
+        let is_cut = has(Trouble::Unlinked) || self.hosts.values().any(|state| *state == State::CutOff);
+        let can_spare = |count| 2 * (self.connected().len() - count) > self.hosts.len() && !has(Trouble::Unlinked);
+        match step {
+            Step::Wait(_) | Step::RestartAll | Step::Blackout => true,
+            Step::Kill(host) | Step::Stop(host) => runs(host) && can_spare(1),
+            Step::KillBoth(one, other) => one != other && runs(one) && runs(other) && can_spare(2),
+            Step::Start(host) => is(host, State::Dead) || is(host, State::Stopped),
+            Step::Restart(host) => runs(host),
+            Step::Replace(host) => !is_cut && !self.may_lack_majority && (!runs(host) || can_spare(1)),
+            Step::CutOff(host) => !is_cut && runs(host) && can_spare(1),
+            Step::CutPair(one, other) => !is_cut && one != other && runs(one) && runs(other) && can_spare(1),
+            Step::Heal => is_cut,
+            Step::Fail(service, host) => runs(host) && !self.failing.contains(&(service, host)),
+            Step::Repair(service, host) => runs(host) && self.failing.contains(&(service, host)),
+            Step::PayoutFails => !has(Trouble::Payout),
+            Step::PayoutWorks => has(Trouble::Payout),
+            Step::RaidFails => !has(Trouble::Raid),
+            Step::RaidWorks => has(Trouble::Raid),
+            Step::Acknowledge(trouble) => has(trouble) && !self.acknowledged.contains_key(&trouble),
+            // That is another way to forget the host.
+            Step::Resolve(Trouble::Lost(_)) => false,
+            // Only the node of a service can observe it afresh.
+            Step::Resolve(trouble @ Trouble::Service(_)) => {
+                has(trouble) && self.failing.iter().all(|(_, host)| runs(*host))
+            }
+            Step::Resolve(trouble) => has(trouble),
+        }
+    }
+
+    pub(crate) fn take(&mut self, step: Step) {
+        let mut known = self.troubles();
+        match step {
+            Step::Wait(_) | Step::Restart(_) | Step::RestartAll | Step::Blackout => {}
+            Step::Kill(host) => _ = self.hosts.insert(host, State::Dead),
+            Step::KillBoth(one, other) => {
+                self.hosts.extend([(one, State::Dead), (other, State::Dead)]);
+                self.may_lack_majority = true;
+            }
+            Step::Stop(host) => _ = self.hosts.insert(host, State::Stopped),
+            Step::Start(host) => {
+                self.hosts.insert(host, State::Connected);
+                self.may_lack_majority = false;
+            }
+            Step::Replace(host) => {
+                self.hosts.insert(self.newest() + 1, State::Connected);
+                self.hosts.remove(&host);
+                self.failing.retain(|(_, at)| *at != host);
+            }
+            Step::CutOff(host) => _ = self.hosts.insert(host, State::CutOff),
+            Step::CutPair(..) => _ = self.others.insert(Trouble::Unlinked),
+            Step::Heal => {
+                self.others.remove(&Trouble::Unlinked);
+                let cut_off = self.hosts.values_mut().filter(|state| **state == State::CutOff);
+                cut_off.for_each(|state| *state = State::Connected);
+            }
+            Step::Fail(service, host) => {
+                self.failing.insert((service, host));
+                // An acknowledgement does not cover a further host.
+                if self.acknowledged.contains_key(&Trouble::Service(service)) {
+                    known.remove(&Trouble::Service(service));
+                }
+            }
+            Step::Repair(service, host) => _ = self.failing.remove(&(service, host)),
+            Step::PayoutFails => _ = self.others.insert(Trouble::Payout),
+            Step::PayoutWorks | Step::Resolve(Trouble::Payout) => _ = self.others.remove(&Trouble::Payout),
+            Step::RaidFails => _ = self.others.insert(Trouble::Raid),
+            Step::RaidWorks => _ = self.others.remove(&Trouble::Raid),
+            Step::Acknowledge(trouble) => _ = self.acknowledged.insert(trouble, self.minute),
+            Step::Resolve(trouble) => _ = known.remove(&trouble),
+        }
+        let troubles = self.troubles();
+        self.acknowledged
+            .retain(|trouble, _| known.contains(trouble) && troubles.contains(trouble));
+        for new in troubles
+            .difference(&known)
+            .filter(|new| !matches!(new, Trouble::Stopped(_)))
+        {
+            *self.pages.entry(*new).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn troubles(&self) -> BTreeSet<Trouble> {
+        let of_hosts = self.hosts.iter().filter_map(|(host, state)| match state {
+            State::Connected => None,
+            State::CutOff | State::Dead => Some(Trouble::Lost(*host)),
+            State::Stopped => Some(Trouble::Stopped(*host)),
+        });
+        let of_services = self.failing.iter().map(|(service, _)| Trouble::Service(service));
+        of_hosts.chain(of_services).chain(self.others.iter().copied()).collect()
+    }
+
+    /// The lasting hosts that belong to the fleet.
+    pub(crate) fn hosts(&self) -> Vec<usize> {
+        self.hosts.keys().copied().collect()
+    }
+
+    pub(crate) fn newest(&self) -> usize {
+        self.hosts().pop().unwrap()
+    }
+
+    /// The hosts that run, and are not cut off.
+    pub(crate) fn connected(&self) -> Vec<usize> {
+        Vec::from_iter(
+            self.hosts()
+                .into_iter()
+                .filter(|host| self.hosts[host] == State::Connected),
+        )
+    }
+}
