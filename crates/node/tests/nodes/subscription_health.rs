@@ -291,6 +291,11 @@ async fn a_subscription_has_one_alert_while_all_attempts_fail() {
     };
     until("all events are known", || event_count() == Some(5)).await;
     assert_eq!(open_alerts(&node, KEY), 1);
+
+    node.alerts().acknowledge(KEY, "ops", None, Some("restarted")).unwrap();
+    assert_eq!(open_alerts(&node, KEY), 0);
+    report(&node, "billing", "registration_failed");
+    until("the next failure opens it again", || open_alerts(&node, KEY) == 1).await;
 }
 
 #[tokio::test]

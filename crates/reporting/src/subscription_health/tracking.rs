@@ -13,6 +13,7 @@ use bellwether_catalogue::word::Word;
 use bellwether_mesh::{ReplayFrom, Subscription};
 use bellwether_message::{Envelope, Instance};
 use bellwether_problems::{Kind, Problem};
+use bellwether_text::shortened;
 use serde_json::json;
 
 use super::summary_duty::SummaryDuty;
@@ -20,6 +21,7 @@ use super::{absent_subscribers, published_settings};
 use crate::context::ticks::every;
 use crate::context::{LivingMembers, RESUBSCRIBE_AFTER};
 use crate::rules::absences::Absences;
+use crate::rules::alert_book::MAX_TEXT_BYTES;
 use crate::rules::log_level::LogLevel;
 use crate::rules::subscription_health::{
     HealthEvent, HealthSettings, HealthState, Observation, PastChange, StoreSummary,
@@ -81,7 +83,7 @@ async fn listen(node: &HealthPart, settings: HealthSettings) {
             duplicates: DuplicateFilter::default(),
             absences: Absences::default(),
             is_live: false,
-            changes: BTreeMap::new(),
+            sightings: BTreeMap::new(),
         };
         listener.run(subscription).await;
     }
@@ -96,8 +98,8 @@ struct Listener<'a> {
     absences: Absences,
     /// Whether the replay has ended. Replayed changes are logged only at debug level.
     is_live: bool,
-    /// The last change of each subscription by an event that was published on this node, until the alerts follow it.
-    changes: BTreeMap<(String, String), PastChange>,
+    /// Whether each subscription has failed, by its last event at this node, until the keeper knows it.
+    sightings: BTreeMap<String, (bool, Problem)>,
 }
 
 impl Listener<'_> {
@@ -165,20 +167,12 @@ impl Listener<'_> {
         let observation = Observation {
             store: &report.store_id,
             subscription: &report.subscription_name,
-            event,
+            event: event.clone(),
             error: reason(&report.metadata),
             at: report.timestamp.unwrap_or_else(|| envelope.timestamp()),
         };
         match self.node.state.observe(observation, self.node.uptime()) {
-            Ok((Some(change), _)) => {
-                self.log(&change);
-                // Otherwise each node would raise an alert.
-                if envelope.source() == self.node.broker().source() {
-                    let key = (change.store.clone(), change.subscription.clone());
-                    self.changes.insert(key, change);
-                    self.update_alerts();
-                }
-            }
+            Ok((Some(change), _)) => self.log(&change),
             Ok((None, Some(emission))) => {
                 let (store, subscription) = (&report.store_id, &report.subscription_name);
                 tracing::warn!(store, subscription, event = report.event_type.as_str(), %emission, "emission to a subscription changed");
@@ -186,31 +180,42 @@ impl Listener<'_> {
             Ok((None, None)) => {}
             Err(err) => tracing::debug!(err = %err, id = %envelope.id(), "subscription health event refused"),
         }
+        // Otherwise each node would raise an alert.
+        if envelope.source() == self.node.broker().source() {
+            self.note_sighting(&report, &event);
+        }
     }
 
-    /// Raises alerts about subscriptions that have failed, and ends alerts about others. Of replayed events, only the
-    /// last of a subscription counts.
+    /// Notes whether an event shows a failed subscription, or one that goes on.
+    fn note_sighting(&mut self, report: &HealthReport, event: &HealthEvent) {
+        let (store, subscription) = (&report.store_id, &report.subscription_name);
+        let record = self.node.subscription_health().record(store, subscription);
+        let (has_failed, what) = match record.map(|record| record.current_status) {
+            // A proxy that has stopped may be intended.
+            Some(HealthState::Failed) if event.is_error() && *event != HealthEvent::ProxyStopped => {
+                (true, format!("has failed ({}): deliveries wait", event.name()))
+            }
+            Some(HealthState::Healthy | HealthState::Unknown) => (false, "goes on".to_owned()),
+            _ => return,
+        };
+        let words = format!("the subscription {subscription} of {store} {what}");
+        let reason = reason(&report.metadata).map(|reason| shortened(reason, MAX_TEXT_BYTES));
+        let problem = Problem::new(Kind::SubscriptionFailed, format!("{store}:{subscription}"), words).context(
+            json!({"store_id": store, "subscription_name": subscription, "event": event.name(), "reason": reason}),
+        );
+        self.sightings.insert(problem.subject.clone(), (has_failed, problem));
+        self.update_alerts();
+    }
+
+    /// Tells the keeper of the sightings. Of replayed events, only the last of a subscription counts.
     fn update_alerts(&mut self) {
         if !self.is_live {
             return;
         }
-        for change in std::mem::take(&mut self.changes).into_values() {
-            let (store, subscription) = (&change.store, &change.subscription);
-            let event = change.event.as_ref().map_or("silence", HealthEvent::name);
-            let problem = |what: &str| {
-                let words = format!("the subscription {subscription} of {store} {what}");
-                Problem::new(Kind::SubscriptionFailed, format!("{store}:{subscription}"), words).context(json!({
-                    "store_id": store, "subscription_name": subscription, "event": event, "reason": change.reason,
-                }))
-            };
-            match change.to {
-                // A proxy that has stopped may be intended.
-                HealthState::Failed if change.event != Some(HealthEvent::ProxyStopped) => {
-                    let failure = problem(&format!("has failed ({event}): deliveries wait"));
-                    self.node.keeper().hold(failure.observed_at(self.node.now()));
-                }
-                HealthState::Healthy | HealthState::Unknown => self.node.keeper().end(problem("goes on")),
-                _ => {}
+        for (has_failed, problem) in std::mem::take(&mut self.sightings).into_values() {
+            match has_failed {
+                true => self.node.keeper().hold(problem.observed_at(self.node.now())),
+                false => self.node.keeper().end(problem),
             }
         }
     }
