@@ -75,9 +75,6 @@ const KEEP_FOR: Duration = Duration::from_secs(3600);
 const MAX_EARLY: usize = 1_024;
 /// Alerts or ends removed at a time, so that not every new one scans the whole book.
 const EVICTION_BATCH: usize = 64;
-/// Maximum number of keys whose last publication is remembered. When full, the oldest is forgotten, and its alert may
-/// be published again too soon.
-const MAX_PUBLISHED_KEYS: usize = 4_096;
 
 /// Time limits of the alert book. Every value is valid. Nodes with different settings keep different books.
 #[derive(Debug, Clone, Copy)]
@@ -101,7 +98,6 @@ pub struct AlertBook {
     /// Updates that arrived before their alert, by the id of the alert: messages of one node may overtake messages of
     /// another.
     early: Vec<(String, EarlyUpdate)>,
-    publications: Publications,
 }
 
 #[derive(Debug)]
@@ -119,7 +115,6 @@ impl AlertBook {
             by_id: HashMap::new(),
             index: Index::default(),
             early: Vec::new(),
-            publications: Publications::default(),
         }
     }
 
@@ -196,9 +191,6 @@ impl AlertBook {
                 raised.join_ack(Some(ack), now);
             }
         });
-        if !self.is_raised(&key) {
-            self.publications.forget(&key);
-        }
     }
 
     /// Records an escalation published by this node or another. A lower level than the present one has no effect.
@@ -321,13 +313,6 @@ impl AlertBook {
     /// The keys that have changed after a [version](Self::version); `None` if that was too long ago.
     pub fn changed_since(&self, version: u64) -> Option<BTreeSet<String>> {
         Some(self.index.changed_since(version)?.cloned().collect())
-    }
-
-    /// Whether this node should publish an alert that it wants to raise. False if it has published one with this key,
-    /// at least as severe, within [`dedupe_for`](AlertSettings::dedupe_for), and the key was not cleared since. If
-    /// true, the alert is recorded as published.
-    pub fn should_publish(&mut self, key: &str, severity: Severity, now: Duration) -> bool {
-        self.publications.admit(key, severity, self.settings.dedupe_for, now)
     }
 
     /// Returns the escalations that this node must publish now: of open alerts that require an acknowledgement, and
@@ -465,9 +450,6 @@ impl AlertBook {
             end(record);
             before.saturating_sub(ongoing(record))
         });
-        if !self.is_raised(key) {
-            self.publications.forget(key);
-        }
         self.bound_ends();
         ended
     }
@@ -486,46 +468,6 @@ fn in_order(mut entries: Vec<Entry<'_>>) -> Vec<AlertView> {
 
 fn is_alert_id(text: &str) -> bool {
     !text.is_empty() && text.len() <= MAX_ALERT_ID_BYTES
-}
-
-/// The last publication for each key: this node publishes an alert once per window, unless it gets more severe.
-#[derive(Debug, Default)]
-struct Publications {
-    last: HashMap<String, (Severity, Duration)>,
-}
-
-impl Publications {
-    /// Whether an alert should be published now. If so, records it as published.
-    fn admit(&mut self, key: &str, severity: Severity, window: Duration, now: Duration) -> bool {
-        let key = compared_key(key);
-        let is_repeat = self
-            .last
-            .get(key)
-            .is_some_and(|(last, at)| severity <= *last && now.saturating_sub(*at) < window);
-        if is_repeat {
-            return false;
-        }
-        if self.last.len() >= MAX_PUBLISHED_KEYS && !self.last.contains_key(key) {
-            self.evict(window, now);
-        }
-        self.last.insert(key.to_owned(), (severity, now));
-        true
-    }
-
-    /// Forgets a key: after a clear, the next alert is news again.
-    fn forget(&mut self, key: &str) {
-        self.last.remove(compared_key(key));
-    }
-
-    fn evict(&mut self, window: Duration, now: Duration) {
-        self.last.retain(|_, (_, at)| now.saturating_sub(*at) < window);
-        if self.last.len() >= MAX_PUBLISHED_KEYS {
-            let oldest = self.last.iter().min_by_key(|(_, (_, at))| *at);
-            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
-                self.last.remove(&oldest);
-            }
-        }
-    }
 }
 
 #[cfg(test)]

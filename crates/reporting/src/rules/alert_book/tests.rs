@@ -271,28 +271,6 @@ fn alerts_that_need_no_action_expire_after_an_hour() {
 }
 
 #[test]
-fn a_repetition_is_published_only_if_more_severe_or_after_the_last_is_over() {
-    let mut book = book();
-    for (minute, key, severity, expected) in [
-        (0, "k", Warning, true),
-        (1, "k", Warning, false),
-        (1, "other", Warning, true),
-        (2, "k", Critical, true),
-        (3, "k", Warning, false),
-        (6, "k", Critical, false),
-        (7, "k", Critical, true),
-    ] {
-        let is_published = book.should_publish(key, severity, minutes(minute));
-        assert_eq!(is_published, expected, "{key} {severity} {minute}");
-    }
-    for over in ["8 clear k", "8 raise 1 k critical, 8 resolve 1 ann"] {
-        apply(&mut book, over);
-        assert!(!book.is_raised("k"));
-        assert!(book.should_publish("k", Warning, minutes(8)));
-    }
-}
-
-#[test]
 fn open_alerts_are_sorted_by_severity() {
     let mut book = book();
     for (id, severity, ms) in [("1", Warning, 9), ("2", Critical, 1), ("3", Critical, 2)] {

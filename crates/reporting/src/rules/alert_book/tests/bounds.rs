@@ -1,7 +1,6 @@
 //! Nothing that is published makes a book grow without end.
 
 use super::*;
-use crate::rules::alert_book::MAX_PUBLISHED_KEYS;
 use crate::rules::alert_book::record::MAX_IDS;
 
 #[test]
@@ -96,16 +95,6 @@ fn long_texts_are_truncated_and_invalid_ids_refused() {
     assert_eq!((shown.key.len(), shown.title.len()), (MAX_KEY_BYTES, MAX_TEXT_BYTES));
     assert_eq!(shown.acknowledged_by.unwrap().len(), MAX_TEXT_BYTES);
     assert_eq!(clear(&mut book, &long, minutes(1)), 1);
-}
-
-#[test]
-fn remembered_publications_are_bounded_and_the_oldest_is_dropped() {
-    let mut book = book();
-    for index in 0..=MAX_PUBLISHED_KEYS {
-        assert!(book.should_publish(&format!("k{index}"), Error, Duration::from_millis(index as u64)));
-    }
-    assert!(!book.should_publish("k1", Error, minutes(1)));
-    assert!(book.should_publish("k0", Error, minutes(1)));
 }
 
 #[test]
