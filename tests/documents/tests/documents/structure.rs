@@ -126,7 +126,7 @@ fn folders_use_only_those_below() {
 #[test]
 fn only_the_keeper_publishes_the_alerts_of_a_node() {
     let mut publishing = BTreeSet::new();
-    for name in ["reporting", "node", "streams", "work", "gateway", "nats"] {
+    for name in ["reporting", "node", "streams", "work", "outside", "gateway", "nats"] {
         let publishes = |line: &String| {
             [".broadcast_alert(", "SystemAlert::new(", "CriticalAlert::new("]
                 .iter()
