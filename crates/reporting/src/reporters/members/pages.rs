@@ -79,11 +79,7 @@ impl SidePage {
     pub(super) fn adopt(&mut self, node: &ReportersPart) -> Option<(String, Option<Vec<NodeId>>)> {
         let read = |alert: Ongoing<'_>| {
             let is_own = alert.reporter == node.id() && alert.epoch < node.epoch();
-            let missing = alert.context.get("missing").cloned();
-            (is_own && !self.raised.contains(alert.key)).then(|| {
-                let missing = missing.and_then(|missing| serde_json::from_value(missing).ok());
-                (alert.key.to_owned(), missing)
-            })
+            (is_own && !self.raised.contains(alert.key)).then(|| (alert.key.to_owned(), missing(&alert)))
         };
         let own_failure = key(NODE_FAILURE, node.id().as_str());
         let alerts = node.known_alerts();
@@ -99,14 +95,16 @@ impl SidePage {
     }
 
     /// Ends the alerts of this node, whose side is not the smaller one. The first node also ends those about sides that
-    /// it reaches, if their reporter is gone.
-    pub(super) fn end(&mut self, node: &ReportersPart) {
+    /// it reaches, if their reporter is gone. A node may be on such a side without having its own verdict, so
+    /// `is_outnumbered` says whether more of the members that an alert misses are down than nodes are left.
+    pub(super) fn end(&mut self, node: &ReportersPart, is_outnumbered: impl Fn(Option<&[NodeId]>) -> bool) {
         self.due = None;
         let mut over = std::mem::take(&mut self.raised);
-        let of_others = |alert: Ongoing<'_>| Some((alert.key.to_owned(), alert.reporter.clone()));
-        for (key, reporter) in node.known_alerts().of_type(Kind::NodeCutOff.name(), of_others) {
+        let of_others = |alert: Ongoing<'_>| Some((alert.key.to_owned(), alert.reporter.clone(), missing(&alert)));
+        for (key, reporter, missing) in node.known_alerts().of_type(Kind::NodeCutOff.name(), of_others) {
             let members = LivingMembers::of(node);
-            over.extend((members.rank() == 0 && !members.has_node(&reporter)).then_some(key));
+            let stands_in = members.rank() == 0 && !members.has_node(&reporter);
+            over.extend((stands_in && !is_outnumbered(missing.as_deref())).then_some(key));
         }
         for key in over {
             let words = format!("Node {} is not cut off any more", node.id());
@@ -172,6 +170,11 @@ impl GroupPage {
         )
         .context(json!({"node": names, "nodes": lost, "remedy": kind.row().remedy}))
     }
+}
+
+/// The members that the alert about a side names as missing. `None` if that list was too long to keep.
+fn missing(alert: &Ongoing<'_>) -> Option<Vec<NodeId>> {
+    serde_json::from_value(alert.context.get("missing")?.clone()).ok()
 }
 
 /// The problem with the [key of a side](SidePage::key_of).

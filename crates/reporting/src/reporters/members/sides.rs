@@ -99,7 +99,7 @@ impl Reporter {
         self.tell_locally(node, Change::Recovered, back);
         match self.missed.is_smaller_side() {
             true => self.side_page.raise_if_due(node, self.missed.members()),
-            false => self.side_page.end(node),
+            false => self.end_side_page(node, mesh),
         }
         let left_over = self.missed.take_left_over(|member| down.contains_key(member), now);
         // An ephemeral node may have been away for long, and leaves that to the lasting nodes.
@@ -126,9 +126,18 @@ impl Reporter {
             node.standing.side.lock().key = Some(key);
         }
         if !self.missed.is_smaller_side() {
-            self.side_page.end(node);
+            self.end_side_page(node, mesh);
         }
         self.group_page.check(node);
+    }
+
+    fn end_side_page(&mut self, node: &ReportersPart, mesh: &Mesh) {
+        self.side_page.end(node, |missing| {
+            let mut down = down_members(mesh, node.id());
+            down.retain(|member, _| missing.is_none_or(|missing| missing.contains(member)));
+            let living = self.lasting.iter().filter(|member| member.state != Liveness::Down);
+            living.count() < down.len()
+        });
     }
 
     fn tell_locally(&self, node: &ReportersPart, change: Change, members: Epochs) {
