@@ -86,6 +86,8 @@ fn report_unwritable(node: &Node) {
 struct DiskAlerts {
     /// Number of checks in a row at which the disk took no writes.
     failures: u32,
+    /// Whether a write has failed since the start. Only a successful probe ends that trouble.
+    has_failed: bool,
 }
 
 impl DiskAlerts {
@@ -109,13 +111,14 @@ impl DiskAlerts {
             }
             None => problem(Kind::DiskFailing, format!("the disk of {own} {words}")),
         });
-        // A node that runs from memory since its restart has not seen its disk work.
+        // A node that could not write at its restart has not seen its disk work until a probe succeeds.
         let works = node
             .disk_health()
             .trouble()
             .is_none_or(|trouble| !trouble.stops_writes());
+        self.has_failed |= !works;
         node.keeper().report(Kind::DiskFailing, failing, |alert| {
-            works && (alert.is_of_this_epoch || node.was_writable())
+            works && (alert.is_of_this_epoch || node.was_writable() || self.has_failed)
         });
         let slow = is_slow.then(|| problem(Kind::DiskSlow, format!("the disk of {own} {words}")));
         let has_measured = node.uptime() >= SLOWNESS_FOUND_WITHIN;
