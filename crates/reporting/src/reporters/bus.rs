@@ -3,9 +3,10 @@
 use bellwether_broker::DropReason;
 use bellwether_config::IntegrationSettings;
 use bellwether_problems::{Kind, Problem};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::alerts::OpenAlert;
 use crate::context::InstanceInfo;
 use crate::context::ticks::every;
 use crate::reporters::ReportersPart;
@@ -27,9 +28,20 @@ pub(super) async fn run(node: ReportersPart, settings: IntegrationSettings) {
             changes.iter().for_each(|change| report(&node, change));
         }
         for kind in kinds {
-            keeper.end_where(kind, |_| samples >= FOUND_WITHIN);
+            keeper.end_where(kind, |alert| {
+                samples >= FOUND_WITHIN && !(kind == Kind::BusVolumeHigh && is_still_high(&rules, alert))
+            });
         }
     }
+}
+
+/// Only the alert has the limit from before a restart.
+fn is_still_high(rules: &BusRules, alert: &OpenAlert) -> bool {
+    let instance = alert.text("instance").and_then(|name| name.parse().ok());
+    let limit = alert.context.get("limit").and_then(Value::as_f64);
+    instance
+        .zip(limit)
+        .is_some_and(|(instance, limit)| rules.is_still_high(instance, limit))
 }
 
 pub(super) fn kind_of(rule: BusRule) -> Kind {

@@ -119,6 +119,13 @@ impl BusRules {
         self.settings = settings;
     }
 
+    /// Whether a rate that exceeded `limit` before the first sample is still high, and has not yet become the usual rate.
+    pub fn is_still_high(&self, instance: Instance, limit: f64) -> bool {
+        let highest_usual = limit.max(self.settings.volume_floor) * CLEAR_FRACTION;
+        let rates = self.instances.get(instance.index()).map(|state| &state.volume.usual);
+        rates.is_some_and(|rates| rates.len() < HISTORY && rates.back().is_none_or(|rate| *rate > highest_usual))
+    }
+
     /// Checks the counters of an instance against the rules. The first sample is a baseline, and so is each sample in
     /// which a counter is lower than before, because the instance has restarted. Only the fill level of a baseline is
     /// checked. A sample that is not later than the previous one is ignored.
