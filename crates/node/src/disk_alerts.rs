@@ -62,6 +62,8 @@ pub(crate) async fn report(node: &Node) {
     loop {
         ticks.tick().await;
         alerts.check(node);
+        // The previous epoch could not store its alert, so this node may hear of that alert only later.
+        node.keeper().end_where(Kind::DataDirUnwritable, |_| true);
     }
 }
 
