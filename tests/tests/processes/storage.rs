@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use bellwether_tests::deadline::eventually;
-use bellwether_tests::environment::{is_soak, skip};
+use bellwether_tests::environment::is_soak;
 use bellwether_tests::program::{Finished, bellwether};
-use bellwether_tests::{Client, Item, Lab, Process, Stream};
+use bellwether_tests::{Client, Item, Lab, Process, SmallDisk, Stream};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -125,32 +123,6 @@ async fn read_all(node: &Process) -> BTreeSet<String> {
     trail.ids
 }
 
-/// A file system in memory with little space. Unmounted when dropped.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    /// Mounts it on a new folder. If this machine does not allow that, prints the reason and returns `None`, or panics
-    /// in CI.
-    fn mount(folder: &Path, size: &str) -> Option<Self> {
-        fs::create_dir(folder).expect("a new folder");
-        let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]);
-        let output = mount.arg(folder).output().expect("`mount` can be run");
-        if output.status.success() {
-            return Some(Self(folder.to_owned()));
-        }
-        skip(String::from_utf8_lossy(&output.stderr));
-        None
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Lazily: a node of a failed test may still use it.
-        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
-}
-
 /// Goal: a full disk costs no stored message, and is over once there is space. Method: a node publishes to its small
 /// disk until it is refused, then a large file is deleted there, and in the end the node is killed.
 #[tokio::test]
@@ -165,7 +137,7 @@ async fn a_full_disk_refuses_messages_until_there_is_space() {
     let Some(disk) = SmallDisk::mount(&lab.folder().join("a"), "3m") else {
         return;
     };
-    let other = disk.0.join("another program's file");
+    let other = disk.folder().join("another program's file");
     fs::write(&other, vec![1; 1 << 20]).expect("there is space");
     let mut a = lab.node("a").start().await;
     let mut client = a.client().await;
