@@ -185,7 +185,7 @@ fn check_support() -> Result<(), String> {
             return Err(format!("cannot run `{tool}`: {err}"));
         }
     }
-    let name = format!("{PREFIX}{}-try", std::process::id());
+    let name = format!("{PREFIX}{}-try-{:04x}", std::process::id(), rand::random::<u16>());
     let added = Command::new("ip").args(["netns", "add", &name]).output();
     let is_added = added.as_ref().is_ok_and(|output| output.status.success());
     remove(|each| each == name);

@@ -11,13 +11,13 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Accepts every request and records it, until dropped.
+/// Answers every request and records it, until dropped.
 #[derive(Debug)]
 pub struct WebhookReceiver {
     address: SocketAddr,
@@ -37,13 +37,18 @@ pub struct Webhook {
 impl WebhookReceiver {
     /// Listens on a free port of 127.0.0.1.
     pub async fn start() -> Self {
+        Self::answering(StatusCode::OK).await
+    }
+
+    /// Listens on a free port of 127.0.0.1, and answers each request with this status.
+    pub async fn answering(status: StatusCode) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let received = Arc::default();
         let stop = CancellationToken::new();
         tokio::spawn(
             stop.clone()
-                .run_until_cancelled_owned(serve(listener, Arc::clone(&received))),
+                .run_until_cancelled_owned(serve(listener, status, Arc::clone(&received))),
         );
         Self {
             address,
@@ -63,10 +68,10 @@ impl WebhookReceiver {
     }
 }
 
-async fn serve(listener: TcpListener, received: Arc<Mutex<Vec<Webhook>>>) {
+async fn serve(listener: TcpListener, status: StatusCode, received: Arc<Mutex<Vec<Webhook>>>) {
     while let Ok((stream, _)) = listener.accept().await {
         let received = Arc::clone(&received);
-        let service = service_fn(move |request| accept(request, Arc::clone(&received)));
+        let service = service_fn(move |request| accept(request, status, Arc::clone(&received)));
         tokio::spawn(async move {
             // A client that goes away is no failure of the test.
             let _ = http1::Builder::new()
@@ -78,6 +83,7 @@ async fn serve(listener: TcpListener, received: Arc<Mutex<Vec<Webhook>>>) {
 
 async fn accept(
     request: Request<Incoming>,
+    status: StatusCode,
     received: Arc<Mutex<Vec<Webhook>>>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
@@ -90,5 +96,7 @@ async fn accept(
         let mut received = received.lock();
         received.push(Webhook { headers, body });
     }
-    Ok(Response::new(Full::default()))
+    let mut response = Response::new(Full::default());
+    *response.status_mut() = status;
+    Ok(response)
 }

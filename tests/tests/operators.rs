@@ -2,14 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-use std::time::Duration;
-
-use bellwether::host::Host;
-use bellwether::{Instance, Timestamp};
 use bellwether_tests::deadline::eventually;
-use bellwether_tests::{Lab, NodeCommand, Process, embedded};
+use bellwether_tests::{Lab, Process};
 use serde_json::Value;
-use tokio::time::sleep;
 
 const RUNBOOKS: &str = include_str!("../../crates/manual/operations/runbooks.md");
 
@@ -115,91 +110,4 @@ fn every_alert_in_the_table_of_the_manual_has_a_runbook() {
         "{missing:?} of {}",
         alerts.len()
     );
-}
-
-/// One node is lost. Another one has a full disk, a client that reads nothing, a clock that is behind, and a certificate
-/// that expires in two days.
-#[tokio::test]
-async fn an_hour_on_call() {
-    const HOUR: Duration = Duration::from_secs(3_600);
-
-    let lab = Lab::default();
-    let [a, _b, mut c] = lab.three_with(NodeCommand::with_integration).await;
-    let behind = Host {
-        clock: || Timestamp::now().before(HOUR / 60),
-        ..Host::default()
-    };
-    let ill = lab.builder("ill").seed(a.mesh().to_string()).host(behind);
-    let ill = ill.instance(Instance::Events, |events| events.queue_messages = 16);
-    let ill = ill.integration(|integration| {
-        integration.enabled = true;
-        // Every host uses more than that.
-        integration.resource_warning = 1.0;
-        integration.resource_critical = 2.0;
-    });
-    let ill = ill.start().await.unwrap();
-    let now = Timestamp::now();
-    let certificate = now.before(300 * 24 * HOUR)..=now.after(48 * HOUR);
-    let _reads_nothing = ill.subscribe(Instance::Events, [embedded::pattern("t")]).await.unwrap();
-    c.kill().await;
-
-    let problems = [
-        ("node_failure", "BellwetherNodeMissing"),
-        ("resource_critical", "BellwetherNotStored"),
-        ("bus_consumer_lagging", "BellwetherSlowSubscriber"),
-        ("clock_drift", "BellwetherClockDrifts"),
-        ("certificate_expiring", "BellwetherCertificateExpires"),
-    ];
-    let raised = async || {
-        ill.check_expiries(Some(certificate.clone()), []);
-        for _ in 0..100 {
-            ill.publish(Instance::Events, &embedded::draft("t", "x")).unwrap();
-        }
-        let open = a.run("alerts --format json").await.json();
-        let open: Vec<Value> = serde_json::from_value(open).unwrap();
-        let of_type = |name: &str| {
-            open.iter()
-                .find(|alert| alert["key"].as_str().unwrap().starts_with(name))
-                .cloned()
-        };
-        let raised: Option<Vec<Value>> = problems.iter().map(|(name, _)| of_type(name)).collect();
-        raised
-    };
-    // The clock is compared twice, half a minute apart.
-    let mut rounds = 0;
-    let raised = loop {
-        match raised().await {
-            Some(raised) => break raised,
-            None => assert!(rounds < 120, "{}", a.run("alerts").await.stdout),
-        }
-        rounds += 1;
-        sleep(Duration::from_secs(1)).await;
-    };
-
-    let doctor = a.run("doctor --format json").await.json();
-    let [findings, judged] = ["findings", "problems"].map(|list| doctor[list].as_array().unwrap());
-    let last_night = a.run("alerts --since 1h").await.stdout;
-    let members = a.run("members --format json").await.stdout;
-    for (alert, (name, runbook)) in raised.iter().zip(problems) {
-        let title = alert["title"].as_str().unwrap();
-        let problem = judged
-            .iter()
-            .find(|problem| problem["alert_id"] == alert["alert_id"])
-            .unwrap();
-        let named = findings
-            .iter()
-            .find(|finding| finding["check"] == problem["check"])
-            .unwrap();
-        let words = problem["words"].as_str().unwrap();
-        assert!(named["found"].as_str().unwrap().contains(words), "{words}: {named}");
-        let node = if name == "node_failure" { "c" } else { "ill" };
-        assert!(title.split([' ', ':', ',']).any(|word| word == node), "{title}");
-        assert!(last_night.contains(title), "{title}: {last_night}");
-        assert!(RUNBOOKS.contains(&format!("\n## {runbook}\n")), "{name}");
-    }
-    // The most severe ones are named.
-    for alert in &raised[..2] {
-        assert!(members.contains(alert["title"].as_str().unwrap()), "{alert}: {members}");
-    }
-    ill.shutdown().await;
 }

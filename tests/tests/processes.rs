@@ -20,6 +20,8 @@ mod processes {
     mod membership;
     mod networks;
     mod orders;
+    #[cfg(target_os = "linux")]
+    mod problems;
     mod publishing;
     mod reporting;
     mod resuming;

@@ -1,0 +1,241 @@
+//! Scenes in which the programs that use a mesh fail.
+
+use std::time::Duration;
+
+use bellwether_problems::Kind;
+use bellwether_tests::WebhookReceiver;
+use bellwether_tests::program::{Finished, bellwether};
+use hyper::StatusCode;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::time::sleep;
+
+use super::clients::Clients;
+use super::driver::{Alert, Shown, check};
+use super::faulty_host::FaultyHost;
+use super::stage::Stage;
+
+pub(super) async fn fail(mut stage: Stage) {
+    const SUBSCRIBE: &str = "pattern=events/orders&store=main&session=mailer";
+    const HEALTH: &str = "POST /v1/subscription_health/main/billing";
+    let depth = |value: u32| {
+        let metric = json!({"metric_name": "depth", "value": value, "unit": "jobs", "component": "queue"});
+        format!("say metrics PerformanceMetric {metric}")
+    };
+    let database = stage.lab.free_address();
+    let threshold = "thresholds = [{id = 'deep', metric_name = 'depth', kind = 'max', critical = 10}]";
+    stage.configure(
+        "a",
+        &format!("{threshold}\nchecks.db = {{tcp = '{database}', interval_ms = 1000}}"),
+    );
+    stage.join("w a").await;
+    stage.run("a", &depth(50)).await;
+    let mut client = stage.node("a").client().await;
+    assert!(
+        client
+            .call(&format!("{HEALTH}/proxy_crashed"))
+            .await
+            .status
+            .is_success()
+    );
+    client.open(SUBSCRIBE).await.next().await;
+    let caller = Clients::of(stage.node("a").http())
+        .repeat("POST /v1/circuit_breakers/rates/permit")
+        .repeat("POST /v1/circuit_breakers/rates/failure");
+
+    let keys = "service_health_failure:db metric_critical:a:deep:queue circuit_breaker_open:a:rates
+        subscription_failed:main:billing subscriber_absent:main:mailer";
+    let mut running = None;
+    check(&mut stage, keys, async |stage| {
+        drop(caller);
+        stage.run("a", &depth(1)).await;
+        stage.run("a", "breaker reset rates").await;
+        let mut client = stage.node("a").client().await;
+        assert!(
+            client
+                .call(&format!("{HEALTH}/proxy_started"))
+                .await
+                .status
+                .is_success()
+        );
+        running = Some((client.open(SUBSCRIBE).await, TcpListener::bind(database).await.unwrap()));
+    })
+    .await;
+}
+
+pub(super) async fn work_badly(mut stage: Stage) {
+    let health = |status| format!(r#"broadcast health_update {{"component":"db","status":"{status}"}}"#);
+    let deliver = async |stage: &Stage, outcome: &str| {
+        let request = format!("POST /v1/subscription_health/main/billing/event_delivery_{outcome}");
+        assert!(stage.node("a").client().await.call(&request).await.status.is_success());
+    };
+    let _receiver = send_to_receiver(&mut stage, StatusCode::OK).await;
+    let commands = r#"endpoints pause shop
+        pub audit orders held
+        broadcast alert {"alert_type":"payout_failure","severity":"error","message":"refused"}"#;
+    stage.run("a", commands).await;
+    stage.run("a", &health("degraded")).await;
+    deliver(&stage, "failed").await;
+    let keys = "service_degraded:db subscription_degraded:main:billing endpoint_held:shop payout_failure:a";
+    check(&mut stage, keys, async |stage| {
+        let commands = r#"endpoints enable shop
+            broadcast alert {"alert_type":"payout_recovered","severity":"info","message":"paid"}"#;
+        stage.run("a", commands).await;
+        stage.run("a", &health("healthy")).await;
+        deliver(stage, "success").await;
+    })
+    .await;
+}
+
+pub(super) async fn read_too_slowly(mut stage: Stage) {
+    let settings = "instances.events.queue_messages = 2
+        instances.logging = {queue_messages = 2, overflow = 'disconnect'}";
+    stage.configure("a", settings);
+    stage.join("w a").await;
+    let clients = Clients::of(stage.node("a").http())
+        .repeat("GET /v1/subscribe?pattern=events/orders")
+        .repeat("GET /v1/subscribe?pattern=logging/lines")
+        .publish_batches("events/orders", 20)
+        .publish_batches("logging/lines", 20);
+    let keys = "messages_dropped:a:events:slow_subscriber
+        bus_consumer_lagging:a:events bus_consumer_disconnected:a:logging";
+    check(&mut stage, keys, async |_| drop(clients)).await;
+}
+
+pub(super) async fn one_floods(mut stage: Stage) {
+    stage.configure("a", "alerting.volume_floor = 20");
+    stage.join("w a").await;
+    // The node learns the usual rate from its first four samples.
+    sleep(Duration::from_secs(25)).await;
+    let publisher = Clients::of(stage.node("a").http()).publish_batches("events/orders", 100);
+    check(&mut stage, "bus_volume_high:a:events", async |_| drop(publisher)).await;
+}
+
+pub(super) async fn one_has_an_old_token(mut stage: Stage) {
+    stage.configure("a", "access.anonymous = ['look']");
+    stage.join("w a").await;
+    let mut issue = bellwether();
+    issue.args("token new --name web --look --expires 30d".split(' '));
+    issue.env("SECRET_KEY_BASE", stage.lab.secret());
+    let new = Finished::of(&mut issue).await.stdout;
+    let twenty_days_ago = FaultyHost::new(&stage.lab, 20 * 86_400).await;
+    let old = Finished::of(issue.env("LD_PRELOAD", &twenty_days_ago.library))
+        .await
+        .stdout;
+    let node = stage.node("a").http();
+    let using = |token: &str| {
+        Clients::of(node).repeat_with(&format!("Authorization: Bearer {}", token.trim()), "GET /v1/members")
+    };
+    let mut client = using(&old);
+    check(&mut stage, "token_expiring:web", async |stage| {
+        client = using(&new);
+        // Otherwise the old token counts as in use for another day.
+        stage.restart("a").await;
+    })
+    .await;
+}
+
+pub(super) async fn leave_jobs_undone(mut stage: Stage) {
+    stage.configure(
+        "a",
+        "instances.logging.backlog_messages = 4\ninstances.audit.retain_messages = 6000",
+    );
+    stage.join("w a").await;
+    // The first step cannot be undone, and the second finds no worker.
+    let commands = r#"groups set billing events orders
+        pub events orders lost
+        streams create shop audit shop:* --home a
+        processes set checkout {"stream":"shop","start":"placed","steps":[{"name":"charge"},{"name":"ship","within":"1s"}]}
+        streams append shop shop:1 --expect any --event placed {}
+        work checkout-charge --count 1 --command cat
+        groups set mail audit mails
+        pub audit mails waiting"#;
+    stage.run("a", commands).await;
+    // By then, the node has noted on disk that a job waits.
+    Alert::raised(stage.node("w"), "workers_absent:billing").await;
+    stage.kill("a").await;
+    stage.join("a").await;
+
+    let lines = stage.lab.write("lines", &"{}\n".repeat(5000));
+    stage.run("a", "groups set index logging lines").await;
+    for instance in ["logging", "audit"] {
+        stage
+            .run("a", &format!("pub {instance} lines --lines {}", lines.display()))
+            .await;
+    }
+    let epoch = stage.node("a").epoch().await;
+    let keys = format!(
+        "workers_absent:mail process_stuck:checkout work_lost:a:{epoch} jobs_deleted:index
+        jobs_at_risk:mail"
+    );
+    check(&mut stage, &keys, async |stage| {
+        stage.run("w", "groups delete index").await;
+        stage.run("w", "work mail --count 1 --command cat").await;
+        stage.run("w", "processes continue checkout skip --stuck").await;
+    })
+    .await;
+}
+
+pub(super) async fn give_up_a_job(stage: Stage) {
+    give_up_a_job_of(stage, "events").await;
+}
+
+#[tokio::test]
+#[ignore = "fails: of an instance on disk, a node counts only the dead letters since its start"]
+async fn dead_letters_of_an_instance_on_disk_are_shown_until_they_are_sent_again() {
+    give_up_a_job_of(Stage::new(vec![Kind::DeadLetters]), "audit").await;
+}
+
+async fn give_up_a_job_of(mut stage: Stage, instance: &str) {
+    stage.join("w a").await;
+    stage
+        .run("a", &format!("groups set print {instance} letters --max-deliveries 1"))
+        .await;
+    stage.run("a", &format!("pub {instance} letters unreadable")).await;
+    stage.run("a", "work print --count 1 --command false").await;
+    check(&mut stage, "dead_letters:print", async |stage| {
+        let dead = stage.node("w").ask("groups dead print").await;
+        let id = dead[0]["id"].as_str().unwrap();
+        stage.run("w", &format!("groups again print {id}")).await;
+        stage.run("w", "work print --count 1 --command cat").await;
+    })
+    .await;
+}
+
+pub(super) async fn a_receiver_is_gone(mut stage: Stage) {
+    let _gone = send_to_receiver(&mut stage, StatusCode::GONE).await;
+    let working = WebhookReceiver::start().await;
+    check(&mut stage, "endpoint_disabled:shop", async |stage| {
+        configure_webhook(stage, &working);
+        stage.reload("a").await;
+        stage.run("a", "endpoints enable shop").await;
+    })
+    .await;
+}
+
+/// The scene publishes the alert in place of the node.
+pub(super) async fn a_receiver_is_said_to_fail(mut stage: Stage) {
+    const KEY: &str = "endpoint_failing:shop";
+    stage.join("w a").await;
+    let context = json!({"alert_key": KEY, "endpoint": "shop"});
+    let alert = json!({"alert_type": "endpoint_failing", "severity": "error", "message": "fails", "context": context});
+    stage.run("a", &format!("broadcast alert {alert}")).await;
+    Shown::everywhere(&stage, KEY).await;
+}
+
+/// Starts a mesh in which the node a sends a message to a receiver that answers with this status.
+async fn send_to_receiver(stage: &mut Stage, status: StatusCode) -> WebhookReceiver {
+    let receiver = WebhookReceiver::answering(status).await;
+    configure_webhook(stage, &receiver);
+    stage.join("w a").await;
+    stage.run_when_possible("a", "groups show webhook-shop-audit").await;
+    stage.run("a", "pub audit orders {}").await;
+    receiver
+}
+
+fn configure_webhook(stage: &mut Stage, receiver: &WebhookReceiver) {
+    let secret = stage.lab.write("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+    let target = format!("url = '{}', secret_file = {secret:?}", receiver.url("/"));
+    let webhook = format!("endpoints = [{{name = 'shop', kind = 'webhook', patterns = ['audit/orders'], {target}}}]");
+    stage.configure("a", &webhook);
+}
