@@ -144,7 +144,10 @@ async fn an_incident_outlasts_its_listed_alert_until_an_end_or_a_new_page() {
     let _endpoints = Endpoints::start_on(&node, configured(&[("pager", pager)]), Arc::new(network.clone()));
     let mut read = 0;
     let mut told_within = async |seconds| {
-        // The wall clock is not paused, and orders the messages.
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the wall clock is not paused, and orders the messages"
+        )]
         std::thread::sleep(Duration::from_millis(2));
         sleep(Duration::from_secs(seconds)).await;
         let new = network.received("pager.test").split_off(read);
