@@ -96,7 +96,7 @@ fn text_is_one_line_per_message_without_colour_in_a_pipe() {
         "{run:?}"
     );
     assert!(lines[1].starts_with("-- node a is gone"), "{run:?}");
-    assert!(lines[2].starts_with("-- alerts is live: 2 messages"), "{run:?}");
+    assert!(lines[2].starts_with("-- alerts is incomplete: 2 messages"), "{run:?}");
     assert!(lines[3].starts_with("10:57:54.123Z  alerts"), "{run:?}");
     assert!(lines[3].ends_with("p4"), "{run:?}");
     assert!(!run.stdout.contains('\x1b'));

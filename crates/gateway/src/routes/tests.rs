@@ -139,6 +139,10 @@ fn schemas_have_the_fields_of_the_types() {
             // Only members in `/v1/members` have them.
             described.retain(|field| !["zone", "duplicate", "problems"].contains(field));
         }
+        if schema == "Snapshot" {
+            // It is published beside the fields of the type, which cannot grow.
+            assert!(described.remove("own_problems"));
+        }
         assert!(!fields.is_empty(), "{schema}");
         assert_eq!(described, fields, "{schema}");
     }
