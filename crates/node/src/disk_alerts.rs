@@ -62,8 +62,10 @@ pub(crate) async fn report(node: &Node) {
     loop {
         ticks.tick().await;
         alerts.check(node);
-        // The previous epoch could not store its alert, so this node may hear of that alert only later.
-        node.keeper().end_where(Kind::DataDirUnwritable, |_| true);
+        // The previous epoch may not have stored these alerts, so this node may hear of them only after its start.
+        for kind in [Kind::DataDirUnwritable, Kind::FormerName] {
+            node.keeper().end_where(kind, |_| true);
+        }
     }
 }
 
