@@ -135,14 +135,15 @@ impl AlertBook {
     }
 
     /// A number for the id of the next alert with this key about an observation. Nodes that have known the same before a
-    /// cut get the same number, so that the alerts of both sides are one incident. `None` if the id is taken.
+    /// cut get the same number, so that the alerts of both sides are one incident. Ids in use, as after a resolution,
+    /// are skipped.
     pub fn shared_id(&self, key: &str, observed: &str) -> Option<u64> {
         let mut digest = Digest::default();
         digest.text(observed);
         if let Some(ended_at) = self.records.get(compared_key(key)).and_then(Record::ended_at) {
             ended_at.add_to(&mut digest);
         }
-        Some(digest.value()).filter(|number| !self.by_id.contains_key(&format!("{number:016x}")))
+        (digest.value()..=u64::MAX).find(|number| !self.by_id.contains_key(&format!("{number:016x}")))
     }
 
     /// The key of an alert.

@@ -60,6 +60,13 @@ fn acknowledged_problems_outlast_an_hour_and_a_restart_of_all_nodes() {
     holds(3, &[&failures[..], &acknowledgements, &ends].concat());
 }
 
+/// Each end of the link may raise the alert, and take itself for the sender.
+#[test]
+fn a_cut_between_any_two_hosts_pages_once_and_once_more_after_a_resolution() {
+    let cuts = [(1, 2), (1, 3), (2, 3)].map(|(one, other)| [CutPair(one, other), Resolve(Unlinked), Heal]);
+    holds(3, cuts.as_flattened());
+}
+
 #[test]
 fn the_checks_find_the_planted_bugs() {
     let stories: [(&[Step], Place); 3] = [

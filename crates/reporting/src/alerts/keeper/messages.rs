@@ -1,6 +1,6 @@
 //! The messages by which the keeper raises and ends alerts. Subscribers and nodes of earlier releases rely on their forms.
 
-use bellwether_catalogue::alert::{ALERT_KEY, CLEARS_KEY, mark_as_end};
+use bellwether_catalogue::alert::{ALERT_KEY, CLEARS_KEY, PAGED_AS, mark_as_end};
 use bellwether_message::{Epoch, NodeId, Severity};
 use bellwether_problems::{Kind, Problem};
 use serde_json::{Value, json};
@@ -52,6 +52,11 @@ impl Keeper {
         if problem.kind == Kind::NodeFailure && audience == Audience::Mesh {
             let member = NodeId::new(&problem.subject).ok().zip(context["epoch"].as_u64());
             integration.id_from = member.and_then(|(node, epoch)| self.node.state.id_of_failure(&node, Epoch(epoch)));
+        }
+        // Both ends of a link may raise its alert, and send it to an on-call service, before they hear of each other.
+        if problem.kind == Kind::LinkMissing && !problem.context.contains_key(PAGED_AS) {
+            let key = problem.key();
+            integration.id_from = self.node.state.book.lock().shared_id(&key, &key);
         }
         match alert_type {
             // Their keys come from the context. Only then does the book tell the hosts of a service apart.
