@@ -1,9 +1,9 @@
 //! Compares the alerts of the mesh with the incidents at a service, and keeps the shared records of these incidents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bellwether::alerts::Alerts;
+use bellwether::alerts::{AlertView, Alerts};
 
 use crate::keys;
 use crate::rules::Kind;
@@ -14,7 +14,7 @@ use crate::sending::Sending;
 /// How often all alerts are compared, and not only those that have changed. That finds the alerts which have waited
 /// because the service had too many incidents.
 const COMPARE_ALL_EVERY: Duration = Duration::from_secs(30);
-/// Time until a node that has started knows all alerts of its mesh.
+/// Time until a node that has started, or was cut off, knows all alerts of its mesh.
 const COMPLETE_AFTER: Duration = Duration::from_secs(30);
 
 /// Finds the notices for a service, without reading all alerts for each change.
@@ -23,6 +23,8 @@ pub(super) struct Comparison {
     /// The incidents at the service whose alerts are listed, as the nodes share them.
     pub(super) known: Vec<Incident>,
     remembered: Vec<Remembered>,
+    /// Since when each [doubted](Self::delay_doubted) trigger is due, by the id of its incident.
+    doubted: BTreeMap<String, Duration>,
     /// The version of the alerts that was compared last.
     version: u64,
     /// The keys of the notices that were due then.
@@ -68,6 +70,7 @@ impl Comparison {
             due = self.sift(sending, due, is_meant);
         }
         self.unsettled = due.iter().map(|notice| notice.incident.key.clone()).collect();
+        self.delay_doubted(sending, &mut due);
         due
     }
 
@@ -78,6 +81,21 @@ impl Comparison {
             self.remembered.retain(|one| one.incident.id != incident.id);
             sending.shared.remove(&keys::remembered(&sending.name, &incident.id));
         }
+    }
+
+    /// Delays the triggers of incidents that another node has resolved. A node that was away may learn of that before it
+    /// learns of the end of the alert.
+    fn delay_doubted(&mut self, sending: &Sending, due: &mut Vec<Notice>) {
+        let (before, now) = (std::mem::take(&mut self.doubted), sending.elapsed());
+        due.retain(|Notice { event, incident }| {
+            let writer = || sending.shared.changed_by(&keys::incident(&sending.name, &incident.id));
+            if *event != Event::Trigger || writer().is_none_or(|writer| writer == *sending.node.id()) {
+                return true;
+            }
+            let since = before.get(&incident.id).copied().unwrap_or(now);
+            self.doubted.insert(incident.id.clone(), since);
+            now >= since + COMPLETE_AFTER
+        });
     }
 
     fn read(&mut self, sending: &Sending) {
@@ -136,8 +154,13 @@ fn fate(alerts: &Alerts, incident: &Incident) -> Fate {
     if alerts.has_ended(&incident.key, incident.alert_id(), &incident.node, incident.raised_at) {
         return Fate::Ended;
     }
+    // Only programs use an id again. Nodes that raise one alert with the same id do so at different times.
+    let is_later = |alert: &AlertView| {
+        alert.raised_at > incident.raised_at
+            && bellwether_problems::Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context).is_none()
+    };
     match alerts.one(incident.alert_id()) {
-        Some(alert) if alert.key != incident.key || alert.raised_at > incident.raised_at => Fate::Replaced,
+        Some(alert) if alert.key != incident.key || is_later(&alert) => Fate::Replaced,
         Some(_) => Fate::Listed,
         None => Fate::Unlisted,
     }

@@ -28,13 +28,11 @@ pub(crate) struct Duty {
 
 impl Duty {
     /// Whether this node has to end an alert of which `receiver` got the newest report. If that node is gone, the lowest id
-    /// takes over, but not on the smaller side of a cut: the other side may still get reports.
+    /// takes over. The smaller side of a cut ends nothing: the other side may still get reports.
     pub(crate) fn is_own(&self, receiver: &NodeId, ends_at: Option<Timestamp>) -> bool {
         let is_overdue = ends_at.is_some_and(|at| at.after(ANY_NODE_AFTER) <= self.now);
-        match self.living.contains(receiver) {
-            true => is_overdue || *receiver == self.own,
-            false => self.living.len() >= self.missing && (is_overdue || self.living.first() == Some(&self.own)),
-        }
+        let responsible = self.living.get(receiver).or(self.living.first());
+        self.living.len() >= self.missing && (is_overdue || responsible == Some(&self.own))
     }
 
     /// When an alert ends whose newest report has this end. If this node was down then, Prometheus may have reached no node.
@@ -72,6 +70,7 @@ mod tests {
             ("b", "c", 1, 999, false),
             ("b", "c", 1, 900, true),
             ("a", "c", 3, 900, false),
+            ("a", "a", 3, 900, false),
         ] {
             let is_own = duty(own, missing).is_own(&id(receiver), Some(at(ends_at)));
             assert_eq!(is_own, expected, "{own} {receiver} {missing} {ends_at}");
