@@ -37,9 +37,10 @@ struct Watched {
 }
 
 impl Watched {
-    /// Records the nodes that have workers now. After a restart, only the `open` alert knows where the last workers were.
+    /// Records the nodes that have workers now. After a restart, only the `open` alert knows of earlier workers.
     fn on_workers(&mut self, nodes: Vec<NodeId>, open: Option<&OpenAlert>) {
         let named = open.and_then(|alert| serde_json::from_value(alert.context.get("worked_at")?.clone()).ok());
+        self.had_worker |= open.is_some_and(|alert| alert.severity >= Severity::Error);
         if !nodes.is_empty() {
             self.worked_at = nodes;
         } else if self.worked_at.is_empty() {
@@ -152,4 +153,36 @@ fn problem(group: &GroupName, pending: u64, seen: &Watched) -> Problem {
     })
     .nodes(seen.worked_at.clone())
     .context(json!({"group": group, "pending": pending, "worked_at": seen.worked_at, "remedy": KIND.row().remedy}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restarted_node_learns_of_the_last_workers_from_its_alert() {
+        let (group, node) = (GroupName::new("mail").unwrap(), NodeId::new("b").unwrap());
+        let before = Watched {
+            had_worker: true,
+            worked_at: vec![node.clone()],
+            ..Watched::default()
+        };
+        let Problem {
+            subject,
+            severity,
+            context,
+            ..
+        } = problem(&group, 1, &before);
+        let open = OpenAlert {
+            subject,
+            severity,
+            reporter: node,
+            is_of_this_epoch: false,
+            observed: None,
+            context,
+        };
+        let mut after = Watched::default();
+        after.on_workers(Vec::new(), Some(&open));
+        assert_eq!(problem(&group, 1, &after), problem(&group, 1, &before));
+    }
 }
