@@ -46,6 +46,7 @@ fn an_alert_is_listed_and_acknowledged() {
     assert!(seen.last_line().contains(" acknowledged "), "{seen:?}");
     assert!(seen.last_line().contains(" ops "), "{seen:?}");
     assert_eq!(ours("alerts").len(), 1);
+    assert!(node.run(&["alerts"]).stderr.contains("that are not over: 1."));
     let all = ours("alerts --all");
     let of = |id: &str| all.iter().find(|row| row["alert_id"] == id).unwrap();
     assert_eq!(of("x/2")["ack_note"], "looking");

@@ -58,12 +58,27 @@ impl Alerts {
         alerts.print(|| {
             let mut rows: Vec<Value> = alerts.parse()?;
             rows.iter_mut().for_each(show_all_nodes);
+            if !self.all {
+                self.note_acknowledged()?;
+            }
             if output::columns().is_none() {
                 return print_table(COLUMNS, &rows);
             }
             rows.iter_mut().for_each(|row| show_local_time(row, Timestamp::now()));
             print_table(FOR_PEOPLE, &rows)
         })
+    }
+
+    /// An empty list must not look as if all were well.
+    fn note_acknowledged(&self) -> Result<(), Failure> {
+        let acknowledged = self.node.ask(Method::Get, "/v1/alerts?state=acknowledged", "")?;
+        let count = acknowledged.parse::<Vec<Value>>()?.len();
+        if count > 0 {
+            print_stderr(format_args!(
+                "note: acknowledged alerts that are not over: {count}. `--all` lists them"
+            ));
+        }
+        Ok(())
     }
 
     /// Prints the messages about alerts of a period: the list lacks alerts that have been over for an hour.

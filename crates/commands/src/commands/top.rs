@@ -156,7 +156,10 @@ impl Top {
             } else {
                 "warning"
             };
-            let line = format!("{level}: {problem}. To do: {} [{}]", problem.remedy, problem.key);
+            let line = format!(
+                "{level}: {problem}. To do: {} [{}] ({})",
+                problem.remedy, problem.key, problem.severity
+            );
             print_stderr(output::printable(&line));
         }
         let width = output::columns();
