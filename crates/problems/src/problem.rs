@@ -19,8 +19,8 @@ pub struct Problem {
     pub severity: Severity,
     /// One line for people to read.
     pub words: String,
-    /// The nodes that have the problem. For a kind that [others explain](crate::Row::explained_by): the nodes whose absence
-    /// is its only cause.
+    /// The nodes that have the problem. For a kind that [others explain](field@crate::Row::explained_by): the nodes whose
+    /// absence is its only cause.
     pub nodes: Vec<NodeId>,
     /// When it was last observed; `None` if it is observed all the time.
     pub observed_at: Option<Timestamp>,
