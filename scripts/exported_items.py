@@ -15,6 +15,9 @@ from pathlib import Path
 HIDDEN = {"other": "#[doc(hidden)]"}
 # The keys under which an item lists the ids of its parts.
 PARTS = ("items", "impls", "fields", "variants", "tuple")
+# No package exports or returns these types. They are only parameters of `ReportingNode::start`, `Life::of` and
+# `MemberLife::of`, so a program cannot name them.
+ONLY_PARAMETERS = (("struct", "bellwether_mesh", "mesh", "Mesh"), ("struct", "bellwether_protocol", "life", "Notice"))
 
 # The name of a crate, and the id of an item in it.
 Place = tuple[str, int]
@@ -43,9 +46,10 @@ class Crates:
 
     def reached_from(self, packages: list[str]) -> set[Place]:
         reached, waiting = set(), [self.root(package) for package in packages]
+        internal = {self.places.get(path) for path in ONLY_PARAMETERS}
         while waiting:
             place = waiting.pop()
-            if place is None or place in reached or not is_public(self.item(place)):
+            if place is None or place in reached or place in internal or not is_public(self.item(place)):
                 continue
             reached.add(place)
             inner = self.item(place)["inner"]
