@@ -60,9 +60,9 @@ list_routes! {
     ///   stream?: text, after? newest_through?: count,
     ///   ack_wait_ms max_deliveries max_unacknowledged: count, retry_delays_ms? later_ack_waits_ms?: count[], paused_until?: time, order_by?: text (level:2),
     ///   pending unacknowledged acknowledged redelivered dead deleted workers: count, oldest: time|null,
-    ///   dead_kept?: count, retention_used: number|null, progress?: GroupProgress, warning?: text}
+    ///   dead_kept?: count, dead_open?: count, retention_used: number|null, progress?: GroupProgress, warning?: text}
     /// GroupFigures = {pending unacknowledged acknowledged redelivered dead deleted workers: count, oldest: time|null,
-    ///   dead_kept?: count, retention_used: number|null, progress?: GroupProgress}
+    ///   dead_kept?: count, dead_open?: count, retention_used: number|null, progress?: GroupProgress}
     /// GroupProgress = {done handed_out deliveries again: count}
     GET "/v1/groups" groups = list, errors BadQuery;
 
@@ -317,6 +317,7 @@ fn parse_settings(name: &GroupName, body: Value) -> Result<GroupSettings, Refusa
             "warning",
             "progress",
             "dead_kept",
+            "dead_open",
         ]
         .contains(&field.as_str())
             && state.get(field).is_none()

@@ -27,8 +27,8 @@ const COLUMNS: Columns = Columns(
 );
 /// The fields shown of one group, in this order: its settings, then its state.
 const SHOWN: &str = "group stream instance patterns after newest_through begin ack_wait_ms later_ack_waits_ms paused_until max_deliveries retry_delays_ms max_unacknowledged \
-                     order_by workers pending unacknowledged acknowledged redelivered dead dead_kept deleted oldest \
-                     retention_used";
+                     order_by workers pending unacknowledged acknowledged redelivered dead dead_kept dead_open deleted \
+                     oldest retention_used";
 const LETTERS: Columns = Columns(
     "DEAD_LETTER=id TIME=timestamp TOPIC=headers/dead-letter-topic DELIVERIES=headers/dead-letter-deliveries \
      REASON=headers/dead-letter-reason",

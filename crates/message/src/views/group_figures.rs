@@ -23,6 +23,10 @@ pub struct GroupFigures {
     /// Dead letters of an instance in memory that are kept on disk until they are sent again. They count over restarts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_kept: Option<u64>,
+    /// Dead letters whose messages are still not done, in any instance or stream. They count over restarts. `None` if there
+    /// are none, and from a node of release 0.4.0 or earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_open: Option<u64>,
     /// Messages that were deleted by retention, or dropped from memory, before they were done. It is an upper bound:
     /// which of the deleted messages matched is no longer known. After a crash, it begins with the number of messages
     /// that were last noted as waiting in memory.
@@ -70,11 +74,12 @@ impl GroupFigures {
         ] {
             *sum = sum.saturating_add(further);
         }
-        self.dead_kept = self
-            .dead_kept
-            .into_iter()
-            .chain(other.dead_kept)
-            .reduce(u64::saturating_add);
+        for (sum, further) in [
+            (&mut self.dead_kept, other.dead_kept),
+            (&mut self.dead_open, other.dead_open),
+        ] {
+            *sum = sum.take().into_iter().chain(further).reduce(u64::saturating_add);
+        }
         self.workers = self.workers.saturating_add(other.workers);
         self.oldest = self.oldest.into_iter().chain(other.oldest).min();
         let used = self.retention_used.into_iter().chain(other.retention_used);

@@ -32,8 +32,15 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
 
 fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
     let mut groups: BTreeMap<&str, GroupFigures> = BTreeMap::new();
-    for (name, figures) in facts.snapshots().flat_map(|of| &of.groups) {
-        groups.entry(name).or_default().add(figures);
+    for report in facts.current_reports() {
+        for (name, figures) in &report.snapshot.groups {
+            let mut figures = figures.clone();
+            if report.own_problems.is_none() {
+                // A node of an earlier release does not know which dead letters were sent again.
+                figures.dead_open = figures.dead_kept.max(Some(figures.dead));
+            }
+            groups.entry(name).or_default().add(&figures);
+        }
     }
     for (name, sum) in groups {
         if let Some(used) = sum.retention_used.filter(|used| *used >= RETENTION_WARNING) {
@@ -58,7 +65,7 @@ fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
             );
             found.push(Problem::new(Kind::WorkersAbsent, name, words).severity(Severity::Warning));
         }
-        let dead = sum.dead.max(sum.dead_kept.unwrap_or(0));
+        let dead = sum.dead_open.unwrap_or(0);
         if dead > 0 {
             let messages = counted(dead, "message", "messages");
             let words = format!("{messages} of the work group {name} could not be finished: there are dead letters");

@@ -144,6 +144,10 @@ impl FeedStore for FeedLog {
         self.0.disk.may_block()
     }
 
+    fn oldest(&self) -> Option<(Epoch, u64)> {
+        self.segments().keys().next().copied()
+    }
+
     fn newest_epoch(&self) -> Option<Epoch> {
         self.epochs().map(|(_, newest)| newest)
     }

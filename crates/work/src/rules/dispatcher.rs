@@ -78,6 +78,8 @@ pub struct Dispatcher {
     dead: VecDeque<Place>,
     /// Numbers of the newest messages of a stream that have become dead letters.
     buried: BTreeSet<u64>,
+    /// Without a stream: the newest dead letters in an instance on disk, until they were sent again and have ended.
+    letters: BTreeSet<Place>,
     /// Whether a queue keeps the messages of dead letters, until these were sent again and are done.
     keeps_dead: bool,
     /// Dead letters that were sent again, and have ended since the last call.
@@ -196,6 +198,7 @@ impl Dispatcher {
             unlisted: None,
             dead: VecDeque::new(),
             buried: BTreeSet::new(),
+            letters: BTreeSet::new(),
             keeps_dead: false,
             resolved: Vec::new(),
             ends: Vec::new(),

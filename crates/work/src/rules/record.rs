@@ -51,6 +51,8 @@ pub enum Record {
     Due(Epoch, u64, u64, i64, u32),
     /// How the job of a step with this number has ended. The log of its process may not have that yet.
     Ended(u64, JobEnd),
+    /// Whether the dead letter at this place, in an instance on disk, is open. False once it was sent again, and has ended.
+    Letter(Place, bool),
 }
 
 impl Record {
@@ -71,6 +73,7 @@ impl Record {
             | Self::HandedOut(epoch, ..)
             | Self::Due(epoch, ..)
             | Self::EarlierPatterns(Place { epoch, .. }, _)
+            | Self::Letter(Place { epoch, .. }, _)
             | Self::Again(Place { epoch, .. }) => *epoch = change(*epoch),
             Self::AwaitsEarlier | Self::Dead(..) | Self::Selection(_) | Self::FinishedLast(_) | Self::Ended(..) => {}
         }
@@ -98,6 +101,7 @@ pub(crate) struct Changes {
     delivered: RingMap<Place, Delivered>,
     again: Vec<Place>,
     dead: BTreeMap<u64, bool>,
+    letters: BTreeMap<Place, bool>,
     ends: Vec<(u64, JobEnd)>,
     finished_last: Option<u64>,
     /// Whether the whole state has to be written, because there were too many changes, or the group began again.
@@ -138,6 +142,11 @@ impl Changes {
         self.check_size();
     }
 
+    pub(crate) fn on_letter(&mut self, letter: Place, is_open: bool) {
+        self.letters.insert(letter, is_open);
+        self.check_size();
+    }
+
     pub(crate) fn on_end(&mut self, number: u64, end: JobEnd) {
         self.ends.push((number, end));
         self.check_size();
@@ -149,7 +158,7 @@ impl Changes {
 
     /// Number of changes that are not in ranges.
     fn len(&self) -> usize {
-        let listed = self.delivered.len() + self.again.len() + self.dead.len() + self.ends.len();
+        let listed = self.delivered.len() + self.again.len() + self.dead.len() + self.letters.len() + self.ends.len();
         listed + usize::from(self.finished_last.is_some())
     }
 
@@ -164,14 +173,21 @@ impl Changes {
         let changes = std::mem::take(self);
         let delivered = changes.delivered.iter();
         let delivered = delivered.map(|(place, known)| (place, known.clone()));
-        // The `Dead` and `Ended` records come before the `Done` records: if a crash cuts the write short, a dead letter
+        // The records of dead letters and ends come before the `Done` records: if a crash cuts the write short, a dead letter
         // must not count as done, and a step must not lack its end.
+        let letters = changes
+            .letters
+            .iter()
+            .map(|(letter, is_open)| Record::Letter(*letter, *is_open));
         let dead = changes
             .dead
             .iter()
             .map(|(number, is_dead)| Record::Dead(*number, *is_dead));
         let ends = changes.ends.into_iter().map(|(number, end)| Record::Ended(number, end));
-        let first = dead.chain(ends).chain(changes.finished_last.map(Record::FinishedLast));
+        let first = dead
+            .chain(letters)
+            .chain(ends)
+            .chain(changes.finished_last.map(Record::FinishedLast));
         (!changes.needs_all).then(|| first.chain(records(delivered, &changes.done, changes.again)).collect())
     }
 }
@@ -217,6 +233,7 @@ pub struct Restored {
     pub(crate) again: Vec<Place>,
     pub(crate) awaits_earlier: bool,
     pub(crate) dead: BTreeSet<u64>,
+    pub(crate) letters: BTreeSet<Place>,
     pub(crate) ends: BTreeMap<u64, JobEnd>,
     pub(crate) selection: Option<u64>,
     pub(crate) finished_last: u64,
@@ -271,6 +288,8 @@ impl Restored {
                 Record::AwaitsEarlier => this.awaits_earlier = true,
                 Record::Dead(number, true) => drop(this.dead.insert(number)),
                 Record::Dead(number, false) => drop(this.dead.remove(&number)),
+                Record::Letter(letter, true) => drop(this.letters.insert(letter)),
+                Record::Letter(letter, false) => drop(this.letters.remove(&letter)),
                 Record::Ended(number, end) => {
                     // Two homes may have seen different ends. What a worker has done stays done.
                     if this.ends.get(&number) != Some(&JobEnd::Done) {

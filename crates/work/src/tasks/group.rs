@@ -425,12 +425,23 @@ impl Group {
         let mut metrics = state.dispatcher.metrics();
         metrics.workers = u32::try_from(state.pool.worker_count()).unwrap_or(u32::MAX);
         metrics.dead_kept = self.node.disk.letters.lock().count_of(&self.name);
+        // A former home of a stream keeps a letter also after its message is done.
+        let in_memory = metrics.dead_kept.filter(|_| self.stream.is_none()).unwrap_or(0);
+        metrics.dead_open =
+            Some(in_memory + state.dispatcher.open_letters(self.oldest_stored())).filter(|open| *open > 0);
         let oldest = state.dispatcher.oldest();
         metrics.retention_used = oldest.map(|oldest| match self.stream {
             Some(stream) => self.node.streams.served().limit_used(stream, oldest),
             None => retention_used(&self.node.broker, oldest),
         });
         metrics
+    }
+
+    /// The place before which this node has no message of the instance on disk.
+    fn oldest_stored(&self) -> Place {
+        let stored = self.node.broker.store(self.instance).and_then(|store| store.oldest());
+        let (epoch, seq) = stored.unwrap_or((self.node.own().epoch, u64::MAX));
+        Place { epoch, seq }
     }
 
     /// Like [`metrics`](Self::metrics), with all messages that its stream has at present. `None` if another node keeps

@@ -141,7 +141,13 @@ async fn bury(group: Arc<Group>, broker: Broker, dead: Vec<Dead>) {
     group.keep_letters(letters).await;
     for (place, id) in published {
         let is_stored = broker.stored(&id).await.is_ok();
-        group.change(|state, now| state.dispatcher.on_buried(place, is_stored, now));
+        group.change(|state, now| {
+            if is_stored && broker.store(id.instance).is_some() {
+                let (epoch, seq) = (id.epoch, id.seq);
+                state.dispatcher.on_stored_letter(Place { epoch, seq });
+            }
+            state.dispatcher.on_buried(place, is_stored, now);
+        });
     }
 }
 

@@ -181,7 +181,6 @@ pub(super) async fn give_up_a_job(stage: Stage) {
 }
 
 #[tokio::test]
-#[ignore = "fails: of an instance on disk, a node counts only the dead letters since its start"]
 async fn dead_letters_of_an_instance_on_disk_are_shown_until_they_are_sent_again() {
     give_up_a_job_of(Stage::new(vec![Kind::DeadLetters]), "audit").await;
 }

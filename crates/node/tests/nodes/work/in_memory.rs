@@ -250,9 +250,11 @@ async fn a_queue_with_copies_keeps_the_job_of_a_dead_letter_until_it_is_done() {
     wait_until_linked([&a, &b]).await;
     let letter = letters(&b, &group).await.remove(0);
     assert_eq!(left(&a).await, [1]);
+    until("the letter is open", || a.group_figures()[&group].dead_open == Some(1)).await;
     b.send_dead_letter_again(&group, &letter.id()).await.unwrap();
     expect_all(&b, &group, &["hopeless"]).await;
     eventually("it is removed", async || left(&a).await.is_empty()).await;
+    assert_eq!(a.group_figures()[&group].dead_open, None);
     a.shutdown().await;
     b.shutdown().await;
 }

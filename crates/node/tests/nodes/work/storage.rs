@@ -260,6 +260,41 @@ async fn a_dead_letter_that_was_sent_again_is_forgotten_once_it_is_deleted() {
     assert!(!is_sent_again());
 }
 
+#[tokio::test]
+async fn a_dead_letter_on_disk_is_open_until_it_is_done_or_deleted() {
+    let lab = Lab::default();
+    let start = async || lab.on_disk("a").start().await.unwrap();
+    let a = start().await;
+    let group = create(&[&a], "books", audit_settings()).await;
+    let open = |node: &Node| node.group_figures()[&group].dead_open;
+    let mut letters = subscribe(&a, AUDIT, "dead_letters:books").await;
+    let mut worker = a.work(&group).unwrap();
+    for text in ["mended", "hopeless"] {
+        a.publish(AUDIT, &draft("t:x", text)).unwrap();
+        next(&mut worker).await.give_up("no");
+    }
+    let (mended, hopeless) = (next_message(&mut letters).await, next_message(&mut letters).await);
+    until("both are open", || open(&a) == Some(2)).await;
+    a.send_dead_letter_again(&group, &hopeless.id()).await.unwrap();
+    next(&mut worker).await.give_up("no");
+    until("it has failed again", || a.group_figures()[&group].dead == 3).await;
+    a.shutdown().await;
+
+    let a = start().await;
+    assert_eq!(open(&a), Some(2));
+    a.send_dead_letter_again(&group, &mended.id()).await.unwrap();
+    expect(&mut a.work(&group).unwrap(), "mended").await;
+    a.shutdown().await;
+
+    let a = start().await;
+    assert_eq!(open(&a), Some(1));
+    a.shutdown().await;
+    fs::remove_dir_all(lab.folder().join("a/feeds")).unwrap();
+    let a = start().await;
+    assert_eq!(open(&a), None);
+    a.shutdown().await;
+}
+
 /// Changes a group while the disk has space for its progress, but not for its definition. A restart then finds the earlier
 /// definition, and must find the progress that belongs to it.
 async fn progress_outlasts_unstored(change: impl AsyncFnOnce(&Node, &GroupName)) {

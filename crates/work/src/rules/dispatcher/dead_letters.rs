@@ -5,6 +5,7 @@ use std::time::Duration;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Envelope, Place};
 
+use super::ends::MAX_KNOWN_DEAD;
 use super::{Dispatcher, Job, Stage};
 use crate::rules::now::Now;
 
@@ -62,6 +63,37 @@ impl Dispatcher {
         }
     }
 
+    /// Records the place of a dead letter that an instance on disk has stored.
+    pub fn on_stored_letter(&mut self, letter: Place) {
+        // A group of a stream goes by the numbers of the messages, which mean the same at each home.
+        if self.settings.stream.is_some() {
+            return;
+        }
+        self.letters.insert(letter);
+        if let Some(changes) = &mut self.changes {
+            changes.on_letter(letter, true);
+        }
+        if self.letters.len() > MAX_KNOWN_DEAD
+            && let Some(oldest) = self.letters.first().copied()
+        {
+            self.close_letter(oldest);
+        }
+    }
+
+    /// Number of the dead letters of a stream, or of an instance on disk, whose messages are not done. Retention has deleted
+    /// the letters before `oldest`.
+    pub fn open_letters(&self, oldest: Place) -> u64 {
+        (self.buried.len() + self.letters.range(oldest..).count()) as u64
+    }
+
+    pub(super) fn close_letter(&mut self, letter: Place) {
+        if self.letters.remove(&letter)
+            && let Some(changes) = &mut self.changes
+        {
+            changes.on_letter(letter, false);
+        }
+    }
+
     /// Takes the places of the dead letters that were sent again, and are done or have a successor.
     pub fn take_resolved(&mut self) -> Vec<Place> {
         std::mem::take(&mut self.resolved)
@@ -70,6 +102,7 @@ impl Dispatcher {
     /// Forgets that a dead letter was sent again, because it no longer exists. Its message stays dead.
     pub fn forget_dead_letter(&mut self, place: Place) {
         if self.progress.is_again(place) && !self.jobs.contains_key(&place) {
+            self.close_letter(place);
             self.settle_range(place.epoch, place.seq, place.seq);
         }
     }

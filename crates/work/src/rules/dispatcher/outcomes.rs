@@ -324,6 +324,7 @@ impl Dispatcher {
     pub(super) fn settle(&mut self, place: Place) {
         if self.progress.is_again(place) {
             self.resolved.push(place);
+            self.close_letter(place);
         }
         self.settle_range(place.epoch, place.seq, place.seq);
         if self.remove_job(place) {

@@ -23,7 +23,7 @@ impl Dispatcher {
         (self.since, self.is_beginning) = (None, false);
         self.awaits_earlier = restored.awaits_earlier;
         (self.progress, self.buried) = (Progress::new(begin), restored.dead);
-        self.kept_ends = restored.ends;
+        (self.kept_ends, self.letters) = (restored.ends, restored.letters);
         self.finished_last = match restored.selection {
             Some(_) => restored.finished_last,
             // An earlier release has written this state. It does not tell finished messages from messages that were
@@ -76,6 +76,7 @@ impl Dispatcher {
             Record::EarlierPatterns(earlier.through, patterns.collect())
         }));
         all.extend(self.buried.iter().map(|number| Record::Dead(*number, true)));
+        all.extend(self.letters.iter().map(|letter| Record::Letter(*letter, true)));
         all.extend(
             self.kept_ends
                 .iter()
