@@ -1,10 +1,13 @@
 //! Alerts: whom they reach, and when they are over.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::config::Storage;
 use bellwether::{AlertState, Instance, Node, ReplayFrom, Timestamp};
+use bellwether_problems::{Kind, Problem};
+use bellwether_store::recorded_disk::RecordedDisk;
 use bellwether_tests::deadline::until;
 use bellwether_tests::embedded::*;
 use serde_json::json;
@@ -276,4 +279,30 @@ async fn nodes_on_one_host_raise_one_alert_while_any_of_them_sees_the_problem() 
         })
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_end_that_a_full_disk_refuses_is_published_later() {
+    let (lab, disk) = (Lab::default(), RecordedDisk::default());
+    let builder = lab.builder("a").instance(Instance::Alerts, |alerts| {
+        (alerts.storage, alerts.backlog_messages) = (Storage::Disk, 16);
+    });
+    let a = builder.disk(Arc::new(disk.clone())).start().await.unwrap();
+    a.integration().enable();
+    let problem = Problem::new(Kind::EndpointDisabled, "shop", "it is disabled");
+    a.keeper().hold(problem.clone());
+    until("it is raised", || a.alerts().is_raised(&problem.key())).await;
+
+    disk.set_capacity(Some(0));
+    until("messages are refused", || {
+        a.publish(Instance::Alerts, &draft("t", "x")).is_err()
+    })
+    .await;
+    // A node's own alerts wait in the backlog until that is full, too.
+    (0..20).for_each(|_| a.keeper().happened(problem.clone()));
+    a.keeper().end(problem.clone());
+    assert!(a.alerts().is_raised(&problem.key()));
+    disk.set_capacity(None);
+    until("it is over", || !a.alerts().is_raised(&problem.key())).await;
+    a.shutdown().await;
 }

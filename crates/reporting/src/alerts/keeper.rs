@@ -57,7 +57,7 @@ pub struct OpenAlert {
 #[derive(Debug)]
 pub(super) struct Kept {
     held: BTreeMap<String, Held>,
-    /// Ends that wait until the integration is enabled, and the book is up to date.
+    /// Ends that wait until the integration is enabled, the book is up to date, and they can be published.
     ended: BTreeMap<String, Problem>,
     /// Since when the problems of alerts of absent nodes are seen as over.
     over_since: BTreeMap<String, Duration>,
@@ -109,11 +109,7 @@ impl Keeper {
         let subject = fitted(over.kind, &over.subject);
         self.with(over.kind, |kept| {
             kept.held.remove(&subject);
-            if self.is_ready() {
-                self.end_if_listed(kept, &over);
-            } else if kept.ended.len() < MAX_OF_KIND {
-                kept.ended.insert(subject, over);
-            }
+            self.end_if_listed(kept, over);
         });
     }
 
@@ -149,7 +145,7 @@ impl Keeper {
                 if alert.reporter != *self.node.id() && now < since + turn(members.rank(), TURN) {
                     kept.over_since.insert(alert.subject, since);
                 } else if !kept.held.contains_key(&alert.subject) {
-                    self.end_if_listed(kept, &alert.into_end(kind));
+                    self.end_if_listed(kept, alert.into_end(kind));
                 }
             }
         });
@@ -181,7 +177,7 @@ impl Keeper {
         for (kind, kept) in self.node.state.kept.lock().iter_mut() {
             if self.is_ready() {
                 for over in std::mem::take(&mut kept.ended).into_values() {
-                    self.end_if_listed(kept, &over);
+                    self.end_if_listed(kept, over);
                 }
             }
             for subject in Vec::from_iter(kept.held.keys().cloned()) {
@@ -269,11 +265,13 @@ impl Keeper {
         }
     }
 
-    fn end_if_listed(&self, kept: &mut Kept, over: &Problem) {
+    /// An end that cannot be published now is kept for the next tick: its source may say it only once.
+    fn end_if_listed(&self, kept: &mut Kept, over: Problem) {
         let subject = fitted(over.kind, &over.subject);
-        if self.listed(kept, over.kind, &subject).is_some() {
+        if self.is_ready() && (self.listed(kept, over.kind, &subject).is_none() || self.publish_end(&over)) {
             kept.published.remove(&subject);
-            self.publish_end(over);
+        } else if kept.ended.len() < MAX_OF_KIND {
+            kept.ended.insert(subject, over);
         }
     }
 

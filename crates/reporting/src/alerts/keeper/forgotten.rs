@@ -28,7 +28,7 @@ impl Keeper {
             let words = format!("Node {member} is forgotten");
             match key.split_once(':').filter(|_| kind == Some(Kind::ServiceHealthFailure)) {
                 Some((_, service)) => {
-                    self.publish_recovery(SERVICE_RECOVERED, &member, &words, json!({"service": service}))
+                    self.publish_recovery(SERVICE_RECOVERED, &member, &words, json!({"service": service}));
                 }
                 None => {
                     let context = mark_as_end(json!({"node": member}), &key);

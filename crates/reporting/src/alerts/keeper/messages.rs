@@ -40,9 +40,10 @@ impl Keeper {
     }
 
     /// Publishes the recovery of one host from a problem that several hosts can have. The context names the subject.
-    pub(crate) fn publish_recovery(&self, alert_type: &str, host: &str, words: &str, context: Value) {
+    /// Returns whether it was published.
+    pub(crate) fn publish_recovery(&self, alert_type: &str, host: &str, words: &str, context: Value) -> bool {
         let integration = self.node.integration().about_node(host);
-        self.send(integration, (alert_type, Severity::Info), words, context);
+        self.send(integration, (alert_type, Severity::Info), words, context)
     }
 
     /// Returns whether the alert was published.
@@ -68,7 +69,8 @@ impl Keeper {
         self.send(integration, (alert_type.name(), problem.severity), &title, context)
     }
 
-    pub(super) fn publish_end(&self, over: &Problem) {
+    /// Returns whether the end was published.
+    pub(super) fn publish_end(&self, over: &Problem) -> bool {
         let (own, context) = (self.node.id(), self.with_tags(over));
         if over.kind == Kind::ServiceHealthFailure {
             let words = format!("{} no longer fails on {own}", over.subject);
@@ -80,7 +82,7 @@ impl Keeper {
             (alert_type, Severity::Info),
             &over.words,
             context,
-        );
+        )
     }
 
     /// A single node that is cut off uses the key that the other side gives to its failure.
