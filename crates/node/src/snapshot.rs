@@ -136,7 +136,12 @@ pub(crate) async fn publish_on_request(node: Node) {
         }
         let snapshot = node.snapshot();
         let own_problems = Some(node.own_problems(&snapshot, &drops));
-        match serde_json::to_string(&NodeReport { snapshot, own_problems }) {
+        let ongoing_alerts = node.alerts().count_ongoing();
+        match serde_json::to_string(&NodeReport {
+            snapshot,
+            own_problems,
+            ongoing_alerts,
+        }) {
             Ok(json) => {
                 let draft = Draft::new(topic.clone(), EVENT).json(json);
                 // Fails only while the node stops; the broker counts it.

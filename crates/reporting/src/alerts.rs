@@ -263,6 +263,17 @@ impl Alerts {
         self.state().is_up_to_date()
     }
 
+    /// Number of the alerts above `info` that are not over; `None` unless this node is [up to date](Self::is_up_to_date).
+    #[doc(hidden)]
+    pub fn count_ongoing(&self) -> Option<usize> {
+        self.is_up_to_date().then(|| {
+            let book = self.state().book.lock();
+            book.ongoing_from("")
+                .filter(|alert| alert.severity > Severity::Info)
+                .count()
+        })
+    }
+
     /// Whether an alert with this key is known that is not over.
     pub fn is_raised(&self, key: &str) -> bool {
         self.state().is_raised(key)

@@ -16,6 +16,9 @@ pub struct NodeReport<State = Snapshot> {
     pub snapshot: State,
     /// The problems that the other fields do not show. `None` from a node of release 0.4.0 or earlier.
     pub own_problems: Option<Vec<OwnProblem>>,
+    /// Number of the known alerts above `info` that are not over. `None` from those releases, and from a node that collects no
+    /// alerts or has not read them yet.
+    pub ongoing_alerts: Option<usize>,
 }
 
 /// A problem that a node has found with itself. Later releases may have further kinds.

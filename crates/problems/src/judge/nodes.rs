@@ -8,7 +8,7 @@ use bellwether_message::views::{InstanceSnapshot, Snapshot};
 
 use crate::limits::BUFFER_NEARLY_FULL;
 use crate::words::shortened;
-use crate::{Facts, Kind, Problem, own};
+use crate::{Check, Facts, Kind, Problem, own};
 
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     for report in facts.current_reports() {
@@ -29,6 +29,7 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
         }
         found.extend(problems.into_iter().map(|problem| problem.nodes([of.node.clone()])));
     }
+    found.extend(unread_alerts(facts));
     if let Some(versions) = differences(facts, |of| Some(of.version.clone())) {
         found.push(Problem::new(
             Kind::VersionsDiffer,
@@ -43,6 +44,22 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
             format!("`nats_own_subjects` is {values}"),
         ));
     }
+}
+
+/// The alerts come from the node that was asked. Its empty list says nothing if it has not read the alerts of other nodes.
+fn unread_alerts(facts: &Facts) -> Option<Problem> {
+    let asked = facts.asked()?;
+    let own = facts.reports.get(asked)?;
+    if own.own_problems.is_none() || own.ongoing_alerts.is_some() {
+        return None;
+    }
+    let mut others = facts.current_reports().filter(|other| other.snapshot.node != *asked);
+    let knowing = others.find(|other| other.ongoing_alerts.unwrap_or(other.snapshot.open_alerts as usize) > 0)?;
+    let words = format!(
+        "alerts could not be checked: {} has some, but {asked} collects none or has just started",
+        knowing.snapshot.node
+    );
+    Some(Problem::new(Kind::NotChecked, Check::Alerts, words))
 }
 
 fn read(own: &OwnProblem) -> Problem {

@@ -35,7 +35,7 @@ fn mesh_with(of_b: &Value) -> Facts {
     for node in NODES {
         let report = json!({
             "node": node, "epoch": 1, "at": NOW, "uptime_ms": 60_000, "ready": true, "members": members(node),
-            "version": "1", "nats_own_subjects": true, "own_problems": [],
+            "version": "1", "nats_own_subjects": true, "own_problems": [], "ongoing_alerts": 0,
         });
         facts
             .reports
@@ -202,6 +202,24 @@ fn the_alert_of_a_program_is_a_problem_until_it_is_cleared() {
         let mut facts = mesh();
         alert(&mut facts, "payout", &fields);
         assert_eq!(found(&facts), problems, "{fields}");
+    }
+}
+
+#[test]
+fn a_node_that_has_not_read_the_alerts_of_others_says_so() {
+    for (of_a, of_b, problems) in [
+        (None, json!({"ongoing_alerts": 1}), "not_checked:alerts warning"),
+        (
+            None,
+            json!({"ongoing_alerts": null, "open_alerts": 1}),
+            "not_checked:alerts warning",
+        ),
+        (None, json!({}), ""),
+        (Some(0), json!({"ongoing_alerts": 1}), ""),
+    ] {
+        let mut facts = mesh_with(&of_b);
+        facts.reports.get_mut(&id("a")).unwrap().ongoing_alerts = of_a;
+        assert_eq!(found(&facts), problems, "{of_a:?} {of_b}");
     }
 }
 
