@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use bellwether::Instance;
+use bellwether_problems::{Kind, Problem};
 use bellwether_tests::Client;
 use bellwether_tests::deadline::until;
 use bellwether_tests::json::AssertHas;
@@ -136,6 +137,20 @@ async fn an_acknowledgement_is_published_and_answered_with_the_alert() {
     message["payload"].assert_has(json!({"alert_id": id, "ack_by": "ops", "ack_note": "looking"}));
     let solved = client.post(&path, "", r#"{"by":"ops","resolution":"replaced"}"#).await;
     assert_eq!(solved.json()["resolution"], "replaced");
+}
+
+#[tokio::test]
+async fn the_answer_to_a_resolution_says_that_a_condition_can_open_again() {
+    let server = server_with_alerts(&[]).await;
+    let problem = Problem::new(Kind::EndpointDisabled, "shop", "it is disabled").context(json!({"endpoint": "shop"}));
+    server.node.keeper().happened(problem);
+    until("it is raised", || {
+        server.node.alerts().is_raised("endpoint_disabled:shop")
+    })
+    .await;
+    let resolve = r#"POST /v1/alerts/endpoint_disabled:shop/acknowledge {"by":"ops","resolution":"mended"}"#;
+    let answer = server.client().await.call(resolve).await.json();
+    assert_eq!(answer["hint"], "the alert opens again if the problem is still observed");
 }
 
 #[tokio::test]
