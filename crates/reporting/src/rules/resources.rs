@@ -59,21 +59,6 @@ pub struct ResourceSample {
     pub delay: Option<Duration>,
 }
 
-/// A change of a resource's alert level.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct ResourceChange {
-    /// The resource.
-    pub resource: Resource,
-    /// The previous level.
-    pub before: Option<ThresholdSeverity>,
-    /// The new level.
-    pub now: Option<ThresholdSeverity>,
-    /// The last value in percent.
-    pub value: f64,
-    /// The limit that the value has crossed, in percent.
-    pub threshold: f64,
-}
-
 /// Checks the resources of one node against their limits.
 #[derive(Debug)]
 pub struct ResourceWatch {
@@ -112,11 +97,10 @@ impl ResourceWatch {
     }
 
     /// Checks the next sample. A resource that was not measured keeps its level.
-    pub fn on_sample(&mut self, sample: &ResourceSample, now: Duration) -> Vec<ResourceChange> {
-        let resources = self.resources.iter_mut();
-        resources
-            .filter_map(|state| state.on_sample(self.limits, sample, now))
-            .collect()
+    pub fn on_sample(&mut self, sample: &ResourceSample, now: Duration) {
+        for state in &mut self.resources {
+            state.on_sample(self.limits, sample, now);
+        }
     }
 
     /// The alert level of a resource; none if it is below its limits.
@@ -168,9 +152,9 @@ impl Run {
 }
 
 impl ResourceState {
-    fn on_sample(&mut self, limits: ResourceLimits, sample: &ResourceSample, now: Duration) -> Option<ResourceChange> {
+    fn on_sample(&mut self, limits: ResourceLimits, sample: &ResourceSample, now: Duration) {
         let (resource, before) = (self.resource, self.level);
-        let value = sample.of(resource)?;
+        let Some(value) = sample.of(resource) else { return };
         let lasting = match resource {
             Resource::Cpu => BUSY_FOR,
             _ => Duration::ZERO,
@@ -189,16 +173,6 @@ impl ResourceState {
             (false, true) => Some(ThresholdSeverity::Warning),
             (false, false) => None,
         };
-        (before != self.level).then_some(ResourceChange {
-            resource,
-            before,
-            now: self.level,
-            value,
-            threshold: match before.max(self.level) {
-                Some(ThresholdSeverity::Critical) if self.level.is_some() => limits.critical,
-                _ => limits.warning,
-            },
-        })
     }
 }
 
@@ -240,13 +214,14 @@ mod tests {
     fn run(watch: &mut ResourceWatch, values: &str) -> String {
         let mut symbols = String::new();
         for value in values.split(' ') {
-            let changes = watch.on_sample(&memory(value.parse().unwrap()), Duration::ZERO);
-            symbols.push(match changes.first().map(|change| (change.before, change.now)) {
-                None => '-',
-                Some((_, None)) => '.',
-                Some((_, Some(ThresholdSeverity::Critical))) => 'C',
-                Some((None, Some(_))) => 'W',
-                Some((Some(_), Some(_))) => 'l',
+            let before = watch.worst_level();
+            watch.on_sample(&memory(value.parse().unwrap()), Duration::ZERO);
+            symbols.push(match (before, watch.worst_level()) {
+                (before, now) if before == now => '-',
+                (_, None) => '.',
+                (_, Some(ThresholdSeverity::Critical)) => 'C',
+                (None, Some(_)) => 'W',
+                (Some(_), Some(_)) => 'l',
             });
         }
         symbols
@@ -273,31 +248,6 @@ mod tests {
     }
 
     #[test]
-    fn a_change_contains_value_and_limit() {
-        let mut watch = watch();
-        let mut on_value = |value| {
-            let changes = watch.on_sample(&memory(value), Duration::ZERO);
-            changes.first().copied()
-        };
-        let (warning, critical) = (Some(ThresholdSeverity::Warning), Some(ThresholdSeverity::Critical));
-        for (value, expected) in [
-            (91.0, None),
-            (92.0, Some((None, critical, 90.0))),
-            (80.0, Some((critical, warning, 90.0))),
-            (8.0, Some((warning, None, 75.0))),
-        ] {
-            let change = expected.map(|(before, now, threshold)| ResourceChange {
-                resource: Resource::Memory,
-                before,
-                now,
-                value,
-                threshold,
-            });
-            assert_eq!(on_value(value), change);
-        }
-    }
-
-    #[test]
     fn several_resources_can_change_at_once() {
         let mut watch = watch();
         let full = ResourceSample {
@@ -305,14 +255,16 @@ mod tests {
             ..memory(91.0)
         };
         watch.on_sample(&full, Duration::ZERO);
-        assert_eq!(watch.on_sample(&full, Duration::ZERO).len(), 2);
+        watch.on_sample(&full, Duration::ZERO);
+        let levels = [Resource::Memory, Resource::Disk].map(|resource| watch.level(resource));
+        assert_eq!(levels, [Some(ThresholdSeverity::Critical); 2]);
     }
 
     #[test]
     fn an_unmeasured_resource_keeps_its_level() {
         let mut watch = watch();
         assert_eq!(run(&mut watch, "80 NaN"), "--");
-        assert_eq!(watch.on_sample(&ResourceSample::default(), Duration::ZERO), []);
+        watch.on_sample(&ResourceSample::default(), Duration::ZERO);
         assert_eq!(run(&mut watch, "80 inf -inf"), "W--");
         assert_eq!(watch.worst_level(), Some(ThresholdSeverity::Warning));
     }
