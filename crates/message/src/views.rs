@@ -12,7 +12,9 @@ mod group_figures;
 mod instance;
 mod member;
 mod publish;
+mod selector;
 mod services;
+mod silence;
 mod snapshot;
 mod zone;
 
@@ -30,7 +32,9 @@ pub use self::group_figures::{GroupFigures, GroupProgress};
 pub use self::instance::InstanceInfo;
 pub use self::member::{ClientInfo, Member, Subscriber};
 pub use self::publish::{LaterMessage, PeerOutcome};
+pub use self::selector::Selector;
 pub use self::services::{HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags};
+pub use self::silence::{NewSilence, Silence, SilenceChange, SilenceState};
 pub use self::snapshot::{
     ForeignNode, InstanceSnapshot, LaneSnapshot, Link, ProcessSnapshot, Snapshot, WorstSubscriber,
 };

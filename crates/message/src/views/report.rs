@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::views::Snapshot;
+use crate::views::{Selector, Snapshot};
 use crate::{NodeId, Severity, Timestamp};
 
 /// A snapshot as it is published. [`Snapshot`] itself cannot get further fields.
@@ -48,6 +48,9 @@ pub struct ListedAlert {
     pub raised_at: Timestamp,
     state: String,
     pub acknowledged_by: Option<String>,
+    /// The id of a silence for each node at which the alert is silenced.
+    #[serde(default)]
+    pub silenced: BTreeMap<String, String>,
 }
 
 impl ListedAlert {
@@ -91,6 +94,25 @@ pub struct ListedEndpoint {
     pub reason: Option<String>,
     #[serde(default)]
     pub waiting: u64,
+    pub kind: Option<String>,
+    pub takes: Option<AlertFilter>,
+    #[serde(default)]
+    pub earlier_nodes: Vec<NodeId>,
+}
+
+impl ListedEndpoint {
+    /// Whether only nodes of earlier releases know its settings.
+    pub fn may_take_anything(&self) -> bool {
+        self.kind.is_none() && self.takes.is_none() && !self.earlier_nodes.is_empty()
+    }
+}
+
+/// The alerts that an on-call service takes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertFilter {
+    /// The least severity.
+    pub severity: Severity,
+    pub route: Selector,
 }
 
 /// A row of `GET /v1/subscription_health/STORE`.
