@@ -10,6 +10,7 @@ mod macros;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use bellwether_message::views::Selector;
 use bellwether_text::quantity::Unit;
 
 pub(crate) use self::held::{Held, form_of};
@@ -242,24 +243,28 @@ pub(crate) trait Given {
 /// The settings of tables as one layer gave them, by key; those that were not given have no entry. Only a file or the
 /// environment fills it. Programs set the fields of [`Config`](super::Config) instead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TableLayer(BTreeMap<&'static str, Value>);
+pub struct TableLayer {
+    values: BTreeMap<&'static str, Value>,
+    /// For the integration: the routes of endpoints, by name. `Layer` and `EndpointLayer` cannot get further fields.
+    pub(crate) routes: BTreeMap<String, Selector>,
+}
 
 impl Given for TableLayer {
     fn value(&self, key: &str) -> Option<Value> {
-        self.0.get(key).cloned()
+        self.values.get(key).cloned()
     }
 
     fn set(&mut self, key: &'static str, value: Value) {
-        self.0.insert(key, value);
+        self.values.insert(key, value);
     }
 
     fn keys(&self) -> Vec<&'static str> {
-        self.0.keys().copied().collect()
+        self.values.keys().copied().collect()
     }
 
     fn fill_from(&mut self, weaker: &mut Self) {
-        for (key, value) in std::mem::take(&mut weaker.0) {
-            self.0.entry(key).or_insert(value);
+        for (key, value) in std::mem::take(&mut weaker.values) {
+            self.values.entry(key).or_insert(value);
         }
     }
 }

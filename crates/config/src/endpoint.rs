@@ -6,6 +6,7 @@
 pub mod address;
 mod name;
 mod reading;
+mod route;
 mod secret;
 mod url;
 
@@ -23,6 +24,9 @@ use bellwether_text::value::trim;
 use serde::{Deserialize, Serialize};
 
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
+#[doc(hidden)]
+pub use self::route::Routed;
+pub(crate) use self::route::{ROUTE_KEYS, check_route};
 pub use self::secret::{Secret, SecretError};
 pub use self::url::{Url, UrlError};
 
@@ -317,6 +321,12 @@ pub enum EndpointError {
     /// A field is missing, unknown or has the wrong type.
     #[error("this is not a valid endpoint: {0}")]
     Fields(String),
+    /// A webhook with a route.
+    #[error("`services` and `tags` are for on-call services; a webhook gets the messages of its `patterns`")]
+    OnlyForOnCall,
+    /// The services or tags of a route are invalid.
+    #[error("{0}")]
+    Route(String),
 }
 
 /// Topics of one instance, written `INSTANCE/PATTERN`.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bellwether_message::Pattern;
+use bellwether_message::views::Selector;
 use serde_json::{Map, Value as Json};
 
 use super::Config;
@@ -13,7 +14,7 @@ use super::origin::Origins;
 use super::secrets::read_secret_lines;
 use crate::endpoint::address::{NetworkError, Networks};
 use crate::endpoint::{Endpoint, EndpointName, EndpointNameError};
-use crate::endpoint::{EndpointError, MAX_ENDPOINTS};
+use crate::endpoint::{EndpointError, MAX_ENDPOINTS, check_route};
 
 layer! {
     /// One endpoint as a layer gave it. `None`: not given.
@@ -62,6 +63,7 @@ pub struct EndpointSettings {
     pub(super) given: EndpointLayer,
     name: EndpointName,
     endpoint: Endpoint,
+    pub(super) route: Selector,
 }
 
 /// Why a setting of an endpoint is invalid.
@@ -100,7 +102,11 @@ pub(super) fn endpoint_key(index: usize, key: &str) -> String {
 }
 
 /// Parses the endpoints of a layer.
-pub(super) fn resolve(given: Vec<EndpointLayer>, origins: &Origins) -> Result<Vec<EndpointSettings>, ConfigError> {
+pub(super) fn resolve(
+    given: Vec<EndpointLayer>,
+    routes: &BTreeMap<String, Selector>,
+    origins: &Origins,
+) -> Result<Vec<EndpointSettings>, ConfigError> {
     let refuse = |path: &str, problem| ConfigError::Endpoint {
         setting: origins.setting(path),
         problem,
@@ -121,6 +127,7 @@ pub(super) fn resolve(given: Vec<EndpointLayer>, origins: &Origins) -> Result<Ve
         }
         let missing = |key| refuse(&element(index), EndpointProblem::Missing { key });
         let name = given.name.as_deref().ok_or_else(|| missing("name"))?;
+        let route = routes.get(name).cloned().unwrap_or_default();
         let name: EndpointName = name
             .parse()
             .map_err(|err| refuse(&endpoint_key(index, "name"), EndpointProblem::Name(err)))?;
@@ -139,9 +146,23 @@ pub(super) fn resolve(given: Vec<EndpointLayer>, origins: &Origins) -> Result<Ve
             }
         }
         let endpoint = Endpoint::parse(fields(&given)).map_err(|err| refuse(&element(index), err.into()))?;
-        endpoints.push(EndpointSettings { given, name, endpoint });
+        check_route(endpoint.kind, &route).map_err(|err| refuse(&element(index), err.into()))?;
+        endpoints.push(EndpointSettings {
+            given,
+            name,
+            endpoint,
+            route,
+        });
     }
     Ok(endpoints)
+}
+
+/// The routes of the endpoints that have one, by name.
+pub(super) fn routes(endpoints: &[EndpointSettings]) -> BTreeMap<String, Selector> {
+    let routed = endpoints.iter().filter(|settings| !settings.route.is_empty());
+    routed
+        .map(|settings| (settings.name.to_string(), settings.route.clone()))
+        .collect()
 }
 
 /// The fields of the endpoint itself, as in the API.

@@ -62,7 +62,16 @@ const ENDPOINTS: &str = "\
 
 ";
 
-const PARTS: [&str; 15] = [
+const ROUTE: &str = "\
+# For alerts: only those of these services, such as [\"db\"], and those about their hosts. Default: all.
+#services = []
+
+# For alerts: only those on hosts with these tags, such as [\"role=db\"]. Default: all.
+#tags = []
+
+";
+
+const PARTS: [&str; 16] = [
     INTRODUCTION,
     NODE_EXAMPLE,
     INSTANCES,
@@ -76,6 +85,7 @@ const PARTS: [&str; 15] = [
     THRESHOLD_EXAMPLE,
     ENDPOINTS,
     ENDPOINT_EXAMPLE,
+    ROUTE,
     LIMITS_EXAMPLE,
     include_str!("access_example.toml"),
 ];

@@ -6,13 +6,15 @@ mod source;
 use std::path::Path;
 
 use bellwether_message::Topic;
+use bellwether_message::views::Selector;
 use toml::de::DeTable;
 
 use self::source::{Entry, Source, tables};
 use super::access::{AccessLayer, PrincipalLayer};
 use super::checks::CHECK;
 use super::definition::{Definition, Form, Given, Value};
-use super::endpoints::ENDPOINT;
+use super::endpoint::ROUTE_KEYS;
+use super::endpoints::{ENDPOINT, EndpointLayer};
 use super::error::ConfigError;
 use super::instance::INSTANCE;
 use super::integration::store_monitoring::{STORE, STORES};
@@ -62,7 +64,7 @@ impl Layer {
     fn take(&mut self, source: &Source<'_>, entry: Entry<'_>) -> Result<(), ConfigError> {
         match entry.key {
             "access" => self.take_access(source, &entry)?,
-            "endpoints" => self.endpoints = Some(self.take_tables(source, &entry, ENDPOINT)?),
+            "endpoints" => self.endpoints = Some(self.take_endpoints(source, &entry)?),
             "thresholds" => self.thresholds = Some(self.take_tables(source, &entry, THRESHOLD)?),
             "instances" => return self.take_instances(source, &entry),
             "tags" => return self.take_tags(source, &entry),
@@ -101,13 +103,24 @@ impl Layer {
             .iter()
             .filter(|known| ["", table.key].contains(&known.table()));
         let of_table: Vec<_> = of_table.collect();
+        let route_keys: &[&str] = if table.path.starts_with("endpoints[") {
+            &ROUTE_KEYS
+        } else {
+            &[]
+        };
         for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
             if entry.path == STORES {
                 self.take_stores(source, &entry)?;
                 continue;
             }
+            if route_keys.contains(&entry.key) {
+                continue;
+            }
             let Some(definition) = of_table.iter().find(|known| known.name() == entry.key) else {
-                let names = of_table.iter().map(|known| known.name());
+                let names = of_table
+                    .iter()
+                    .map(|known| known.name())
+                    .chain(route_keys.iter().copied());
                 return Err(source.unknown_key(&entry, hints::in_table(&table.path, entry.key, names)));
             };
             layer.set(definition.key, self.take_value(source, &entry, definition.form)?);
@@ -195,6 +208,25 @@ impl Layer {
             self.origins.insert(entry.path, entry.origin);
         }
         Ok(())
+    }
+
+    fn take_endpoints(&mut self, source: &Source<'_>, list: &Entry<'_>) -> Result<Vec<EndpointLayer>, ConfigError> {
+        self.take_list(source, list, &tables(&list.path), |this, table| {
+            let endpoint: EndpointLayer = this.take_table(source, table, ENDPOINT)?;
+            let mut route = Selector::default();
+            for entry in source.entries(table.table()?, &format!("{}.", table.path)) {
+                match entry.key {
+                    "services" => route.services = this.take_texts(source, &entry)?,
+                    "tags" => route.tags = this.take_texts(source, &entry)?,
+                    _ => continue,
+                }
+                this.origins.insert(entry.path, entry.origin);
+            }
+            this.integration
+                .routes
+                .extend(endpoint.name.clone().map(|name| (name, route)));
+            Ok(endpoint)
+        })
     }
 
     /// Parses a list of tables with the keys of `definitions`.

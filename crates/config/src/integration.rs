@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use bellwether_message::views::Selector;
+
 pub use self::health_monitoring::HealthMonitoring;
 pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
@@ -184,6 +186,8 @@ pub struct IntegrationSettings {
     pub thresholds: Vec<ThresholdRule>,
     /// Tags of this host, such as `role` = `web`: at most 16, with 512 bytes together. Default none.
     pub tags: BTreeMap<String, String>,
+    /// The `services` and `tags` of the on-call services in the configuration, by the name of the endpoint. Default none.
+    pub routes: BTreeMap<String, Selector>,
 }
 
 impl Default for IntegrationSettings {
@@ -205,6 +209,7 @@ impl Default for IntegrationSettings {
             alerting: Alerting::default(),
             thresholds: Vec::new(),
             tags: BTreeMap::new(),
+            routes: BTreeMap::new(),
         }
     }
 }

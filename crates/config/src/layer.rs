@@ -312,7 +312,9 @@ impl Layer {
         }
         self.origins.fill_from(weaker.origins, &ours);
         self.thresholds = self.thresholds.or(weaker.thresholds);
-        self.endpoints = self.endpoints.or(weaker.endpoints);
+        if self.endpoints.is_none() {
+            (self.endpoints, self.integration.routes) = (weaker.endpoints, weaker.integration.routes);
+        }
         self.access = self.access.or(weaker.access);
         self
     }

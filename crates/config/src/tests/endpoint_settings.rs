@@ -72,3 +72,24 @@ fn urls_are_not_shown_and_all_else_is() {
     assert!(shown.contains("\nmax_requests = 2  # bellwether.toml:7\n"), "{shown}");
     resolve(&shown).unwrap();
 }
+
+#[test]
+fn a_route_is_read_shown_reloaded_and_checked() {
+    let (plain, route) = (text(Path::new("/etc")), "services = ['db']\ntags = ['role=db']\n");
+    let config = Config::resolve(Layer::default().over(file(&format!("{plain}{route}")).unwrap())).unwrap();
+    assert_eq!(config.integration.routes["chat"].to_string(), "service db, tag role=db");
+    assert_eq!(
+        resolve(&config.to_toml()).unwrap().integration.routes,
+        config.integration.routes
+    );
+    assert_eq!(resolve(&plain).unwrap().changes(&config).live, ["endpoints"]);
+    for (wrong, expected) in [
+        (format!("{plain}tags = ['db']"), "NAME=VALUE"),
+        (format!("{plain}service = ['db']"), "services`"),
+        (format!("{plain}services = 'db'"), "a list of strings"),
+        (plain.replace("max_requests = 2\n", route), "are for on-call services"),
+    ] {
+        let refused = refusal(resolve(&wrong));
+        assert!(refused.contains(expected), "{refused}");
+    }
+}
