@@ -3,6 +3,7 @@
 mod collection;
 mod file;
 mod keeper;
+pub(crate) mod silences;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +16,8 @@ use bellwether_catalogue::alert::{NODE_FAILURE, PAGED_AS, key};
 use bellwether_catalogue::families::alerts::AlertAck;
 use bellwether_config::Alerting;
 use bellwether_lock::Mutex;
+#[doc(inline)]
+pub use bellwether_message::views::{NewSilence, Selector, Silence, SilenceChange, SilenceState};
 use bellwether_message::{Epoch, NodeId, Source};
 use bellwether_problems::Kind;
 use tokio::time::Instant;
@@ -25,9 +28,14 @@ use self::keeper::Kept;
 pub(crate) use self::keeper::{Audience, NODE_RECOVERED};
 #[doc(hidden)]
 pub use self::keeper::{Keeper, OpenAlert};
+pub use self::silences::Silences;
+use self::silences::{MergedHosts, Records};
 use crate::integration::PublishTypedError;
 pub(crate) use crate::rules::alert_book::named;
 use crate::rules::budget::Budget;
+#[doc(hidden)]
+pub use crate::rules::paging::{Paging, Verdict};
+pub use crate::rules::silences::SilenceError;
 
 /// Records of alerts that the nodes send each other: 100 in a second, of all nodes together. Every node receives each
 /// of them, so without a budget, the alerts about an overload would add to it.
@@ -43,7 +51,7 @@ pub struct Alerts {
     node: AlertsPart,
 }
 
-pub(crate) type AlertsPart = Part<AlertsState>;
+pub(crate) type AlertsPart = Part<AlertsState, Records>;
 
 /// State of the alerts, kept while the node runs.
 #[derive(Debug)]
@@ -52,6 +60,8 @@ pub(crate) struct AlertsState {
     /// Locked before `book`.
     own: Mutex<OwnMessages>,
     sharing: Mutex<Budget>,
+    /// Locked before `book`.
+    merged: Mutex<MergedHosts>,
     /// What the [`Keeper`] knows. Locked before `own`.
     kept: Mutex<BTreeMap<Kind, Kept>>,
     /// False if the settings at the start keep the book empty.
@@ -78,6 +88,7 @@ impl AlertsState {
             own: Mutex::default(),
             sharing: Mutex::new(SHARING),
             kept: Mutex::default(),
+            merged: Mutex::default(),
             are_collected: alerting.enabled,
             started_at: Instant::now(),
         }
@@ -235,6 +246,32 @@ impl Alerts {
     /// acknowledged alerts of programs.
     pub fn all(&self) -> Vec<AlertView> {
         self.state().book.lock().all()
+    }
+
+    /// The silences of the mesh.
+    pub fn silences(&self) -> Silences {
+        Silences {
+            node: self.node.clone(),
+        }
+    }
+
+    /// What decides at present which alerts on-call services get.
+    #[doc(hidden)]
+    pub fn paging(&self) -> Paging {
+        self.node.paging()
+    }
+
+    /// The route of an endpoint in this node's configuration.
+    #[doc(hidden)]
+    pub fn configured_route(&self, endpoint: &str) -> Selector {
+        self.node
+            .integration
+            .settings
+            .borrow()
+            .routes
+            .get(endpoint)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// The keys of the alerts that have changed after `version`, which is then set to the present version. `None` if that

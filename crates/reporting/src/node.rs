@@ -14,11 +14,12 @@ use bellwether_mesh::records::agreement::Parts;
 use bellwether_mesh::{Mesh, Supervisor};
 use bellwether_message::{Draft, Instance};
 use bellwether_problems::Kind;
-use bellwether_store::DiskHealth;
+use bellwether_store::{Disk, DiskHealth};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::alerts::silences::{self, Records};
 use crate::alerts::{self, AlertsPart, AlertsState};
 use crate::context::{AllParts, Context, IntegrationState, Part, Standing};
 use crate::emitters::{EmitterPools, EmittersPart};
@@ -62,7 +63,7 @@ impl ReportingNode {
         mesh: Option<Mesh>,
         supervisor: Supervisor,
         config: &Config,
-        (data_dir, disk_health): (&Path, &DiskHealth),
+        (data_dir, disk_health, disk, is_writable): (&Path, &DiskHealth, Arc<dyn Disk>, bool),
         spans: Option<Arc<dyn PublishObserver>>,
     ) -> Self {
         let settings = &config.integration;
@@ -82,7 +83,7 @@ impl ReportingNode {
                 spans,
                 parts: parts.clone(),
             };
-            State::new(Arc::new(context), settings)
+            State::new(Arc::new(context), settings, Records::open(disk, data_dir, is_writable))
         });
         let supervisor = &state.context.supervisor;
         if settings.alerting.enabled {
@@ -90,6 +91,7 @@ impl ReportingNode {
             supervisor.spawn_forever("agreement on alerts", agreement::run(state.clone()));
         }
         supervisor.spawn_forever("keep alerts", keep_alerts(state.clone()));
+        silences::spawn(&state.alerts);
         reporters::spawn(&state.reporters);
         subscription_health::spawn(&state.health);
         supervisor.spawn_forever("watch services", services::run(state.services.clone()));
@@ -142,6 +144,7 @@ impl ReportingNode {
     /// Writes what has to survive a restart and is not on disk yet. Call it after the node's tasks have ended.
     pub async fn close(node: &Self) {
         services::write_last(&node.state.services).await;
+        node.state.alerts.uses.close().await;
     }
 
     /// Counts a message if it is a log entry, and checks whether the published filters admit it. They apply while the
@@ -163,8 +166,8 @@ impl ReportingNode {
 }
 
 impl State {
-    fn new(context: Arc<Context>, settings: &IntegrationSettings) -> Self {
-        let alerts = Part::new(&context, AlertsState::new(&settings.alerting), ());
+    fn new(context: Arc<Context>, settings: &IntegrationSettings, silences: Records) -> Self {
+        let alerts = Part::new(&context, AlertsState::new(&settings.alerting), silences);
         let health =
             SubscriptionHealthState::new(settings.health_monitoring.rules(), settings.store_monitoring.clone());
         let health = Part::new(&context, health, alerts.clone());

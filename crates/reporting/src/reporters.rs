@@ -38,8 +38,6 @@ pub(crate) type ReportersPart = Part<Findings, AlertsPart>;
 pub(crate) struct Findings {
     /// When the certificate of the listeners expires.
     certificate: Mutex<Option<Timestamp>>,
-    /// How far this node's clock is ahead of the clocks of most nodes, in milliseconds.
-    pub(crate) clock_ahead_ms: Mutex<Option<i64>>,
     mesh_identity: Mutex<MeshIdentity>,
 }
 

@@ -16,6 +16,7 @@
 //! - [`threshold`]: configurable limits on metrics.
 //! - [`alert_book`]: the life cycle of alerts.
 //! - [`keeping`]: when a node publishes a problem as an alert.
+//! - `silences`, `paging`: the bounds of silences, and which alerts they and the routes of on-call services select.
 //! - [`budget`]: keeps the work for alerts at a fixed rate.
 //! - [`breaker`]: a circuit breaker.
 //! - [`subscription_health`]: the health of store subscriptions, from the events that their proxies report.
@@ -47,6 +48,8 @@ pub mod alert_book;
 pub mod budget;
 #[doc(hidden)]
 pub mod keeping;
+pub(crate) mod paging;
+pub(crate) mod silences;
 
 pub mod absences;
 pub mod breaker;

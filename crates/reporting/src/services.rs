@@ -26,6 +26,7 @@ use self::deputies::Deputies;
 use self::file::ServicesFile;
 pub(crate) use self::file::write_last;
 use crate::alerts::AlertsPart;
+use crate::alerts::silences::OwnProfile;
 use crate::context::Part;
 use crate::rules::budget::Budget;
 use crate::rules::services::{Cards, MAX_ENTRIES, Report, ServiceTable, stopped_service};
@@ -148,6 +149,7 @@ pub(crate) async fn run(node: ServicesPart) {
     }
     let watching = async {
         let (mut ticks, mut alerting) = (node.interval(PERIOD), Alerting::default());
+        let mut profile = OwnProfile::default();
         loop {
             ticks.tick().await;
             let (at, now) = (node.now(), node.uptime());
@@ -156,6 +158,13 @@ pub(crate) async fn run(node: ServicesPart) {
             if !node.doubts_itself() {
                 state.table.lock().on_tick(at, now);
             }
+            let names = state
+                .table
+                .lock()
+                .entries()
+                .map(|entry| entry.service.clone())
+                .collect();
+            profile.check(&node.uses, names);
             alerting.check(&node);
         }
     };

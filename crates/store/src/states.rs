@@ -18,6 +18,7 @@ const NATS: &str = "nats";
 const ENDPOINTS: &str = "endpoints";
 const TYPES: &str = "types";
 const NOTICES: &str = "notices";
+const SILENCES: &str = "silences";
 const STOPS: &str = "stops";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
@@ -146,6 +147,15 @@ impl StateFolder {
         }
     }
 
+    /// The folder of the silences, and of the tags and services of all hosts.
+    pub fn silences(data_dir: &Path) -> Self {
+        Self {
+            path: data_dir.join(SILENCES),
+            holds: "silences, and the tags and services of hosts",
+            has_many: false,
+        }
+    }
+
     /// The folder of the event types that a node knows.
     pub fn event_types(data_dir: &Path) -> Self {
         Self {
@@ -189,6 +199,7 @@ impl StateFolder {
             Self::endpoints(data_dir),
             Self::event_types(data_dir),
             Self::notices(data_dir),
+            Self::silences(data_dir),
             Self::stops(data_dir),
         ];
         for node in nodes(STREAMS)? {

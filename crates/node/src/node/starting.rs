@@ -160,7 +160,7 @@ impl Node {
                 supervisor.spawn_forever("store members", file.keep_current(mesh));
             }
             supervisor.spawn_forever("tick", tick(broker.clone(), mesh.clone()));
-            let files = (data_dir.as_path(), &health_of_files);
+            let files = (data_dir.as_path(), &health_of_files, disk.clone(), was_writable);
             let reporting = ReportingNode::start(
                 broker.clone(),
                 mesh.clone(),

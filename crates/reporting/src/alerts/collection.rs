@@ -14,6 +14,7 @@ use bellwether_message::{Envelope, Instance, Pattern};
 use serde_json::Value;
 
 use super::file::AlertsFile;
+use super::silences::Escalations;
 use super::{AlertsState, OwnMessages};
 use crate::alerts::AlertsPart;
 use crate::context::ticks::if_any;
@@ -31,8 +32,9 @@ pub(crate) async fn run(node: AlertsPart) {
     node.integration.until_enabled().await;
     let mut file = AlertsFile::new(&node.data_dir, node.disk_health.clone());
     node.state.learn(file.read().await);
+    let mut escalations = Escalations::default();
     loop {
-        collect_alerts(&node, &mut file).await;
+        collect_alerts(&node, &mut file, &mut escalations).await;
         // Either the node is stopping, or the subscription was ended because it was read too slowly. Messages that are
         // still kept are read again.
         tokio::time::sleep(RESUBSCRIBE_AFTER).await;
@@ -40,7 +42,7 @@ pub(crate) async fn run(node: AlertsPart) {
 }
 
 /// Collects alerts until the subscription ends.
-async fn collect_alerts(node: &AlertsPart, file: &mut AlertsFile) {
+async fn collect_alerts(node: &AlertsPart, file: &mut AlertsFile, escalations: &mut Escalations) {
     let from = ReplayFrom::Time(node.now().before(READ_BACK));
     let Some(mut alerts) = node.subscribe(Instance::Alerts, &["*"], from).await else {
         return;
@@ -74,7 +76,7 @@ async fn collect_alerts(node: &AlertsPart, file: &mut AlertsFile) {
             },
             _ = ticks.tick() => {
                 let members = LivingMembers::of(node);
-                tick(node, &members);
+                tick(node, &members, escalations);
                 file.write_if_changed(state).await;
                 let is_awaited = state.book.lock().awaits_health_report(|node, epoch| members.has(node, epoch));
                 reports = match is_awaited {
@@ -222,18 +224,22 @@ fn acknowledgement(ack: AlertAck, at: Moment) -> Acknowledgement {
     }
 }
 
-fn tick(node: &AlertsPart, members: &LivingMembers) {
+fn tick(node: &AlertsPart, members: &LivingMembers, escalations: &mut Escalations) {
     let state = &node.state;
     let now = state.now();
     state.book.lock().expire(now);
     let has_later_epoch = |node: &_, epoch| members.has_later(node, epoch);
     state.book.lock().on_members(has_later_epoch, now);
+    escalations.check(node);
     let is_disabled = !node.integration().enabled();
     if is_disabled || state.book.lock().next_due().is_none_or(|due| due > now) {
         return;
     }
     let is_mine = |reporter: &_, epoch| members.must_escalate(reporter, epoch);
-    let due = state.book.lock().due(now, is_mine);
+    let due = state
+        .book
+        .lock()
+        .due_except(now, is_mine, |alert_id| escalations.is_held(alert_id));
     for escalation in due {
         escalate(node, &escalation);
     }

@@ -361,7 +361,7 @@ impl OpenAlert {
     /// The end of its problem, with the same context.
     pub fn into_end(mut self, kind: Kind) -> Problem {
         self.context
-            .retain(|field, _| ![PAGED_AS, "remedy", "tags"].contains(&field.as_str()));
+            .retain(|field, _| ![PAGED_AS, "remedy", "tags", "services"].contains(&field.as_str()));
         let words = format!("{kind} of {} is over", self.subject);
         Problem::new(kind, self.subject, words).context(self.context.into())
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bellwether_lock::Mutex;
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, Timestamp};
 use tokio::time::Instant;
 
 use crate::context::Context;
@@ -14,6 +14,8 @@ use crate::rules::lateness::{Lateness, PERIOD};
 pub(crate) struct Standing {
     lateness: Mutex<Lateness>,
     pub(crate) side: Mutex<Side>,
+    /// How far this node's clock is ahead of the clocks of most nodes, in milliseconds.
+    pub(crate) clock_ahead_ms: Mutex<Option<i64>>,
 }
 
 /// What this node has lost.
@@ -37,6 +39,12 @@ impl Standing {
 }
 
 impl Context {
+    /// The time by the clocks of most nodes, so that one wrong clock neither ends nor prolongs a silence.
+    pub(crate) fn mesh_time(&self) -> Timestamp {
+        let ahead_ms = self.standing.clock_ahead_ms.lock().unwrap_or(0);
+        Timestamp::from_millis(self.now().as_millis().saturating_sub(ahead_ms))
+    }
+
     /// Whether this node is served so late that it raises nothing about peers and links.
     pub(crate) fn doubts_itself(&self) -> bool {
         let now = self.uptime();

@@ -266,7 +266,7 @@ impl ReportingNode {
     /// How far this node's clock is ahead of the clocks of most nodes, in seconds; `None` without other nodes.
     #[doc(hidden)]
     pub fn clock_ahead(&self) -> Option<f64> {
-        let ahead_ms = *self.state.reporters.state.clock_ahead_ms.lock();
+        let ahead_ms = *self.state.context.standing.clock_ahead_ms.lock();
         ahead_ms.map(|ahead_ms| ahead_ms as f64 / 1e3)
     }
 

@@ -69,7 +69,7 @@ pub(super) async fn run(node: ReportersPart) {
             has_compared = true;
         }
         let ahead = ahead_of_most(offsets);
-        *node.state.clock_ahead_ms.lock() = ahead.map(|ahead| ahead.ahead_ms);
+        *node.standing.clock_ahead_ms.lock() = ahead.map(|ahead| ahead.ahead_ms);
         let Some(offset @ Offset { ahead_ms, .. }) = ahead else {
             node.keeper().release(Kind::ClockDrift, node.id().as_str());
             continue;

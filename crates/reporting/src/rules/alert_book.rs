@@ -306,6 +306,18 @@ impl AlertBook {
         self.entries_of(compared_key(key)).any(|entry| entry.fails_at(node))
     }
 
+    /// The hosts on which programs have raised an alert with a key of their choice. Its view names only the first host.
+    pub(crate) fn merged_hosts(&self, key: &str) -> BTreeSet<String> {
+        let of_programs = self.entries_of(key).filter(|entry| !entry.is_over() && !entry.lasts());
+        let merged = of_programs
+            .flat_map(|entry| entry.raised)
+            .filter(|raised| !raised.alert.is_per_node);
+        merged
+            .flat_map(Raised::failures)
+            .map(|(host, _)| host.to_owned())
+            .collect()
+    }
+
     /// Rises whenever an alert is raised, acknowledged, escalated or ended.
     pub fn version(&self) -> u64 {
         self.index.version
@@ -321,12 +333,22 @@ impl AlertBook {
     /// fall to this node. The book applies each escalation at once, so each is returned only once; an alert rises by at
     /// most one level per call.
     pub fn due(&mut self, now: Duration, is_mine: impl Fn(&NodeId, Epoch) -> bool) -> Vec<Escalation> {
+        self.due_except(now, is_mine, |_| false)
+    }
+
+    /// Like [`due`](Self::due), without the alerts whose id `is_held` accepts.
+    pub(crate) fn due_except(
+        &mut self,
+        now: Duration,
+        is_mine: impl Fn(&NodeId, Epoch) -> bool,
+        is_held: impl Fn(&str) -> bool,
+    ) -> Vec<Escalation> {
         let escalate_after = self.settings.escalate_after;
         let keys = self.index.to_escalate(now);
         let due = keys.iter().flat_map(|key| self.entries_of(key)).filter_map(|entry| {
             let (from, to, _) = entry.next_escalation(escalate_after).filter(|(_, _, at)| *at <= now)?;
             let alert = &entry.named_by.alert;
-            is_mine(&alert.node, alert.epoch).then(|| Escalation {
+            (is_mine(&alert.node, alert.epoch) && !is_held(&alert.alert_id)).then(|| Escalation {
                 alert_id: alert.alert_id.clone(),
                 from,
                 to,

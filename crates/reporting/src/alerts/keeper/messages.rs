@@ -2,7 +2,7 @@
 
 use bellwether_catalogue::alert::{ALERT_KEY, CLEARS_KEY, PAGED_AS, mark_as_end};
 use bellwether_message::{Epoch, NodeId, Severity};
-use bellwether_problems::{Kind, Problem};
+use bellwether_problems::{About, Kind, Problem};
 use serde_json::{Value, json};
 
 use super::Keeper;
@@ -48,7 +48,7 @@ impl Keeper {
 
     /// Returns whether the alert was published.
     pub(super) fn publish_alert(&self, problem: &Problem, audience: Audience) -> bool {
-        let (mut integration, mut context) = (self.integration_for(audience), self.with_tags(problem));
+        let (mut integration, mut context) = (self.integration_for(audience), self.with_host(problem));
         let alert_type = self.type_of(problem);
         if problem.kind == Kind::NodeFailure && audience == Audience::Mesh {
             let member = NodeId::new(&problem.subject).ok().zip(context["epoch"].as_u64());
@@ -71,7 +71,7 @@ impl Keeper {
 
     /// Returns whether the end was published.
     pub(super) fn publish_end(&self, over: &Problem) -> bool {
-        let (own, context) = (self.node.id(), self.with_tags(over));
+        let (own, context) = (self.node.id(), self.with_host(over));
         if over.kind == Kind::ServiceHealthFailure {
             let words = format!("{} no longer fails on {own}", over.subject);
             return self.publish_recovery(SERVICE_RECOVERED, own.as_str(), &words, context);
@@ -93,11 +93,20 @@ impl Keeper {
         }
     }
 
-    /// The context, with the tags of this node unless the problem is another node's.
-    fn with_tags(&self, problem: &Problem) -> Value {
-        let (mut context, tags) = (Value::from(problem.context.clone()), self.node.tags());
-        if !tags.is_empty() && named_node(problem).is_none_or(|named| named == self.node.id().as_str()) {
+    /// The context, with the tags of the host that it names, or else of this host. A problem of the host itself also gets the
+    /// names of its services.
+    fn with_host(&self, problem: &Problem) -> Value {
+        let own = self.node.id().as_str();
+        let (mut context, host) = (Value::from(problem.context.clone()), named_node(problem).unwrap_or(own));
+        let profile = self.node.uses.read().profiles.get(host).cloned().unwrap_or_default();
+        let tags = if host == own { self.node.tags() } else { profile.tags };
+        if !tags.is_empty() {
             context["tags"] = json!(tags);
+        }
+        let about = self.type_of(problem).row().about;
+        let is_about_host = about == About::OwnNode || (about == About::Member && named_node(problem).is_some());
+        if is_about_host && !profile.services.is_empty() {
+            context["services"] = json!(profile.services);
         }
         context
     }

@@ -1,0 +1,77 @@
+//! Keeps the [profiles](Profile) of the hosts true. Every node has all of them: any node may have to announce the loss of a
+//! host, or to route the alert about it, and cannot ask the host then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bellwether_mesh::Mesh;
+
+use crate::alerts::AlertsPart;
+use crate::context::Context;
+use crate::rules::budget::Budget;
+use crate::rules::paging::Profile;
+
+/// Changes of its profile that a node shares: five at once, then one in 10 s. Every node writes each change to its disk.
+const CHANGING: Budget = Budget::new(Duration::from_secs(10), 5);
+/// How long the profile of a host is kept that is no member, and has no alert.
+const KEEP_FOR: Duration = Duration::from_mins(10);
+
+/// Shares the profile of this host.
+#[derive(Debug)]
+pub(crate) struct OwnProfile(Budget);
+
+impl Default for OwnProfile {
+    fn default() -> Self {
+        Self(CHANGING)
+    }
+}
+
+impl OwnProfile {
+    /// Call it once a second. It also restores a profile that was removed while this node was away.
+    pub(crate) fn check(&mut self, node: &AlertsPart, services: BTreeSet<String>) {
+        let (host, profile) = (node.id().as_str(), Profile::new(node.tags(), services));
+        let profile = Some(&profile).filter(|profile| **profile != Profile::default());
+        let is_known = node.uses.read().profiles.get(host) == profile;
+        if !is_known && self.0.take(1, node.uptime()) {
+            let changed = node.uses.change(|known| known.set_profile(host, profile, node));
+            node.uses.publish(Vec::from_iter(changed), node);
+        }
+    }
+}
+
+/// Since when the profile of each host that has gone is not needed.
+#[derive(Debug, Default)]
+pub(super) struct Departures(BTreeMap<String, Duration>);
+
+impl Departures {
+    /// Returns the hosts whose profiles can be removed.
+    pub(super) fn check(&mut self, node: &AlertsPart) -> Vec<String> {
+        let (members, now) = (all_members(node), node.uptime());
+        let mut gone = BTreeSet::from_iter(
+            node.uses
+                .read()
+                .profiles
+                .keys()
+                .filter(|host| !members.contains(*host))
+                .cloned(),
+        );
+        if !gone.is_empty() {
+            for host in node.state.book.lock().with_failing_nodes().flat_map(|(_, hosts)| hosts) {
+                gone.remove(host);
+            }
+        }
+        self.0.retain(|host, _| gone.contains(host));
+        gone.into_iter()
+            .filter(|host| now >= *self.0.entry(host.clone()).or_insert(now) + KEEP_FOR)
+            .collect()
+    }
+}
+
+/// The names of all members, also of the absent ones.
+pub(super) fn all_members(node: &Context) -> BTreeSet<String> {
+    let others = node.mesh().into_iter().flat_map(Mesh::others);
+    others
+        .chain([node.id().clone()])
+        .map(|member| member.to_string())
+        .collect()
+}

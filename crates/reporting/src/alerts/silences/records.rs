@@ -1,0 +1,267 @@
+//! Keeps the silences, and the profiles of the hosts that they select, on disk and the same on all nodes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, RwLockReadGuard};
+use std::time::Duration;
+
+use bellwether_mesh::records::agreement::{Part, Parts, SharedRecords};
+use bellwether_mesh::records::register::{Record, Register};
+use bellwether_mesh::{Lane, NoAnswer, RegisterState, StoredRegister, Subject};
+use bellwether_message::views::{Silence, SilenceChange};
+use bellwether_message::{NodeId, Source};
+use bellwether_store::Disk;
+use bellwether_store::states::StateFolder;
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::alerts::named;
+use crate::context::Context;
+use crate::rules::paging::Profile;
+
+/// Longest wait of a client for the disk. A silence is needed most when something is broken.
+const STORED_WITHIN: Duration = Duration::from_secs(1);
+/// Gives a node changed records. It answers whether it has stored them; earlier releases refuse the question.
+const KEEP: Subject<Vec<Record>, bool> = Subject::new("silences", Lane::Urgent).within(Duration::from_secs(2));
+/// Shortest time between two writes that no client waits for, such as those of the profiles of a fleet that starts.
+const PAUSE: Duration = Duration::from_secs(2);
+/// First parts of the keys.
+const SILENCES: &str = "silence/";
+const PROFILES: &str = "host/";
+
+/// The records of one node. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Records {
+    register: Arc<StoredRegister<Known>>,
+    has_journal: bool,
+    may_block: bool,
+}
+
+/// The register with its parsed values. A silence that this release cannot read is passed on, and holds nothing back.
+#[derive(Debug, Default)]
+pub(crate) struct Known {
+    register: Register,
+    pub(crate) silences: Vec<Silence>,
+    pub(crate) profiles: Arc<BTreeMap<String, Profile>>,
+}
+
+/// The nodes that have not stored some records.
+#[derive(Debug, Default)]
+pub(super) struct Unconfirmed {
+    /// Nodes of earlier releases.
+    pub(super) earlier: Vec<NodeId>,
+    missing: Vec<NodeId>,
+}
+
+impl Records {
+    /// Reads the records of earlier epochs. Without a `data_dir` that can be written, they are only kept in memory.
+    pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, is_writable: bool) -> Self {
+        let may_block = disk.may_block();
+        let register = StoredRegister::new(Known::default(), disk, StateFolder::silences(data_dir));
+        let warn = |err: &std::io::Error| tracing::warn!(%err, "cannot read the silences: they hold once other nodes have sent them");
+        let has_journal = is_writable && register.load_if_there().inspect_err(warn).is_ok();
+        Self {
+            register,
+            has_journal,
+            may_block,
+        }
+    }
+
+    /// Stores the last changes. Nothing is written afterwards: the data directory may belong to another node then.
+    pub(crate) async fn close(&self) {
+        let (register, is_empty) = (self.register.clone(), self.read().register.is_empty());
+        if !is_empty
+            && self.has_journal
+            && let Err(err) = register.store().await
+        {
+            tracing::warn!(%err, "the last changes of silences cannot be stored");
+        }
+        match self.may_block && !is_empty {
+            true => drop(spawn_blocking(move || register.close()).await),
+            false => register.close(),
+        }
+    }
+
+    /// No other lock is taken while this lock is held.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Known> {
+        self.register.read()
+    }
+
+    pub(super) fn spawn(&self, node: &Context) {
+        if self.has_journal {
+            node.supervisor
+                .spawn_forever("store silences", self.clone().keep_stored());
+        }
+        if let Some(mesh) = node.mesh().cloned() {
+            let (answering, sharing) = (self.clone(), self.clone());
+            mesh.answer(&KEEP, move |records| {
+                let this = answering.clone();
+                this.change(|known| known.learn(records));
+                async move { Some(this.store().await) }
+            });
+            node.supervisor
+                .spawn_forever("share silences", async move { mesh.share(&sharing).await });
+        }
+    }
+
+    /// Changes the records of this node, which are stored soon.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
+        let changed = change(&mut self.register.write());
+        self.register.notify();
+        changed
+    }
+
+    /// Sends changed records to the other nodes, without waiting for them.
+    pub(super) fn publish(&self, changed: Vec<Record>, node: &Context) {
+        if let Some(mesh) = node.mesh().filter(|_| !changed.is_empty()) {
+            let mut parts = mesh.parts();
+            parts.add(Known::LIST, changed);
+            mesh.publish_parts(self, &parts.finish(None, 0));
+        }
+    }
+
+    /// Has all nodes store the change of a silence, so that it holds for an alert that is raised right after the answer.
+    pub(super) async fn confirm(&self, silence: Silence, changed: Vec<Record>, node: &Context) -> SilenceChange {
+        let (is_stored, unconfirmed) = tokio::join!(self.store(), send_to_all(node, changed));
+        let mut change = SilenceChange::from(silence);
+        change.missing = unconfirmed.missing;
+        if !change.missing.is_empty() {
+            let missing = named(&change.missing);
+            change.warnings.push(format!(
+                "not confirmed by {missing}: a node that is away learns of the change when it is back"
+            ));
+        }
+        if !is_stored {
+            change
+                .warnings
+                .push(format!("the change is in force, but not on the disk of {}", node.id()));
+        }
+        change
+    }
+
+    /// Returns whether all changes are on disk.
+    async fn store(&self) -> bool {
+        matches!(timeout(STORED_WITHIN, self.register.store()).await, Ok(Ok(())))
+    }
+
+    /// Retries after an error, which the health of the disk reports.
+    async fn keep_stored(self) {
+        let (mut changes, mut stored) = (self.register.changes(), 0);
+        loop {
+            let present = self.read().register.changes();
+            if present == stored {
+                // The register has the sender.
+                let _ = changes.changed().await;
+                continue;
+            }
+            if self.register.store().await.is_ok() {
+                stored = present;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+pub(super) async fn send_to_all(node: &Context, records: Vec<Record>) -> Unconfirmed {
+    let mut unconfirmed = Unconfirmed::default();
+    let Some(mesh) = node.mesh() else { return unconfirmed };
+    let (answers, failures) = mesh.ask_all(&KEEP, mesh.others(), &records).all().await;
+    unconfirmed.missing.extend(
+        answers
+            .into_iter()
+            .filter_map(|(other, is_stored)| (!is_stored).then_some(other)),
+    );
+    for (other, why) in failures {
+        match why {
+            NoAnswer::Refused => unconfirmed.earlier.push(other),
+            NoAnswer::Away if mesh.is_ephemeral(&other) => {}
+            _ => unconfirmed.missing.push(other),
+        }
+    }
+    unconfirmed
+}
+
+impl Known {
+    pub(super) fn set_silence(&mut self, silence: &Silence, node: &Context) -> Option<Record> {
+        self.set(&format!("{SILENCES}{}", silence.id), Some(json!(silence)), node)
+    }
+
+    pub(super) fn remove_silences(&mut self, ids: &[String], node: &Context) -> Vec<Record> {
+        ids.iter()
+            .filter_map(|id| self.set(&format!("{SILENCES}{id}"), None, node))
+            .collect()
+    }
+
+    pub(super) fn set_profile(&mut self, host: &str, profile: Option<&Profile>, node: &Context) -> Option<Record> {
+        self.set(
+            &format!("{PROFILES}{host}"),
+            profile.map(|profile| json!(profile)),
+            node,
+        )
+    }
+
+    fn set(&mut self, key: &str, value: Option<Value>, node: &Context) -> Option<Record> {
+        let record = self.register.set(key, value, node.id(), node.now())?;
+        self.parse(key);
+        Some(record)
+    }
+
+    /// Brings the parsed value of a key up to date.
+    fn parse(&mut self, key: &str) {
+        if let Some(id) = key.strip_prefix(SILENCES) {
+            self.silences.retain(|silence| silence.id != id);
+            self.silences.extend(self.register.get::<Silence>(key));
+        } else if let Some(host) = key.strip_prefix(PROFILES) {
+            let profiles = Arc::make_mut(&mut self.profiles);
+            match self.register.get(key) {
+                Some(profile) => profiles.insert(host.to_owned(), profile),
+                None => profiles.remove(host),
+            };
+        }
+    }
+}
+
+impl RegisterState for Known {
+    const JOURNAL: &'static str = "silences";
+    const LIST: &'static str = "records";
+
+    fn register(&self) -> &Register {
+        &self.register
+    }
+
+    fn register_mut(&mut self) -> &mut Register {
+        &mut self.register
+    }
+
+    fn learn(&mut self, records: Vec<Record>) -> bool {
+        let before = self.register.changes();
+        for record in records {
+            let key = record.key.clone();
+            if self.register.learn(record) {
+                self.parse(&key);
+            }
+        }
+        self.register.changes() != before
+    }
+}
+
+impl SharedRecords for Records {
+    const TOPIC: &'static str = "$bw:silences";
+    const EVENT: &'static str = "silences_known";
+    const GREETS: bool = true;
+    const WAITS: bool = false;
+
+    fn digest(&self) -> (u64, bool) {
+        self.register.digest()
+    }
+
+    fn add_all(&self, parts: &mut Parts) -> u64 {
+        self.register.add_all(parts)
+    }
+
+    fn on_part(&self, part: &mut Part, _from: &Source) -> u64 {
+        self.change(|known| known.learn(part.take(Known::LIST)));
+        part.statement.map_or(0, |_| self.digest().0)
+    }
+}
