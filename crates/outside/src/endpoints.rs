@@ -2,6 +2,7 @@
 
 mod changes;
 mod listing;
+mod routing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +20,11 @@ pub use self::changes::ChangeError;
 use crate::client::Transport;
 use crate::network::{HostNetwork, Network};
 use crate::received::ReceivedAlerts;
+use crate::rules::EndpointName;
 use crate::rules::address::Reach;
+use crate::rules::endpoint::Routed;
 use crate::rules::health::{Health, Switch};
 use crate::rules::received::ReceivedAlert;
-use crate::rules::{Endpoint, EndpointName};
 use crate::sending::Assignment;
 use crate::settings::Settings;
 use crate::shared::{Served, Shared};
@@ -164,9 +166,9 @@ impl Inner {
     }
 
     /// The endpoints that clients have defined.
-    fn defined(&self) -> BTreeMap<EndpointName, Endpoint> {
-        let all = self.shared.all::<Endpoint>(keys::DEFINITIONS).into_iter();
-        let valid = all.filter(|(_, endpoint)| endpoint.check().is_ok());
+    fn defined(&self) -> BTreeMap<EndpointName, Routed> {
+        let all = self.shared.all::<Routed>(keys::DEFINITIONS).into_iter();
+        let valid = all.filter(|(_, routed)| routed.endpoint.check().is_ok());
         valid
             .filter_map(|(name, endpoint)| Some((name.parse().ok()?, endpoint)))
             .collect()
@@ -190,6 +192,7 @@ impl Inner {
         } = self.settings();
         Served {
             configured: endpoints.into_keys().collect(),
+            filters: Some(self.configured_filters()),
             defined: match networks.is_empty() {
                 true => BTreeSet::new(),
                 false => self.defined().into_keys().collect(),
@@ -205,14 +208,14 @@ impl Inner {
         let mut all = BTreeMap::new();
         if !networks.is_empty() {
             let reach = Reach::Only(networks);
-            all.extend(self.defined().into_iter().map(|(name, endpoint)| {
+            all.extend(self.defined().into_iter().map(|(name, Routed { endpoint, route })| {
                 let reach = reach.clone();
-                (name, Assignment { endpoint, reach })
+                (name, Assignment { endpoint, route, reach })
             }));
         }
         all.extend(endpoints.into_iter().map(|(name, endpoint)| {
-            let reach = Reach::Anywhere;
-            (name, Assignment { endpoint, reach })
+            let (route, reach) = (self.configured_route(&name), Reach::Anywhere);
+            (name, Assignment { endpoint, route, reach })
         }));
         all
     }

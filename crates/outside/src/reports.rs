@@ -3,17 +3,18 @@
 use bellwether::audit::Change;
 use serde_json::json;
 
+use crate::rules::EndpointName;
+use crate::rules::endpoint::Routed;
 use crate::rules::health::Switch;
-use crate::rules::{Endpoint, EndpointName};
 use crate::view;
 
 /// Type of the resource on `audit`.
 pub(crate) const ENDPOINT: &str = "endpoint";
 
 /// The change of a definition, for `audit`. Of the URL and the secrets it only tells that they have changed.
-pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Endpoint>, after: Option<&Endpoint>) -> Change {
-    let shown = |endpoint: &Endpoint| {
-        let mut fields = view::settings(endpoint);
+pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Routed>, after: Option<&Routed>) -> Change {
+    let shown = |routed: &Routed| {
+        let (mut fields, endpoint) = (view::settings(routed), &routed.endpoint);
         fields["kind"] = endpoint.kind.name().into();
         fields["address"] = json!(endpoint.target().map(|url| url.origin()));
         fields
@@ -25,6 +26,7 @@ pub(crate) fn change_of_definition(name: &EndpointName, before: Option<&Endpoint
         &json!(after.map(shown)),
     );
     if let Some((before, after)) = before.zip(after) {
+        let (before, after) = (&before.endpoint, &after.endpoint);
         for (field, has_changed) in [
             ("url", before.url != after.url),
             ("secret", before.secrets != after.secrets),

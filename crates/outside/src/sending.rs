@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bellwether::alerts::Selector;
 use bellwether::{Node, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_problems::Kind;
@@ -30,6 +31,7 @@ const FAILURE_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assignment {
     pub(crate) endpoint: Endpoint,
+    pub(crate) route: Selector,
     pub(crate) reach: Reach,
 }
 
@@ -40,6 +42,8 @@ pub(crate) struct Sending {
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: EndpointName,
     pub(crate) endpoint: Endpoint,
+    /// The alerts that an on-call service takes.
+    pub(crate) route: Selector,
     /// Cancelled when this node has to stop sending.
     pub(crate) stop: CancellationToken,
     client: Client,
@@ -79,7 +83,7 @@ impl Sending {
         shared: &Arc<Shared>,
         transport: &Arc<Transport>,
         name: EndpointName,
-        Assignment { endpoint, reach }: Assignment,
+        Assignment { endpoint, route, reach }: Assignment,
         stop: CancellationToken,
     ) -> Option<Self> {
         let health = shared.get(&keys::health(&name)).unwrap_or_default();
@@ -90,6 +94,7 @@ impl Sending {
             shared: shared.clone(),
             name,
             endpoint,
+            route,
             stop,
             began: Instant::now(),
             state: Mutex::new(State {

@@ -10,6 +10,7 @@ use bellwether::{Draft, Node, NodeId};
 use bellwether_mesh::records::agreement::{INTERVAL, Part, Parts, SharedRecords, Statement};
 use bellwether_mesh::records::register::{Record, Register};
 use bellwether_mesh::{RegisterState, StoredRegister};
+use bellwether_message::views::report::AlertFilter;
 use bellwether_store::states::StateFolder;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,6 +53,8 @@ pub(crate) struct Served {
     pub(crate) configured: BTreeSet<EndpointName>,
     /// Endpoints that clients have defined.
     pub(crate) defined: BTreeSet<EndpointName>,
+    /// What the on-call services of its configuration take. `None` from release 0.4.0 or earlier.
+    pub(crate) filters: Option<BTreeMap<EndpointName, AlertFilter>>,
 }
 
 impl Shared {
@@ -136,8 +139,8 @@ impl Shared {
     pub(crate) fn serve(&self, served: Served) {
         let mut state = self.state.write();
         if state.own != served {
-            state.own = served;
-            (state.is_announcing, state.is_used) = (true, true);
+            state.is_used |= !served.configured.is_empty() || !served.defined.is_empty();
+            (state.own, state.is_announcing) = (served, true);
         }
     }
 
@@ -155,6 +158,30 @@ impl Shared {
             }
         }
         servers
+    }
+
+    /// The members of release 0.4.0 or earlier that can send to each endpoint.
+    pub(crate) fn earlier_servers(&self) -> BTreeMap<EndpointName, Vec<NodeId>> {
+        let mut servers: BTreeMap<EndpointName, Vec<NodeId>> = BTreeMap::new();
+        for (node, (_, served)) in &self.state.read().others {
+            for name in served
+                .configured
+                .union(&served.defined)
+                .filter(|_| served.filters.is_none())
+            {
+                servers.entry(name.clone()).or_default().push(node.clone());
+            }
+        }
+        servers
+    }
+
+    /// What an on-call service takes that another member has in its configuration.
+    pub(crate) fn filter_elsewhere(&self, name: &EndpointName) -> Option<AlertFilter> {
+        let state = self.state.read();
+        state
+            .others
+            .values()
+            .find_map(|(_, served)| served.filters.as_ref()?.get(name).cloned())
     }
 
     /// The endpoints that a member of the mesh has in its configuration.

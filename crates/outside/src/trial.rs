@@ -35,7 +35,7 @@ pub(crate) async fn run(
     node: &Node,
     transport: &Arc<Transport>,
     name: &EndpointName,
-    Assignment { endpoint, reach }: Assignment,
+    Assignment { endpoint, reach, .. }: Assignment,
 ) -> Tested {
     let began = Instant::now();
     let answered = async {

@@ -2,10 +2,11 @@
 
 use bellwether::work::GroupFigures;
 use bellwether::{NodeId, Timestamp};
+use bellwether_message::views::report::AlertFilter;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::rules::endpoint::Selection;
+use crate::rules::endpoint::{Routed, Selection};
 use crate::rules::health::{Failure, Health, Switch};
 use crate::rules::{Endpoint, EndpointName, Url, turn};
 
@@ -34,6 +35,11 @@ pub struct EndpointView {
     pub reason: Option<String>,
     /// The nodes that can send to it.
     pub nodes: Vec<NodeId>,
+    /// The nodes of release 0.4.0 or earlier that can send to it. They obey neither silences nor routes.
+    pub earlier_nodes: Vec<NodeId>,
+    /// What an on-call service takes, also if only another node has it in its configuration.
+    #[doc(hidden)]
+    pub takes: Option<AlertFilter>,
     /// The node that sends.
     pub sender: Option<NodeId>,
     /// When a request last succeeded.
@@ -52,13 +58,15 @@ impl EndpointView {
     /// `nodes` are those that can send to the endpoint, and `defined_in` is where it is defined.
     pub(crate) fn new(
         name: EndpointName,
-        endpoint: Option<&Endpoint>,
+        routed: Option<&Routed>,
         defined_in: &'static str,
         nodes: Vec<NodeId>,
         health: Health,
         (switch, now): (Switch, Timestamp),
         metrics: GroupFigures,
     ) -> Self {
+        let endpoint = routed.map(|routed| &routed.endpoint);
+        let on_call = routed.filter(|routed| routed.endpoint.kind.is_on_call());
         let is_on = switch.is_on(now);
         let failure = health.failures.first().filter(|_| health.failing_since.is_some());
         let failure = failure.map(|failure| failure.reason.clone());
@@ -73,7 +81,12 @@ impl EndpointView {
             defined_in,
             changed_by: None,
             address: endpoint.and_then(Endpoint::target).as_ref().map(Url::origin),
-            settings: endpoint.map(settings).unwrap_or_default(),
+            settings: routed.map(settings).unwrap_or_default(),
+            earlier_nodes: Vec::new(),
+            takes: on_call.map(|routed| AlertFilter {
+                severity: routed.endpoint.severity,
+                route: routed.route.clone(),
+            }),
             state,
             until,
             reason,
@@ -90,11 +103,13 @@ impl EndpointView {
 }
 
 /// The settings that count for the kind of the endpoint.
-pub(crate) fn settings(endpoint: &Endpoint) -> Value {
+pub(crate) fn settings(Routed { endpoint, route }: &Routed) -> Value {
     match endpoint.kind.is_on_call() {
         true => json!({
             "severity": endpoint.severity,
             "level": endpoint.level,
+            "services": route.services,
+            "tags": route.tags,
             "secrets": endpoint.secrets.len(),
         }),
         false => json!({

@@ -7,6 +7,7 @@ use bellwether::work::{GroupFigures, GroupName};
 use tokio::task::JoinSet;
 
 use super::{ChangeError, Endpoints};
+use crate::rules::endpoint::Routed;
 use crate::rules::health::Switch;
 use crate::rules::{EndpointName, endpoint_of};
 use crate::view::EndpointView;
@@ -42,8 +43,13 @@ impl Endpoints {
         let groups = names.iter().flat_map(|name| webhook::groups_of(&inner.node, name));
         let mut metrics = metrics(&inner.node, groups.collect()).await;
         let (settings, defined, mut servers) = (inner.settings(), inner.defined(), inner.shared.servers());
+        let mut earlier = inner.shared.earlier_servers();
         let view = |name: EndpointName| {
-            let (endpoint, defined_in) = match (settings.endpoints.get(&name), defined.get(&name)) {
+            let configured = settings.endpoints.get(&name).map(|endpoint| Routed {
+                endpoint: endpoint.clone(),
+                route: inner.configured_route(&name),
+            });
+            let (endpoint, defined_in) = match (configured.as_ref(), defined.get(&name)) {
                 (None, Some(endpoint)) => (Some(endpoint), "api"),
                 (endpoint, _) => (endpoint, "file"),
             };
@@ -52,7 +58,8 @@ impl Endpoints {
             let switch = inner.shared.get(&keys::switch(&name)).unwrap_or(Switch::Active);
             let metrics = metrics.remove(name.as_str()).unwrap_or_default();
             let definition = inner.shared.changed_by(&keys::definition(&name));
-            EndpointView {
+            let mut view = EndpointView {
+                earlier_nodes: earlier.remove(&name).unwrap_or_default(),
                 changed_by: definition.filter(|_| defined_in == "api"),
                 ..EndpointView::new(
                     name,
@@ -63,7 +70,11 @@ impl Endpoints {
                     (switch, inner.node.timestamp()),
                     metrics,
                 )
+            };
+            if endpoint.is_none() {
+                view.takes = inner.shared.filter_elsewhere(&view.name);
             }
+            view
         };
         names.into_iter().map(view).collect()
     }
