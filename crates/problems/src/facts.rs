@@ -50,6 +50,12 @@ pub struct Lists {
 }
 
 impl Lists {
+    /// Whether the list of services must have the healthy hosts, too: an endpoint routes by their tags.
+    pub fn needs_all_hosts(&self) -> bool {
+        let mut filters = self.endpoints.iter().filter_map(|endpoint| endpoint.takes.as_ref());
+        filters.any(|filter| !filter.route.tags.is_empty())
+    }
+
     /// Returns a list. If it could not be read, notes that and returns an empty list.
     pub fn or_unread<T: Default>(&mut self, check: Check, answer: Result<T, impl ToString>) -> T {
         answer.unwrap_or_else(|err| {

@@ -5,6 +5,7 @@ mod causes;
 mod links;
 mod members;
 mod nodes;
+mod routes;
 mod services;
 mod streams;
 #[cfg(test)]
@@ -27,7 +28,14 @@ type Found = BTreeMap<(Kind, String), Judged>;
 pub fn judge(facts: &Facts) -> Judgement {
     let mut problems = Vec::new();
     let members = members::find(facts, &mut problems);
-    for find in [links::find, nodes::find, work::find, streams::find, services::find] {
+    for find in [
+        links::find,
+        nodes::find,
+        work::find,
+        streams::find,
+        services::find,
+        routes::find,
+    ] {
         find(facts, &mut problems);
     }
     for (check, why) in &facts.lists.unread {

@@ -51,6 +51,8 @@ pub struct Judged {
     pub alert_id: Option<String>,
     /// Who works on it.
     pub acknowledged_by: Option<String>,
+    /// If its alert is silenced: `silenced`, or `silenced on HOSTS` if other hosts have the problem, too.
+    pub silenced: Option<String>,
     /// The key of the listed problem from which it follows.
     pub follows: Option<String>,
 }
@@ -72,6 +74,7 @@ impl From<Problem> for Judged {
             since: None,
             alert_id: None,
             acknowledged_by: None,
+            silenced: None,
             follows: None,
         }
     }
@@ -82,6 +85,9 @@ impl fmt::Display for Judged {
         f.write_str(&self.words)?;
         if let Some(cause) = &self.follows {
             write!(f, " (follows from {cause})")?;
+        }
+        if let Some(silenced) = &self.silenced {
+            write!(f, " ({silenced})")?;
         }
         match &self.acknowledged_by {
             Some(person) => write!(f, " ({person} is on it)"),

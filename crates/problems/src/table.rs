@@ -380,6 +380,12 @@ table! {
         .doctor(Check::Endpoints, Level::Warning, "the receiver gets no messages or alerts")
         .remedy("problems-without-an-alert",
             "see `bellwether endpoints`; enable the endpoint, or start a node that has its definition");
+    /// The mesh has on-call services, and none of them takes the alerts of some services.
+    ServicesUnrouted = "services_unrouted": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Endpoints, Level::Warning, "nobody is called when these services fail")
+        .remedy("problems-without-an-alert",
+            "add them to the `services` or `tags` of an on-call service with the `severity` \"error\", or define one \
+             without a route");
     /// A process cannot go on.
     ProcessHalted = "process_halted": Row::without_alert(Mesh, Warning, "the stream that it cannot use has the alert")
         .explained_by(LOSSES)

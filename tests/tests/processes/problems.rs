@@ -100,6 +100,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
             scene!(programs::fail)
         }
         ServiceDegraded | SubscriptionDegraded | EndpointHeld | Other => scene!(programs::work_badly),
+        ServicesUnrouted => scene!(programs::one_would_page_nobody),
         DeadLetters => scene!(programs::give_up_a_job),
         WorkersAbsent | JobsAtRisk | JobsDeleted | WorkLost | ProcessStuck => {
             scene!(programs::leave_jobs_undone)

@@ -6,6 +6,7 @@ use bellwether_message::views::report::ListedAlert;
 use bellwether_message::{NodeId, Severity};
 
 use super::Found;
+use crate::words::shortened;
 use crate::{About, Judged, Kind, Problem};
 
 /// The field of a context with the key of the alert that pages in its place.
@@ -40,7 +41,13 @@ fn problem(alert: &ListedAlert) -> Judged {
     };
     let unrecovered = alert.nodes.iter().filter(|node| !node.recovered).map(|node| &node.node);
     let nodes = unrecovered.chain(alert.nodes.is_empty().then_some(&alert.node));
+    let silenced = match alert.silenced.len() {
+        0 => None,
+        count if count == nodes.clone().count() => Some("silenced".to_owned()),
+        _ => Some(format!("silenced on {}", shortened(alert.silenced.keys(), ", "))),
+    };
     Judged {
+        silenced,
         key: alert.key.clone(),
         severity: alert.severity,
         nodes: nodes.filter_map(|node| NodeId::new(node).ok()).collect(),
@@ -66,5 +73,6 @@ fn join(known: &mut Judged, alert: Judged) {
     // Of several alerts with one key, an open alert counts.
     if known.alert_id.is_none() || alert.acknowledged_by.is_none() {
         (known.alert_id, known.acknowledged_by, known.follows) = (alert.alert_id, alert.acknowledged_by, alert.follows);
+        known.silenced = alert.silenced;
     }
 }

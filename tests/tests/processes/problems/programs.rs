@@ -87,6 +87,26 @@ pub(super) async fn work_badly(mut stage: Stage) {
     .await;
 }
 
+pub(super) async fn one_would_page_nobody(mut stage: Stage) {
+    let receiver = WebhookReceiver::start().await;
+    let pager = |severity| {
+        format!(
+            "endpoints = [{{name = 'duty', kind = 'slack', url = '{}', severity = '{severity}'}}]",
+            receiver.url("/")
+        )
+    };
+    stage.configure("a", &pager("critical"));
+    stage.join("w a").await;
+    stage
+        .run("a", r#"broadcast health_update {"component":"db","status":"healthy"}"#)
+        .await;
+    check(&mut stage, "services_unrouted:mesh", async |stage| {
+        stage.configure("a", &pager("error"));
+        stage.reload("a").await;
+    })
+    .await;
+}
+
 pub(super) async fn read_too_slowly(mut stage: Stage) {
     let settings = "instances.events.queue_messages = 2
         instances.logging = {queue_messages = 2, overflow = 'disconnect'}";
