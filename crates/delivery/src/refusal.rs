@@ -170,6 +170,8 @@ reasons! {
     /// No node knows a service with this name.
     UnknownService 404 "unknown_service"
     UnknownAlert 404 "unknown_alert"
+    UnknownSilence 404 "unknown_silence"
+    TooManySilences 409 "too_many_silences"
     UnknownSubscription 404 "unknown_subscription"
     UnknownThreshold 404 "unknown_threshold"
     TooManyThresholds 409 "too_many_thresholds"

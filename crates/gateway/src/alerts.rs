@@ -3,9 +3,12 @@
 //! A node knows the alerts of the whole mesh once its integration has been enabled. An acknowledgement is an ordinary
 //! message that takes effect on every node.
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bellwether::alerts::Paging;
 use bellwether::catalogue::Reason as Violation;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_delivery::{Reason, Refusal};
@@ -24,11 +27,11 @@ const ACKNOWLEDGEMENTS: &str = "acknowledgements";
 list_routes! {
     /// The alerts of the mesh, most severe first
     /// ?state 'open'|'acknowledged'|'cleared'|'all' - default: open
-    /// 200 Alert[] - the alerts in this state
+    /// 200 Alert[] - the alerts in this state; `silenced` has the id of a silence for each silenced node
     /// Alert = {alert_id key severity title source node reporter: text, context: object, raised_at last_seen: time,
     ///   nodes: {node title: text, recovered: boolean, context: object}[],
     ///   count: count, state: 'open'|'acknowledged'|'cleared', level: 'level1'|'level2'|'level3',
-    ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean, hint?: text}
+    ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean, silenced?: {*: text}, hint?: text}
     GET "/v1/alerts" alerts = list;
 
     /// One alert
@@ -90,7 +93,7 @@ impl StateFilter {
 /// Lists the alerts in one state, or all that the node remembers.
 pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Result<Response, Refusal> {
     client.may_look()?;
-    Ok(json(&query.state.select(&api.node.alerts())))
+    Ok(json(&rows(&api.node.alerts(), query.state.select(&api.node.alerts()))))
 }
 
 /// Returns one alert by its id, or by the id of a repetition.
@@ -98,7 +101,7 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     client.may_look()?;
     let alert_id = path_parameters(path)?;
     match api.node.alerts().one(&alert_id) {
-        Some(alert) => Ok(json(&alert)),
+        Some(alert) => Ok(json(&AlertRow::new(alert, &api.node.alerts().paging()))),
         None => {
             let words = format!(
                 "this node knows no alert `{}`; GET /v1/alerts?state=all lists those it knows",
@@ -130,7 +133,7 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     Ok(match alerts.one(&alert_id).or_else(resolved) {
         Some(alert) => json(&Acknowledged {
             hint: alert.resolution.as_ref().and_then(|_| alert.after_resolution()),
-            alert,
+            alert: AlertRow::new(alert, &alerts.paging()),
         }),
         None => {
             let mut response = json(&json!({
@@ -143,11 +146,34 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     })
 }
 
+/// An alert as clients get it. [`AlertView`] itself cannot get further fields.
+#[derive(Debug, Serialize)]
+pub(crate) struct AlertRow {
+    #[serde(flatten)]
+    alert: AlertView,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    silenced: BTreeMap<String, String>,
+}
+
+impl AlertRow {
+    fn new(alert: AlertView, paging: &Paging) -> Self {
+        Self {
+            silenced: paging.silenced(&alert),
+            alert,
+        }
+    }
+}
+
+pub(crate) fn rows(alerts: &Alerts, views: Vec<AlertView>) -> Vec<AlertRow> {
+    let paging = alerts.paging();
+    views.into_iter().map(|alert| AlertRow::new(alert, &paging)).collect()
+}
+
 /// The answer to an acknowledgement.
 #[derive(Debug, Serialize)]
 struct Acknowledged {
     #[serde(flatten)]
-    alert: AlertView,
+    alert: AlertRow,
     #[serde(skip_serializing_if = "Option::is_none")]
     hint: Option<String>,
 }

@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 35] = files![
+const FILES: [File; 36] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -69,6 +69,7 @@ const FILES: [File; 35] = files![
     "publish_form.js": SCRIPT,
     "series.js": SCRIPT,
     "services.js": SCRIPT,
+    "silences.js": SCRIPT,
     "snapshots.js": SCRIPT,
     "streams.js": SCRIPT,
     "processes.js": SCRIPT,

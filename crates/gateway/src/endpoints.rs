@@ -43,7 +43,7 @@ list_routes! {
     ///   defined_in: 'file'|'api', address: text (https://billing.example.com)|null, settings: object|null,
     ///   state: 'active'|'paused'|'disabled'|'unserved', until last_success failing_since oldest: time|null,
     ///   reason sender changed_by: text|null, nodes: text[], failures: {at: time, reason message: text, tries: count}[],
-    ///   waiting: count, warning?: text}
+    ///   waiting: count, earlier_nodes: text[], takes: {severity: text, route: Selector}|null, warning?: text}
     GET "/v1/endpoints" endpoints = list, errors BadQuery;
 
     /// One endpoint
@@ -54,7 +54,7 @@ list_routes! {
     /// Fields that are left out keep their values, and null stands for the default. The node must have
     /// `endpoint_networks` in its configuration, and the client must be allowed to receive all that the endpoint gets.
     /// body exactly {kind?: 'webhook'|'pagerduty'|'slack'|'alertmanager', url?: text|null,
-    ///   secrets? patterns?: text[]|null, body?: 'cloudevents'|'payload'|null, order_by?: text (level:2)|null,
+    ///   secrets? patterns? services? tags?: text[]|null, body?: 'cloudevents'|'payload'|null, order_by?: text (level:2)|null,
     ///   max_requests?: 1..64|null, severity?: 'info'|'warning'|'error'|'critical'|null, level?: 1..3|null}
     /// 200 Endpoint - the endpoint as it is now
     PUT "/v1/endpoints/{name}" put_endpoint = put, needs AdministerEndpoints, with NAME,

@@ -20,7 +20,7 @@ use crate::api::Api;
 use crate::request::Call;
 use crate::response::large_json;
 use crate::routes::list_routes;
-use crate::{mesh_view, processes, services, streams, views};
+use crate::{alerts, mesh_view, processes, services, streams, views};
 
 /// Age up to which snapshots are used that an earlier request has received.
 const MAX_AGE: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ list_routes! {
     /// 200 {problems: Problem[], members: {up all: count}} - causes before what follows from them, then the most severe first
     /// Problem = {kind: text (node_failure), subject key check words remedy: text,
     ///   severity: 'info'|'warning'|'error'|'critical', nodes: text[], since: time|null,
-    ///   alert_id acknowledged_by follows: text|null}
+    ///   alert_id acknowledged_by silenced follows: text|null}
     GET "/v1/problems" problems = list, errors BadQuery LimitExceeded Stopping;
 }
 
@@ -95,7 +95,10 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
     lists.streams = lists.or_unread(Check::Streams, streams);
     lists.processes = lists.or_unread(Check::Processes, as_read(processes));
     lists.endpoints = lists.or_unread(Check::Endpoints, endpoints);
-    lists.services = services;
+    lists.services = match lists.needs_all_hosts() {
+        true => node.services().list_where(&[], false, select).await,
+        false => services,
+    };
     let health = node.subscription_health();
     for store in health.stores() {
         let records = Vec::from_iter(
@@ -113,7 +116,7 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
         .into_iter()
         .filter(|alert| alert.state != AlertState::Cleared);
     let (seen, hidden): (Vec<_>, Vec<_>) = ongoing.partition(|alert| may_see(caller, alert));
-    lists.alerts = lists.or_unread(Check::Alerts, as_read(seen));
+    lists.alerts = lists.or_unread(Check::Alerts, as_read(alerts::rows(&node.alerts(), seen)));
     for (check, is_partial) in [
         (Check::Alerts, !hidden.is_empty()),
         (Check::Services, hides_services.into_inner()),

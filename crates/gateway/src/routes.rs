@@ -25,8 +25,9 @@ use crate::api::Api;
 use crate::request::accepts;
 use crate::{
     alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
-    groups, integration, job_answer, later, mesh_view, metrics, probes, problems, processes, publish, services, socket,
-    streams, subscribe, subscription_health, subsystems, thresholds, topics, typed_publish, views, work,
+    groups, integration, job_answer, later, mesh_view, metrics, probes, problems, processes, publish, services,
+    silences, socket, streams, subscribe, subscription_health, subsystems, thresholds, topics, typed_publish, views,
+    work,
 };
 
 /// Version of the OpenAPI specification.
@@ -63,6 +64,7 @@ fn all() -> Vec<Route> {
         services::routes(),
         circuit_breaker::routes(),
         alerts::routes(),
+        silences::routes(),
         thresholds::routes(),
         catalogue::routes(),
         event_types::routes(),

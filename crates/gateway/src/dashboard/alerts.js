@@ -1,7 +1,7 @@
 // The list of alerts, and their acknowledgement.
 
 import { Children, byId, make, readStorage, setAttribute, setHidden, setText, writeStorage } from './dom.js';
-import { clock, count, duration, plural } from './format.js';
+import { clock, count, duration, list, plural } from './format.js';
 import { createBadge } from './members.js';
 import { getJson, postJson } from './node.js';
 
@@ -60,13 +60,14 @@ function createAlert(reload) {
   const state = make('span', { class: 'state' });
   const facts = make('p', { class: 'muted' });
   const taken = make('p', { class: 'taken' });
+  const silenced = make('p', { class: 'silenced' });
   const error = make('p', { class: 'error', role: 'alert', hidden: true });
   const by = make('input', { required: true, maxlength: 128, autocomplete: 'username', value: readStorage('localStorage', BY) ?? '' });
   const note = make('input', { maxlength: 500, autocomplete: 'off', placeholder: 'what you are going to do' });
   const form = make('form', { class: 'tools', hidden: true }, make('label', {}, 'As ', by), make('label', { class: 'wide' }, 'Note ', note),
     make('button', { class: 'primary' }, 'Acknowledge'), make('button', { type: 'button', class: 'cancel' }, 'Cancel'));
   const open = make('button', { type: 'button' }, 'Acknowledge…');
-  const element = make('li', {}, make('div', { class: 'line' }, badge.element, title, state, open), facts, taken, form, error);
+  const element = make('li', {}, make('div', { class: 'line' }, badge.element, title, state, open), facts, silenced, taken, form, error);
   let id = null;
   const toggle = (isOpen) => {
     setHidden(form, !isOpen);
@@ -102,6 +103,9 @@ function createAlert(reload) {
       if (nodes.length > 1) context.unshift(`; affects ${nodes.join(', ')}`);
       const often = alert.count > 1 ? `, ${count(alert.count)} times, last at ${clock(alert.last_seen)}` : '';
       setText(facts, `${alert.key}, raised at ${clock(alert.raised_at)} by ${alert.source} on ${alert.reporter ?? alert.node}${often}${alert.level === 'level1' ? '' : `, escalated to level ${alert.level.replace('level', '')}`}${context.join('')}`);
+      const silences = alert.silenced ?? {};
+      setText(silenced, alert.silenced ? `‖ Silenced on ${list(Object.keys(silences))} by ${list([...new Set(Object.values(silences))])}` : '');
+      setHidden(silenced, !alert.silenced);
       const did = [alert.ack_note, alert.resolution].filter(Boolean).join('; ');
       setText(taken, alert.acknowledged_by ? `Acknowledged by ${alert.acknowledged_by}${did ? `: ${did}` : ''}` : '');
       setHidden(taken, !alert.acknowledged_by);

@@ -5,7 +5,8 @@ import { count, list, plural } from './format.js';
 
 /**
  * @typedef {{kind: string, subject: string, key: string, severity: string, check: string, words: string, remedy: string,
- *   nodes: string[], since: string | null, alert_id: string | null, acknowledged_by: string | null, follows: string | null}} Problem
+ *   nodes: string[], since: string | null, alert_id: string | null, acknowledged_by: string | null, silenced: string | null,
+ *   follows: string | null}} Problem
  * @typedef {{id: string, level: string, words: string, note: string, since: number | null, section: string, nodes: string[],
  *   follows: boolean, problems: Problem[]}} Finding
  */
@@ -58,16 +59,16 @@ export function findings(problems, deadLetters) {
  */
 function line(id, problems) {
   const [first, ...others] = problems;
-  /** @param {'acknowledged_by' | 'follows'} field */
-  const all = (field) => problems.every((problem) => problem[field] !== null) && list([...new Set(problems.map((problem) => problem[field]))]);
-  const [people, causes] = [all('acknowledged_by'), all('follows')];
+  /** @param {'acknowledged_by' | 'follows' | 'silenced'} field */
+  const all = (field) => problems.every((problem) => problem[field]) && list([...new Set(problems.map((problem) => problem[field]))]);
+  const [people, causes, silenced] = [all('acknowledged_by'), all('follows'), all('silenced')];
   const times = problems.flatMap(({ since }) => (since === null ? [] : [Date.parse(since)]));
   const more = others.length > 0 ? ` Likewise ${count(others.length)} more: ${list(others.map(({ subject }) => subject))}.` : '';
   return {
     id,
     level: levelOf(first),
     words: `${sentence(first.words)}${more}`,
-    note: `${people ? `Acknowledged by ${people}. ` : ''}${causes ? `Follows from ${causes}. ` : ''}To do: ${sentence(first.remedy)}`,
+    note: `${silenced ? `The alert is ${silenced}. ` : ''}${people ? `Acknowledged by ${people}. ` : ''}${causes ? `Follows from ${causes}. ` : ''}To do: ${sentence(first.remedy)}`,
     since: times.length > 0 ? Math.min(...times) : null,
     section: SECTIONS[first.check] ?? first.check,
     nodes: problems.flatMap(({ nodes }) => nodes),

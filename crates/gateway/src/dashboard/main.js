@@ -19,6 +19,7 @@ import { PublishForm } from './publish_form.js';
 import { watchSnapshots } from './snapshots.js';
 import { Processes } from './processes.js';
 import { Services } from './services.js';
+import { Silences } from './silences.js';
 import { Streams } from './streams.js';
 import { Subscriptions } from './subscriptions.js';
 import { Tail } from './tail.js';
@@ -63,6 +64,7 @@ let troubledNodes = new Set();
 const folds = new Folds();
 const gaps = new Gaps();
 const alerts = new Alerts(invalidate);
+const silences = new Silences(invalidate, () => alerts.load());
 const subscriptions = new Subscriptions(invalidate, () => tail.subscriptions);
 const services = new Services(invalidate);
 const streams = new Streams(invalidate);
@@ -123,6 +125,7 @@ async function loadData() {
   streams.load();
   processes.load();
   endpoints.load();
+  silences.load();
   publishForm.load();
   try {
     mesh.onMembers(await getJson('v1/members'));
@@ -200,6 +203,7 @@ function drawRest() {
   // As cards, the members take most of the page.
   fold('members', !NARROW.matches);
   fold('alerts', alerts.show());
+  fold('silences', silences.show());
   instances.show(mesh, scope);
   tail.show(mesh);
   fold('gaps', gaps.show());

@@ -155,6 +155,18 @@ async fn no_operation_that_changes_something_lacks_a_record() {
     }
     assert_eq!(auditor.call("GET /v1/log_filters").await[0]["filter_value"], "info");
 
+    let add = r#"POST /v1/silences {"select":{"hosts":["a"]},"for":"1h","reason":"disk"}"#;
+    let silence = auditor.call(add).await;
+    let id = silence["id"].as_str().unwrap();
+    auditor
+        .expect(add, &format!("silence {id} create"), r#""reason":[null,"disk"]"#)
+        .await;
+    let end = format!("DELETE /v1/silences/{id}");
+    auditor.call(&end).await;
+    auditor
+        .expect(&end, &format!("silence {id} end"), r#""ended_by":[null,"web"]"#)
+        .await;
+
     let later = auditor.call("POST /v1/publish/events/t?delay=1h hidden").await;
     let id = later["later"].as_str().unwrap();
     let cancel = format!("DELETE /v1/later/{id}");

@@ -140,6 +140,11 @@ async fn an_alert_can_be_acknowledged_in_the_dashboard() {
 }
 
 #[tokio::test]
+async fn a_silence_can_be_made_and_ended_in_the_dashboard() {
+    start_a_and_b().await.run_program("dashboard_silences.mjs", &[]).await;
+}
+
+#[tokio::test]
 async fn dead_letters_can_be_sent_again_and_dismissed_in_the_dashboard() {
     start_a_and_b()
         .await
