@@ -68,6 +68,7 @@ mod streams;
 
 mod mesh_watch;
 mod services;
+mod silences;
 
 mod address;
 mod attempts;
@@ -107,8 +108,9 @@ pub use self::subscription::{Item, StreamError, Subscribe, SubscribeError, Subsc
 pub use self::work::{Job, MessageOutcome, Work, WorkItem, Worker};
 pub use bellwether_message::views::{
     ClientInfo, EpochEnded, ForeignNode, Gap, GroupFigures, HostInfo, HostList, InstanceInfo, InstanceSnapshot,
-    LaneSnapshot, LaterMessage, Link, Live, Member, OtherZone, PeerOutcome, ProcessSnapshot, Service, ServiceCounts,
-    ServiceHost, ServiceList, ServiceStatus, Snapshot, Subscriber, WorstSubscriber,
+    LaneSnapshot, LaterMessage, Link, Live, Member, NewSilence, OtherZone, PeerOutcome, ProcessSnapshot, Selector,
+    Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Silence, SilenceChange, SilenceState, Snapshot,
+    Subscriber, WorstSubscriber,
 };
 pub use bellwether_message::{
     Confirm, ConfirmTextError, ContentType, Draft, DraftError, Due, Epoch, HeaderError, Headers, IDEMPOTENCY_KEY,

@@ -28,6 +28,7 @@ mod say;
 mod secret;
 mod services;
 mod shell;
+mod silence;
 mod start;
 mod store;
 mod streams;
@@ -112,6 +113,7 @@ commands! {
         Integration(integration::Integration),
         Alerts(alerts::Alerts),
         Ack(alerts::Acknowledge),
+        Silence(silence::Silence),
         Thresholds(thresholds::Thresholds),
         Health(health::Health),
         Subsystems(subsystems::Subsystems),

@@ -34,9 +34,14 @@ pub(crate) async fn lists(client: &Client) -> Lists {
     let mut lists = Lists::default();
     lists.instances = lists.or_unread(Check::Storage, client.instances().await);
     lists.streams = lists.or_unread(Check::Streams, if_known(client, "/v1/streams").await);
-    lists.services = lists.or_unread(Check::Services, if_known(client, "/v1/services?brief").await);
     lists.processes = lists.or_unread(Check::Processes, if_known(client, "/v1/processes").await);
     lists.endpoints = lists.or_unread(Check::Endpoints, if_known(client, "/v1/endpoints").await);
+    let services = if lists.needs_all_hosts() {
+        "/v1/services"
+    } else {
+        "/v1/services?brief"
+    };
+    lists.services = lists.or_unread(Check::Services, if_known(client, services).await);
     lists.subscriptions = lists.or_unread(Check::Subscriptions, subscriptions(client).await);
     lists.alerts = lists.or_unread(Check::Alerts, client.get("/v1/alerts?state=all").await);
     lists

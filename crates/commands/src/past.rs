@@ -125,6 +125,30 @@ fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     }
 }
 
+/// Reads the start of something that is planned.
+pub(crate) fn coming(text: &str) -> Result<Timestamp, String> {
+    let forms = "write a time such as `22:00` or `2027-01-09 22:00`, or the time until then, such as `2h`";
+    parse_coming(text.trim(), &local(Timestamp::now())).ok_or_else(|| forms.to_owned())
+}
+
+/// A time of day whose minute has passed today is taken from tomorrow.
+fn parse_coming(text: &str, now: &Zoned) -> Option<Timestamp> {
+    let present = timestamp(now);
+    let today = on_date(now.date(), text, now).filter(|time| present.since(*time).as_secs() < 60);
+    today
+        .or((text == "now").then_some(present))
+        .or_else(|| {
+            on_date(
+                now.date().tomorrow().ok()?,
+                text.strip_prefix("tomorrow ").unwrap_or(text),
+                now,
+            )
+        })
+        .or_else(|| quantity::duration(text).map(|wait| present.after(wait)))
+        .or_else(|| at_local(text, now))
+        .or_else(|| text.parse().ok())
+}
+
 /// When clocks have last shown this time of day, with or without seconds.
 fn at_time_of_day(text: &str, now: &Zoned) -> Option<Timestamp> {
     let on = |date: Date| on_date(date, text, now);
@@ -171,6 +195,21 @@ mod tests {
             .parse::<jiff::Timestamp>()
             .unwrap()
             .to_zoned(zone)
+    }
+
+    #[test]
+    fn a_planned_time_is_the_next_that_local_clocks_show() {
+        for (text, expected) in [
+            ("2h", "2026-12-24T10:00:00Z"),
+            ("9:00", "2026-12-24T08:00:00Z"),
+            ("8:59", "2026-12-25T07:59:00Z"),
+            ("tomorrow 22:00", "2026-12-25T21:00:00Z"),
+            ("2027-01-09 22:00", "2027-01-09T21:00:00Z"),
+            ("2027-01-09T22:00:00Z", "2027-01-09T22:00:00Z"),
+            ("soon", ""),
+        ] {
+            assert_eq!(parse_coming(text, &now()), expected.parse().ok(), "{text}");
+        }
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! `bellwether alerts` and `bellwether ack`: list the alerts of the whole mesh, and acknowledge one on every node.
 
+use std::collections::BTreeMap;
+
 use bellwether::MAX_ALERT_ID_BYTES;
 use bellwether_client::Path;
 use bellwether_message::{DEFAULT_EVENT, Instance, SubscriptionScope, Timestamp};
+use bellwether_problems::words::shortened;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -58,6 +61,7 @@ impl Alerts {
         alerts.print(|| {
             let mut rows: Vec<Value> = alerts.parse()?;
             rows.iter_mut().for_each(show_all_nodes);
+            rows.iter_mut().for_each(mark_silenced);
             if !self.all {
                 self.note_acknowledged()?;
             }
@@ -178,6 +182,22 @@ fn show_all_nodes(row: &mut Value) {
     let names: Vec<&str> = unrecovered.filter_map(|node| node["node"].as_str()).collect();
     if names.len() > 1 {
         row["node"] = names.join(",").into();
+    }
+}
+
+/// Adds the silences of an alert to its title, so that the columns stay the same for scripts.
+fn mark_silenced(row: &mut Value) {
+    let mut hosts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (host, id) in row["silenced"].as_object().into_iter().flatten() {
+        hosts.entry(id.as_str().unwrap_or_default()).or_default().push(host);
+    }
+    let marks = String::from_iter(
+        hosts
+            .iter()
+            .map(|(id, hosts)| format!(" (silenced on {} by {id})", shortened(hosts, ", "))),
+    );
+    if let Some(Value::String(title)) = row.get_mut("title") {
+        title.push_str(&marks);
     }
 }
 

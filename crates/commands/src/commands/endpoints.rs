@@ -120,6 +120,15 @@ struct Set {
     /// Escalation level from which on an on-call service gets an alert, 1 to 3
     #[arg(long, value_name = "N")]
     level: Option<u8>,
+    /// An on-call service gets only the alerts of this service and its hosts; repeatable
+    #[arg(long = "service", value_name = "NAME", value_delimiter = ',')]
+    services: Vec<String>,
+    /// An on-call service gets only the alerts on hosts with this tag; repeatable
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_delimiter = ',')]
+    tags: Vec<String>,
+    /// Remove the services and tags that were set before
+    #[arg(long)]
+    reset_route: bool,
 }
 
 fn kind(text: &str) -> Result<Kind, String> {
@@ -138,6 +147,7 @@ impl Set {
         let endpoint = endpoint.with_secrets(lines).map_err(Failure::usage)?;
         let secrets: Vec<&str> = endpoint.secrets.iter().map(Secret::expose).collect();
         let patterns: Vec<String> = self.patterns.iter().map(Selection::to_string).collect();
+        let route = |values: &[String]| (self.reset_route || !values.is_empty()).then(|| json!(values));
         let fields = given([
             ("kind", self.kind.map(|kind| kind.name().into())),
             ("url", endpoint.url.map(|url| String::from(url).into())),
@@ -148,6 +158,8 @@ impl Set {
             ("max_requests", self.max_requests.map(Value::from)),
             ("severity", self.severity.map(|severity| severity.name().into())),
             ("level", self.level.map(Value::from)),
+            ("services", route(&self.services)),
+            ("tags", route(&self.tags)),
         ]);
         match fields.is_empty() {
             true => Err(arguments::error("give at least one setting, such as --url")),

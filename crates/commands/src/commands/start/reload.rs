@@ -136,7 +136,8 @@ impl Reloader {
             needs_restart: differing.at_restart,
             unchanged: differing.unchanged,
         };
-        // Secrets first, since they are the only settings that the node may still refuse.
+        // Routes and secrets first, since they are the only settings that the node may still refuse.
+        self.endpoints.check_routes(&to_apply)?;
         self.replace_secrets(&newer, &mut to_apply, &mut reloaded)?;
         self.node.take_over(&self.current, &to_apply);
         self.checks.configure(&to_apply.checks);
