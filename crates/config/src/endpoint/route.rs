@@ -32,7 +32,8 @@ impl Routed {
             existing.map(|existing| existing.route.clone()).unwrap_or_default(),
             &mut fields,
         )?;
-        let endpoint = Endpoint::from_fields(existing.map(|existing| &existing.endpoint), fields)?;
+        let endpoint =
+            Endpoint::from_fields(existing.map(|existing| &existing.endpoint), fields).map_err(with_route_keys)?;
         check_route(endpoint.kind, &route)?;
         Ok(Self { endpoint, route })
     }
@@ -52,6 +53,18 @@ pub(crate) fn check_route(kind: Kind, route: &Selector) -> Result<(), EndpointEr
     match kind.is_on_call() || route.is_empty() {
         true => route.check().map_err(EndpointError::Route),
         false => Err(EndpointError::OnlyForOnCall),
+    }
+}
+
+/// Completes the list of the fields in the error about an unknown field.
+fn with_route_keys(err: EndpointError) -> EndpointError {
+    match err {
+        EndpointError::Fields(words) if words.starts_with("unknown field") => {
+            // Clients give that field as `severity`.
+            let words = words.replace(", `least_severity`", "");
+            EndpointError::Fields(format!("{words}, `{}`", ROUTE_KEYS.join("`, `")))
+        }
+        err => err,
     }
 }
 
