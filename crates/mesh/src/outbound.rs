@@ -49,7 +49,8 @@ pub(crate) async fn run(shared: Arc<Shared>, link: Arc<Link>, mut commands: mpsc
             Ended::Refused => was_up = false,
         }
         // A node without any other has to reach its seeds soon, which are busy while a large mesh starts all at once.
-        let is_urgent = shared.is_alone() && link.may_answer_soon();
+        // A seed that returns with an empty disk waits only some seconds to be found.
+        let is_urgent = (shared.is_alone() || shared.has_seed_at(link.address)) && link.may_answer_soon();
         let is_known = was_up || link.expected().is_some();
         let wait = backoff.next(is_known || is_urgent, rand::random());
         tokio::select! {

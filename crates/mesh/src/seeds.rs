@@ -5,14 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bellwether_protocol::feature::Feature;
 use bellwether_protocol::seed::{Contact, Seed, SeedStatus};
 use tokio::task::JoinSet;
 
 use crate::membership::Gossip;
+use crate::mesh::Mesh;
 use crate::shared::Shared;
 
 /// Interval at which the seeds are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time in which running members find a seed that has started. Their dials leave pauses of up to three seconds, and those
+/// from other zones of up to four.
+const FOUND_WITHIN: Duration = Duration::from_secs(5);
 
 /// Gossips with the seeds until this node is linked to them, and again whenever it is not. Completes the first join of
 /// a node that has no other to wait for.
@@ -96,8 +101,32 @@ fn check(shared: &Arc<Shared>, gossip: &Gossip, seeds: &mut [Seed]) {
         .filter_map(|seed| (!seed.is_this_node(is_own, now)).then_some(()));
     let has_no_seed = others.count() == 0;
     shared.has_no_seed.store(has_no_seed, Ordering::Release);
-    if has_no_seed && !shared.expects_members() {
+    // A node that has been found gets the time for an ordinary join.
+    let is_found = !is_alone || shared.all_members().borrow().len() > 1;
+    let waits = shared.may_replace_seed() && now < if is_found { 2 * FOUND_WITHIN } else { FOUND_WITHIN };
+    if has_no_seed && !shared.expects_members() && !waits {
         // This node has no seed but itself, so there is no other node to wait for.
         shared.mark_joined();
+    }
+}
+
+impl Shared {
+    /// Whether one of the seeds has this address.
+    pub(crate) fn has_seed_at(&self, address: SocketAddr) -> bool {
+        self.seeds.lock().iter().any(|seed| seed.addresses.contains(&address))
+    }
+
+    /// Whether this node is its only seed, and its disk may be new.
+    fn may_replace_seed(&self) -> bool {
+        let is_own_seed = self.has_no_seed.load(Ordering::Acquire) && !self.seeds.lock().is_empty();
+        is_own_seed && self.features.has(Feature::FirstJoin) && !self.lives.had_stopped_cleanly
+    }
+}
+
+impl Mesh {
+    /// Whether the first join only waits for members to dial this node: it is its own seed and remembers nobody, so it may
+    /// replace the seed of a running mesh. That wait ends by itself within seconds.
+    pub fn waits_to_be_found(&self) -> bool {
+        !self.has_joined() && self.shared.may_replace_seed()
     }
 }

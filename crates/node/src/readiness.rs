@@ -52,6 +52,10 @@ impl Node {
                     None => String::new(),
                 }
             }
+            None if self.mesh().is_some_and(Mesh::waits_to_be_found) => {
+                "the first join: this node is its own seed, and gives running members five seconds to find it"
+                    .to_owned()
+            }
             None => first_join(&self.seeds(), &self.missing_members()),
         };
         let ready = waiting_for.is_empty();

@@ -397,8 +397,9 @@ impl NodeContext {
 
     /// Waits for a first join that is under way. A node that has been alone for a while fails at once.
     pub(crate) async fn await_join(&self) -> Result<(), StreamError> {
+        let ends_soon = || self.members().len() > 1 || self.mesh.as_ref().is_some_and(Mesh::waits_to_be_found);
         let has_joined = self.joined(JOINED_WITHIN.saturating_sub(self.uptime())).await
-            || (self.members().len() > 1 && self.joined(JOINED_WITHIN).await);
+            || (ends_soon() && self.joined(JOINED_WITHIN).await);
         match has_joined {
             true => Ok(()),
             false => Err(StreamError::NotJoined {

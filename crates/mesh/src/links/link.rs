@@ -108,7 +108,7 @@ impl Link {
         state.expected.as_ref() == Some(node) || state.gossiped.contains(node)
     }
 
-    /// Expects a node at the address. A waiting link dials at once if none was expected before, since a seed that has never
+    /// Expects a node at the address. A waiting link dials at once if none was expected before, since an address that has never
     /// answered is dialed only every 15 s, and if the node was away and `is_running` again.
     pub(super) fn expect(&self, node: &NodeId, is_running: bool) {
         let mut state = self.lock();
