@@ -8,6 +8,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 mod api;
+mod copies;
 mod error;
 mod inbox;
 mod questions;

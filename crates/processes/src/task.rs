@@ -6,6 +6,7 @@ use bellwether_streams::StreamId;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::api::Processes;
+use crate::copies::follow_streams;
 use crate::questions::{PROCESS, reply};
 use crate::runner::Runner;
 
@@ -20,6 +21,8 @@ pub async fn run(processes: Processes) {
             async move { reply(&inboxes, log, request).await }
         });
     }
+    node.supervisor
+        .spawn_forever("copies of processes", follow_streams(processes.clone()));
     // By their log and its term. A task ends with its guard.
     let mut running: BTreeMap<(StreamId, u64), DropGuard> = BTreeMap::new();
     let mut changes = home.directory().changes();

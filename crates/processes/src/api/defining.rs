@@ -1,10 +1,11 @@
 //! Creates, changes and deletes processes, with their logs and work groups.
 
 use bellwether_problems::Kind;
-use bellwether_streams::{Keeps, SetOptions, SetStreamError, StreamError, StreamName, StreamSettings};
+use bellwether_streams::{Keeps, SetOptions, SetStreamError, StreamError, StreamInfo, StreamName, StreamSettings};
 use bellwether_work::rules::GroupError;
 
 use super::{Processes, definition_in};
+use crate::copies::inheriting;
 use crate::error::ProcessError;
 use crate::inbox::{Reply, Request};
 use crate::rules::log::all_topics;
@@ -21,7 +22,7 @@ impl Processes {
     }
 
     /// Like [`set`](Self::set), but with [`Keeps::copies`], a process that exists keeps its copies: for a program that sets
-    /// its processes at each start. A new one without copies then gets as many as its stream, if there are enough nodes.
+    /// its processes at each start. A new one without copies then has as many as its stream, also when that number changes.
     ///
     /// # Errors
     /// [`ProcessError`]; the request can be repeated.
@@ -55,6 +56,8 @@ impl Processes {
             }
         }
         let mut definition = self.next_definition(before, settings.clone()).await?;
+        let has_inherited = |log: StreamInfo| inheriting(&log.settings, log.has_default_copies).is_some();
+        definition.inherits_copies = inherits_copies || (keeps.copies && streams.get(name).is_some_and(has_inherited));
         // Both sides of a partition ask the same node, so there are never two logs that start runs for one event.
         let mut options = SetOptions::default();
         (options.home, options.keeps) = (Some(source.home), keeps);
@@ -102,6 +105,7 @@ impl Processes {
                 ProcessBegin::Earliest => figures.first.saturating_sub(1),
             },
             version: 1,
+            inherits_copies: false,
             settings,
         })
     }

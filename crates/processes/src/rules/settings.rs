@@ -125,6 +125,9 @@ pub(crate) struct Definition {
     /// The stream that had the name when the process was created, and the number after which runs start there.
     pub(crate) source: StreamId,
     pub(crate) after: u64,
+    /// Whether `copies` was taken from the stream, and changes with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) inherits_copies: bool,
 }
 
 impl ProcessSettings {

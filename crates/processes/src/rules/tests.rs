@@ -27,6 +27,7 @@ fn definition(version: u64, undos: &[Undo]) -> Definition {
         version,
         source: SOURCE,
         after: 0,
+        inherits_copies: false,
     }
 }
 

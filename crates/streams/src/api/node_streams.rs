@@ -15,7 +15,7 @@ use crate::copies::Copies;
 use crate::directory::Directory;
 use crate::requests::{Append, AppendError, StreamError};
 use crate::router::Router;
-use crate::rules::{Expect, StreamName};
+use crate::rules::{Definition, Expect, StreamName, StreamSettings};
 use crate::serving::Serving;
 
 /// The streams of a node. Without any, it has no thread or file.
@@ -112,6 +112,24 @@ impl NodeStreams {
         let mut append = drafts.fold(Append::new(first, Expect::Any), |all, next| all.and(next, Expect::Any));
         (append.expect_last, append.is_of_process) = (Some(last), true);
         self.router.append(name, append).await.map(drop)
+    }
+
+    /// Gives a log of this node other settings, with a chosen number of copies. Returns false if its definition is no longer
+    /// the `known` one, if there are too few nodes, or if the log cannot be changed at present.
+    pub async fn change_log(&self, known: &Definition, settings: StreamSettings) -> bool {
+        if settings.copies
+            > known
+                .copies()
+                .max(self.node.placement(known.id).max_copies(Some(known)))
+        {
+            return false;
+        }
+        let Some(log) = self.serving.opened(known.id) else {
+            return false;
+        };
+        let mut next = known.changed(Some(settings));
+        next.has_default_copies = false;
+        log.change(next).await.unwrap_or(false)
     }
 
     /// Deletes a log, which [`Streams::delete`](super::Streams::delete) refuses.
