@@ -51,7 +51,7 @@ pub struct Streams(Arc<NodeStreams>);
 
 impl Streams {
     /// Creates a stream on this node, or replaces all its settings, except its instance. Returns whether it is new. A node
-    /// that is ephemeral or retiring creates it on another one.
+    /// that is ephemeral, retires or cannot write creates it on another one.
     ///
     /// All nodes can use it then. Messages that are published on its topics from then on are added to it.
     ///

@@ -1,5 +1,6 @@
 //! What all parts of the streams use of their node: its disk, its tasks, and the other members.
 
+mod impairments;
 mod space;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
+use self::impairments::Impairments;
 use self::space::Space;
 use crate::questions::{Asks, Question, STREAM, frame, unframe};
 use crate::requests::{HOME_BYTES, StreamError, TooFewCopies};
@@ -107,6 +109,7 @@ pub(crate) struct NodeContext {
     /// Memory of the kept selections of all streams.
     pub(crate) selection_bytes: Arc<AtomicUsize>,
     pub(crate) space: Space,
+    pub(crate) impairments: Impairments,
     /// For whole passes, and for erasures, which must not wait behind those.
     passes: [Semaphore; 2],
 }
@@ -120,6 +123,7 @@ impl NodeContext {
             supervisor: parts.supervisor.clone(),
             space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
+            impairments: Impairments::default(),
             health: parts.disk_health,
             has_failed_to_write: Notify::new(),
             folder,
@@ -288,6 +292,7 @@ impl NodeContext {
                 .domains
                 .extend(member.domain.map(|domain| (member.node, domain)));
         }
+        self.add_impairments(&mut placement);
         let mut ranked = mesh.ranked_in_zone(&stream.to_string());
         ranked.retain(|node| {
             node != self.own() && !placement.going.contains_key(node) && !self.lacks(node, Feature::StreamCopies)
@@ -369,10 +374,18 @@ impl NodeContext {
         self: &Arc<Self>,
         question: Q,
     ) -> Asked<Q::Answer> {
+        self.ask_each(self.mesh.iter().flat_map(Mesh::recent_others), question)
+    }
+
+    fn ask_each<Q: Asks<Question> + Clone + Send + 'static>(
+        self: &Arc<Self>,
+        nodes: impl IntoIterator<Item = NodeId>,
+        question: Q,
+    ) -> Asked<Q::Answer> {
         let Some(mesh) = &self.mesh else {
             return Asked::default();
         };
-        mesh.ask_each(mesh.recent_others(), |node| {
+        mesh.ask_each(nodes, |node| {
             let (this, question) = (self.clone(), question.clone());
             async move { this.ask_once(&node, question).await }
         })

@@ -3,7 +3,7 @@
 mod file;
 mod sharing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
@@ -124,6 +124,17 @@ impl Directory {
 
     pub(crate) fn list(&self) -> Vec<StreamInfo> {
         self.table.lock().definitions.present().filter_map(info).collect()
+    }
+
+    /// The homes and holders of the streams that meet a condition.
+    pub(crate) fn keepers_of(&self, is_meant: impl Fn(&Definition) -> bool) -> BTreeSet<NodeId> {
+        self.with_table(|table| {
+            let meant = table.definitions.present().filter(|known| is_meant(known));
+            meant
+                .flat_map(|known| known.holders.iter().chain([&known.home]))
+                .cloned()
+                .collect()
+        })
     }
 
     pub(crate) fn get(&self, name: &StreamName) -> Option<StreamInfo> {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bellwether_mesh::{Lane, Raw, Subject};
 use bellwether_message::{
-    BatchBuilder, Envelope, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader, Topic,
+    BatchBuilder, Envelope, Epoch, KeyId, MessageId, NodeId, Pattern, Source, StoredReader, StreamHeader, Topic,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,7 @@ pub use self::backup::BackupCursor;
 pub(crate) use self::backup::{End, Head};
 pub(crate) use self::refused::Refused;
 use crate::requests::{ReadStream, StreamError, StreamFigures};
+use crate::rules::impairment::Impairment;
 use crate::rules::outlook::Leave;
 use crate::rules::{self, Appended, Definition, Expect, Keeps, Lineage, Removal, StreamId, StreamName, StreamSettings};
 
@@ -143,6 +144,10 @@ questions! {
             /// Whether a holder may stop, for each of these streams that is open; the last field says that its time is
             /// running out. Each answer has a number that rises while copies are filled.
             MayGo(NodeId, Vec<StreamId>, bool) -> Vec<(StreamId, Leave, u64)>,
+            /// What makes this node, in this epoch, a poor voter at present.
+            Impaired(NodeId, Epoch, Impairment) -> (),
+            /// This home, in this epoch, has a holder test its disk. Answered with the holder's epoch if it cannot write.
+            CheckDisk(NodeId, Epoch) -> Option<Epoch>,
         ]
     }
 }
@@ -310,7 +315,7 @@ pub(crate) type Outcomes = Vec<Result<Appended, Refused>>;
 
 #[cfg(test)]
 mod tests {
-    use bellwether_message::{Draft, Epoch, Instance, Sealer, Timestamp, Topic};
+    use bellwether_message::{Draft, Instance, Sealer, Timestamp, Topic};
 
     use super::*;
 

@@ -10,7 +10,8 @@
 //! - [`Ages`] and [`Expiring`]: when a message is too old, and which ones are next.
 //! - [`Lineage`] and [`Removal`]: what a reader is told about its position.
 //! - `placement`: which nodes should keep copies, and vote. `Quorum`: which of them an answer waits for.
-//! - [`outlook`]: what a home does about nodes that stop or retire, and about failure domains.
+//! - [`outlook`]: what a home does about nodes that stop or retire, and about failure domains. `impairment`: what
+//!   its holders tell it of their disks and links.
 //! - [`replication`] and [`Holders`]: what a home does about its copies, and what it knows of them.
 //! - [`election`]: how the voters of a stream choose its next home, and how they are changed; [`candidate`]: the steps of
 //!   a node that stands.
@@ -32,6 +33,7 @@ pub mod election;
 mod expiring;
 mod failover;
 mod holders;
+pub(crate) mod impairment;
 mod keys;
 mod name;
 mod number_set;

@@ -26,7 +26,7 @@ pub enum RetireError {
     /// These things have neither moved nor got done for ten seconds.
     #[error("nothing has moved or got done for {PROGRESS_WITHIN:?}: {}", listed(.0))]
     Stuck(Vec<Kept>),
-    /// The file with the remembered members cannot be removed.
+    /// The file with the remembered members cannot be removed, although the disk works.
     #[error("it cannot remove `members.json` from its data directory")]
     Storage(#[source] io::Error),
 }
@@ -64,7 +64,7 @@ impl Node {
     /// Like [`retire`](Self::retire), but takes along what cannot be passed on. Jobs among that raise the alert `work_lost`.
     ///
     /// # Errors
-    /// [`RetireError::Storage`]
+    /// None at present.
     pub async fn retire_by_force(&self) -> Result<(), RetireError> {
         self.retire_if(true).await
     }
@@ -87,7 +87,15 @@ impl Node {
                     return Err(RetireError::Stuck(stuck));
                 }
             }
-            self.forget_members().await.map_err(RetireError::Storage)?;
+            if let Err(err) = self.forget_members().await {
+                // A broken disk is a reason to retire.
+                let is_broken = self.disk_trouble().is_some_and(|trouble| trouble.stops_writes());
+                if !is_forced && !is_broken && err.kind() != io::ErrorKind::ReadOnlyFilesystem {
+                    return Err(RetireError::Storage(err));
+                }
+                tracing::warn!(%err, "cannot remove `members.json`: if this node is started again, it joins as a new member");
+                mesh.forget_members(true);
+            }
             mesh.announce_parting(Parting::Retired, None).await;
             Ok(())
         })

@@ -61,6 +61,12 @@ impl NodeStreams {
             self.node.supervisor.spawn_forever("definitions of streams", sharing);
             let succeeding = self.serving.elections.clone().succeed_lost_homes();
             self.node.supervisor.spawn_forever("elections of streams", succeeding);
+            let directory = self.directory.clone();
+            let telling = self
+                .node
+                .clone()
+                .share_impairments(mesh.clone(), move || directory.keepers_of(|_| true));
+            self.node.supervisor.spawn_forever("impairments of voters", telling);
             if !mesh.has_joined() && self.directory.list().is_empty() {
                 let asking = self.directory.clone().ask_what_is_kept_here(mesh.clone());
                 self.node.supervisor.spawn("streams of an empty node", asking);

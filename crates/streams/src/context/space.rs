@@ -21,6 +21,8 @@ const MAX_RESERVE: u64 = 256 * 1024 * 1024;
 const PLENTY: (u64, Duration) = (4 * MAX_RESERVE, Duration::from_millis(50));
 /// Name of the spare file, in the folder of the streams.
 const SPARE: &str = "spare";
+/// Name of the file that tests whether the disk takes writes. It is deleted at once.
+const PROBE: &str = "probe";
 /// Smallest size of the spare file in bytes, and the size of its steps. With less free space, the disk counts as full.
 const SPARE_STEP: u64 = 256 * 1024;
 /// The spare file grows to a sixteenth of the streams, up to the size of one of their files.
@@ -44,8 +46,11 @@ pub(crate) struct Space {
 
 /// Bytes that can be written without taking the reserve, or half of it.
 fn room_in(space: DiskSpace, takes_half: bool) -> u64 {
-    let reserve = MAX_RESERVE.min(space.capacity / 8);
-    space.free.saturating_sub(reserve >> u8::from(takes_half))
+    space.free.saturating_sub(reserve_of(space) >> u8::from(takes_half))
+}
+
+fn reserve_of(space: DiskSpace) -> u64 {
+    MAX_RESERVE.min(space.capacity / 8)
 }
 
 impl Space {
@@ -65,7 +70,7 @@ impl Space {
     fn look(&self) -> Option<DiskSpace> {
         let space = self.disk.space(&self.folder);
         *self.known.lock() = space;
-        let is_short = space.is_some_and(|space| room_in(space, false) < MAX_RESERVE.min(space.capacity / 8));
+        let is_short = space.is_some_and(|space| room_in(space, false) < reserve_of(space));
         self.is_short.store(is_short, Ordering::Relaxed);
         space
     }
@@ -91,6 +96,38 @@ impl Space {
             true => room,
             false => 0,
         }
+    }
+
+    /// Whether the disk was ever asked. A node that has had no stream does not ask it.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.known.lock().is_some()
+    }
+
+    /// Asks the disk for its free space.
+    pub(super) fn refresh(&self) {
+        self.look();
+    }
+
+    /// Asks the disk for its free space, and writes to it.
+    pub(super) fn probe(&self) {
+        let path = self.folder.join(PROBE);
+        // The health of the disk notes the errors.
+        if let Ok(file) = self
+            .disk
+            .create_folder(&self.folder)
+            .and_then(|()| self.disk.create(&path))
+        {
+            let _ = file.write_at(&[1], 0);
+            let _ = self.disk.remove(&path);
+        }
+        self.refresh();
+    }
+
+    /// Whether copies had used up most of their half of the reserve at the last look. The rest may be too small for a batch.
+    pub(super) fn refuses_copies(&self) -> bool {
+        self.known
+            .lock()
+            .is_some_and(|space| room_in(space, true) < reserve_of(space) / 4)
     }
 
     /// Notes that an append of this size was refused, because there was less room.

@@ -16,9 +16,9 @@ use crate::copies::{
 };
 use crate::log::Waiting;
 use crate::questions::{
-    AcceptLoss, AllowAges, Append, AppendHead, Asks, Captured, Create, Delete, Deleted, Figures, FiguresOf, Find,
-    HandOver, KeptBy, Known, MayGo, News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question, Read, Refused,
-    Reserve, STREAM, Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head, unframe,
+    AcceptLoss, AllowAges, Append, AppendHead, Asks, Captured, CheckDisk, Create, Delete, Deleted, Figures, FiguresOf,
+    Find, HandOver, Impaired, KeptBy, Known, MayGo, News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question,
+    Read, Refused, Reserve, STREAM, Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head, unframe,
 };
 use crate::requests::{self, ReadStream, SetOutcome, StreamError};
 use crate::rules::{Definition, Keeps, StreamId, StreamName};
@@ -109,7 +109,16 @@ impl Router {
                 let is_kept = |known: &&Definition| known.home == node || known.holders.contains(&node);
                 table.definitions.present().filter(is_kept).cloned().collect()
             })),
-            Question::MayGo(question) => reply::<MayGo>(self.serving.on_may_go(question)),
+            Question::MayGo(question) => {
+                let keepers = self.directory.keepers_of(|known| question.1.contains(&known.id));
+                self.node.check_disks_of(keepers, &question.0).await;
+                reply::<MayGo>(self.serving.on_may_go(question))
+            }
+            Question::Impaired(said) => {
+                self.node.impairments.on_impaired(said);
+                reply::<Impaired>(())
+            }
+            Question::CheckDisk(question) => reply::<CheckDisk>(self.node.on_check_disk(question).await),
             Question::FiguresOf(FiguresOf(id)) => {
                 let figures = async {
                     let stream = self.serving.open_own(id).await?;

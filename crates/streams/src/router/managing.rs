@@ -29,7 +29,7 @@ pub(crate) enum Former {
 pub(crate) enum NewHome {
     /// A user has named this node. Only then is a stream created before the node has joined.
     Named,
-    /// At this node, unless it is ephemeral or about to go.
+    /// At this node, unless it is ephemeral, is about to go, or cannot write.
     Here,
     /// Like `Here`, but a node that may not vote prefers one that may.
     Voter,
@@ -68,6 +68,9 @@ impl Router {
                             Err(StreamError::NotJoined { .. }) if new_home == NewHome::Named => {}
                             Err(err) => return Err(err.into()),
                         }
+                    }
+                    if new_home != NewHome::Named && self.node.running().len() > 1 {
+                        self.node.check_disk().await;
                     }
                     if let Some(home) = self.other_home(new_id(name), new_home) {
                         let question = |wanted| Create(name.clone(), wanted);

@@ -17,7 +17,7 @@ named! {
         Home = "home",
         /// It has caught up with the home.
         Current = "current",
-        /// It is being filled, or the home does not reach it.
+        /// It is being filled, cannot write, or the home does not reach it.
         Behind = "behind",
         /// It is not running, as the node that was asked sees it.
         Away = "away",

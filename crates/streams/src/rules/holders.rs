@@ -154,6 +154,11 @@ impl Holders {
         holder.is_some_and(|holder| holder.has.is_some() && holder.away_since.is_none())
     }
 
+    /// Whether a node is being sent the stream, and has not caught up or does not answer.
+    pub(super) fn is_behind(&self, node: &NodeId) -> bool {
+        self.nodes.contains_key(node) && !self.is_current(node)
+    }
+
     /// How long a node has been away; `None` if it is not.
     pub fn away_for(&self, node: &NodeId, now: Duration) -> Option<Duration> {
         Some(now.saturating_sub(self.nodes.get(node)?.away_since?))

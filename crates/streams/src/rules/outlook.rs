@@ -1,9 +1,9 @@
-//! What the home of a stream does about nodes that go, and about the failure domains of those that stay.
+//! What the home of a stream does about nodes that go, and about the links and failure domains of those that stay.
 //!
 //! A node that stops may return in a second, or never. It is replaced only if the quorum would not outlast its stop. A node
-//! that retires or is forgotten is always replaced. Either way the new copy is filled first.
+//! that retires, is forgotten or cannot write is always replaced. Either way the new copy is filled first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::{NodeId, ZoneName};
@@ -23,6 +23,8 @@ pub enum Going {
     Retiring,
     /// It is gone for good, or is ephemeral.
     Unreliable,
+    /// It runs, but its disk takes no writes.
+    Unwritable,
 }
 
 /// What the home of a stream knows of the members, itself included.
@@ -36,6 +38,8 @@ pub struct Outlook {
     pub going: BTreeMap<NodeId, Going>,
     /// The failure domain of each member that has one.
     pub domains: BTreeMap<NodeId, ZoneName>,
+    /// The running nodes with which a member says that it has no link.
+    pub unlinked: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Number of the other members that may vote and are expected to stay, also if they are absent.
     pub lasting_voters: usize,
 }
@@ -54,7 +58,8 @@ pub enum Leave {
     Needed,
 }
 
-/// A holder that has to make way, because its domain has most copies, and the candidates that would spread them.
+/// A holder that has to make way, because it has no link with another holder or its domain has most copies, and the
+/// candidates that would be better.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Crowding {
     holder: NodeId,
@@ -69,6 +74,15 @@ impl Outlook {
         nodes.filter(|other| self.domains.get(*other) == Some(domain)).count()
     }
 
+    /// The number of `nodes` that have no link with `node`. They could not elect a home together with it.
+    fn missing_links<'a>(&self, node: &NodeId, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
+        let misses = |one: &NodeId, other: &NodeId| self.unlinked.get(one).is_some_and(|all| all.contains(other));
+        nodes
+            .into_iter()
+            .filter(|other| misses(node, other) || misses(other, node))
+            .count()
+    }
+
     fn pool(&self, stream: &Definition) -> &[NodeId] {
         if stream.has_elections() {
             &self.may_vote
@@ -77,11 +91,32 @@ impl Outlook {
         }
     }
 
-    /// Finds a holder whose replacement would spread the copies of a stream better.
+    /// Finds a holder whose replacement would link the copies of a stream better, or else spread them better.
     pub(super) fn crowding(&self, stream: &Definition) -> Option<Crowding> {
         // A stream that is about to get voters is spread once it has them.
         if stream.holders.len() != stream.copies() || (stream.wanted_voters() > 1 && !stream.has_elections()) {
             return None;
+        }
+        let missing_without = |holder: &NodeId, node: &NodeId| {
+            self.missing_links(node, stream.holders.iter().filter(|other| *other != holder))
+        };
+        let replaced = |holder: &NodeId, is_better: &dyn Fn(&NodeId) -> bool| {
+            let free = self.pool(stream).iter().filter(|node| !stream.holders.contains(node));
+            let (holder, better) = (
+                holder.clone(),
+                Vec::from_iter(free.filter(|node| is_better(node)).cloned()),
+            );
+            (!better.is_empty()).then_some(Crowding { holder, better })
+        };
+        let unlinked = stream
+            .holders
+            .iter()
+            .find_map(|holder| match missing_without(holder, holder) {
+                0 => None,
+                missing => replaced(holder, &|node| missing_without(holder, node) < missing),
+            });
+        if unlinked.is_some() {
+            return unlinked;
         }
         let all = || stream.holders.iter().chain([&stream.home]);
         let crowds = stream
@@ -89,10 +124,9 @@ impl Outlook {
             .iter()
             .map(|holder| (self.neighbours(holder, all()), holder));
         let (crowd, holder) = crowds.max().filter(|(crowd, _)| *crowd >= majority(all().count()))?;
-        let is_better = |node: &&NodeId| !stream.holders.contains(node) && self.neighbours(node, all()) + 1 < crowd;
-        let better: Vec<NodeId> = self.pool(stream).iter().filter(is_better).cloned().collect();
-        let holder = holder.clone();
-        (!better.is_empty()).then_some(Crowding { holder, better })
+        replaced(holder, &|node| {
+            self.neighbours(node, all()) + 1 < crowd && missing_without(holder, node) <= missing_without(holder, holder)
+        })
     }
 
     /// The number of copies that a stream is to have. Default copies follow the mesh as it grows, and as nodes retire.
@@ -162,8 +196,10 @@ impl Situation<'_> {
 
     /// Whether a listed holder makes way as soon as another copy is filled.
     pub(super) fn is_replaced(&self, node: &NodeId) -> bool {
-        matches!(self.going(node), Some(Going::Retiring | Going::Unreliable))
-            || (!self.stays(node) && (self.is_threatened() || self.dropped.contains(node)))
+        matches!(
+            self.going(node),
+            Some(Going::Retiring | Going::Unreliable | Going::Unwritable)
+        ) || (!self.stays(node) && (self.is_threatened() || self.dropped.contains(node)))
             || self.crowding().is_some_and(|crowding| crowding.holder == *node)
     }
 
@@ -187,10 +223,25 @@ impl Situation<'_> {
         let candidates = if is_complete { Vec::new() } else { self.ranked(&staying) };
         let mut targets = copies.targets(&staying, wished, &candidates, self.now);
         targets.extend(leaving);
+        if !is_complete {
+            // A node whose disk the new copy has filled would delete that copy, have room, and be filled again.
+            let unwritable = self
+                .outlook
+                .going
+                .iter()
+                .filter(|(_, going)| **going == Going::Unwritable);
+            targets.extend(
+                unwritable
+                    .map(|(node, _)| node)
+                    .filter(|node| copies.is_behind(node))
+                    .cloned(),
+            );
+        }
         targets
     }
 
-    /// The candidates in the order in which they are asked: each next one from the domain with the fewest copies.
+    /// The candidates in the order in which they are asked: each next one linked with the other copies, and from the domain
+    /// with the fewest.
     fn ranked(&self, staying: &[NodeId]) -> Vec<NodeId> {
         let (stream, outlook) = (self.stream, self.outlook);
         let pool = self
@@ -204,7 +255,14 @@ impl Situation<'_> {
             let rank = |(_, node): &(usize, &&NodeId)| {
                 let has_files = (self.copies.is_current(node), self.dropped.contains(node));
                 let neighbours = outlook.neighbours(node, taken.iter().copied());
-                (!outlook.may_vote.contains(node), neighbours, !has_files.0, !has_files.1)
+                let unlinked = outlook.missing_links(node, taken.iter().copied());
+                (
+                    !outlook.may_vote.contains(node),
+                    unlinked,
+                    neighbours,
+                    !has_files.0,
+                    !has_files.1,
+                )
             };
             let Some((best, _)) = left.iter().enumerate().min_by_key(rank) else {
                 break;

@@ -2,7 +2,7 @@
 //!
 //! [`Placement`] says which nodes qualify, and in which order. The home chooses among them by its [`Outlook`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bellwether_message::{NodeId, ZoneName};
 
@@ -25,10 +25,11 @@ pub(crate) struct Placement {
     pub(crate) home_may_vote: bool,
     /// In the order in which they are asked. It differs from stream to stream, so that copies are spread.
     pub(crate) prospects: Vec<Prospect>,
-    /// See [`Outlook`] for these three.
+    /// See [`Outlook`] for these four.
     pub(crate) lasting_voters: usize,
     pub(crate) going: BTreeMap<NodeId, Going>,
     pub(crate) domains: BTreeMap<NodeId, ZoneName>,
+    pub(crate) unlinked: BTreeMap<NodeId, BTreeSet<NodeId>>,
 }
 
 impl Placement {
@@ -69,6 +70,7 @@ impl Placement {
             candidates: able.into_iter().map(|prospect| prospect.node).collect(),
             going: self.going,
             domains: self.domains,
+            unlinked: self.unlinked,
             lasting_voters: self.lasting_voters,
         }
     }

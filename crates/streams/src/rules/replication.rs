@@ -489,7 +489,7 @@ impl Replication {
         self.definition.copies().saturating_sub(self.current_holders().count())
     }
 
-    /// The listed holders that have caught up, and answer. With elections, only those that vote.
+    /// The listed holders that have caught up, answer, and can write. With elections, only those that vote.
     pub fn current_holders(&self) -> impl Iterator<Item = &NodeId> {
         self.definition.holders.iter().filter(|node| self.counts(node))
     }
@@ -503,7 +503,11 @@ impl Replication {
     }
 
     fn counts(&self, node: &NodeId) -> bool {
-        self.quorum().counts(&self.definition, &self.holders, node)
+        self.quorum().counts(&self.definition, &self.holders, node) && !self.cannot_write(node)
+    }
+
+    fn cannot_write(&self, node: &NodeId) -> bool {
+        self.outlook.going.get(node) == Some(&Going::Unwritable)
     }
 
     /// Whether the stream has all its copies, and these know of each other.
@@ -596,7 +600,8 @@ impl Replication {
             .is_some_and(|away| away >= SUCCESSOR_WITHIN);
         if self.counts(to) && (!self.definition.has_elections() || self.listing == Listing::Settled) {
             Succession::Ready
-        } else if is_away || self.missing_voters(now).is_some() || self.successor() != Some(to) {
+        } else if is_away || self.cannot_write(to) || self.missing_voters(now).is_some() || self.successor() != Some(to)
+        {
             Succession::Failed
         } else {
             Succession::CatchingUp

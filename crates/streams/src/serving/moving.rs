@@ -106,6 +106,10 @@ impl Serving {
                 Succession::Failed if stream.copying.confirmed.borrow().lacks_majority => {
                     return Err(StreamError::from(stream.too_few_copies(false)).into());
                 }
+                Succession::Failed if self.node.impairments.cannot_write(to) => {
+                    let why = format!("`{to}` takes no copy of it: its disk fails, or has no room for appends");
+                    return Err(MoveError::Failed(why));
+                }
                 Succession::Failed => {
                     let own = self.node.own();
                     let why = format!("`{to}` takes no copy of it: see the log of `{own}` for the reason");
@@ -134,7 +138,7 @@ impl Serving {
         };
         // It may be gone before it learns that it is the home.
         if self.node.placement(id).going.contains_key(to) {
-            return Err(CopyError::failed("it is about to stop or retire"));
+            return Err(CopyError::failed("it is about to stop or retire, or cannot write"));
         }
         let (node, groups) = (stream.node.clone(), self.groups.states(id, term));
         let keep_as_copy = move || {

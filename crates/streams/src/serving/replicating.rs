@@ -20,6 +20,7 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
     let (copying, host) = (&stream.copying, serving.node.host());
     let mut members = serving.node.mesh.as_ref().map(Mesh::watch_members);
     let mut definition = copying.definition.subscribe();
+    let mut impairments = serving.node.impairments.changes();
     let mut senders: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
     let mut lacked_majority = false;
     look_at_members(&serving, &stream);
@@ -71,6 +72,7 @@ pub(super) async fn replicate(serving: Arc<Serving>, stream: Arc<Stream>) {
             () = copying.wake.notified() => {}
             _ = definition.changed() => look_at_members(&serving, &stream),
             () = changed(&mut members), if follows_members => look_at_members(&serving, &stream),
+            _ = impairments.changed(), if follows_members => look_at_members(&serving, &stream),
             () = at(tick_at), if tick_at.is_some() => copying.on(Event::Tick),
         }
     }

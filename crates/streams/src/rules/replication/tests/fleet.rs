@@ -270,3 +270,43 @@ fn no_domain_keeps_a_majority_where_that_can_be_avoided() {
     home.set_domains(&["abc", "d"]);
     assert_eq!(home.state(), "/d/d");
 }
+
+#[test]
+fn a_voter_that_cannot_write_is_replaced_and_lets_no_other_voter_go_until_then() {
+    let mut home = Home::new("bc", "d", false);
+    home.slow.insert(node("d"));
+    home.go("c", Going::Unwritable);
+    assert_eq!((home.rule.missing(), &*home.state()), (1, "abc/bc/bcd"));
+    home.go("b", Going::Stopping);
+    assert_eq!(home.leave_of("b"), Leave::NotYet);
+    home.slow.clear();
+    home.look();
+    assert_eq!(home.leave_of("b"), Leave::Granted);
+    assert!(home.rule.definition().voter(&node("d")).is_some());
+}
+
+#[test]
+fn a_node_whose_disk_a_new_copy_has_filled_keeps_it_until_another_copy_is_ready() {
+    let mut home = Home::new("bc", "de", false);
+    home.slow.extend(nodes("de"));
+    home.go("c", Going::Retiring);
+    home.go("d", Going::Unwritable);
+    assert_eq!(home.state(), "abc/bc/bcde");
+    home.slow.remove(&node("e"));
+    home.look();
+    assert_eq!(home.state(), "abe/be/be");
+}
+
+#[test]
+fn links_between_voters_count_before_their_domains() {
+    for (spares, state) in [("d", "abc/bc/bc"), ("de", "ace/ce/ce")] {
+        let mut home = Home::new("bc", spares, false);
+        for (one, others) in [("b", "cd"), ("c", "d")] {
+            home.outlook
+                .unlinked
+                .insert(node(one), nodes(others).into_iter().collect());
+        }
+        home.set_domains(&["ae", "b", "c", "d"]);
+        assert_eq!(home.state(), state);
+    }
+}
