@@ -111,15 +111,7 @@ fn check(node: &Node, watch: &mut ProblemWatch) {
         (node.id(), &living),
         &keeper.subjects(Kind::StreamCopiesMissing),
     );
-    let home_of = |name: &str| {
-        Some(
-            &streams
-                .iter()
-                .find(|stream| stream.info.name.as_str() == name)?
-                .info
-                .home,
-        )
-    };
+    let home_of = |name: &str| Some(&Examination::find(&streams, name)?.info.home);
     // The task of the stream or process finds these problems, and ends with a move.
     for kind in [Kind::StreamCopiesMissing, Kind::ProcessStuck] {
         let moved = keeper

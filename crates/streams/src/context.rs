@@ -1,9 +1,10 @@
 //! What all parts of the streams use of their node: its disk, its tasks, and the other members.
 
+mod doubts;
 mod impairments;
 mod space;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use std::{fmt, io};
 
 use bellwether_broker::{Broker, PublishObserver};
 use bellwether_catalogue::event_type::CheckError;
+use bellwether_lock::Mutex;
 use bellwether_mesh::{Asked, Feature, Life, Member, MemberLife, Mesh, NoAnswer, Supervisor, living};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Draft, Instance, NodeId};
@@ -25,7 +27,7 @@ use tokio::time::{Instant, timeout};
 use self::impairments::Impairments;
 use self::space::Space;
 use crate::questions::{Asks, Question, STREAM, frame, unframe};
-use crate::requests::{HOME_BYTES, StreamError, TooFewCopies};
+use crate::requests::{HOME_BYTES, StreamError};
 use crate::rules::election::is_majority;
 use crate::rules::outlook::Going;
 use crate::rules::placement::{Placement, Prospect};
@@ -110,6 +112,8 @@ pub(crate) struct NodeContext {
     pub(crate) selection_bytes: Arc<AtomicUsize>,
     pub(crate) space: Space,
     pub(crate) impairments: Impairments,
+    /// Whether another zone reaches each missing home or holder, as far as the zones have answered.
+    witnessed: Mutex<BTreeMap<NodeId, bool>>,
     /// For whole passes, and for erasures, which must not wait behind those.
     passes: [Semaphore; 2],
 }
@@ -124,6 +128,7 @@ impl NodeContext {
             space: Space::new(parts.disk.clone(), folder.clone()),
             disk: Arc::new(ListedDisk::new(parts.disk)),
             impairments: Impairments::default(),
+            witnessed: Mutex::default(),
             health: parts.disk_health,
             has_failed_to_write: Notify::new(),
             folder,
@@ -352,7 +357,7 @@ impl NodeContext {
         }
         let voters = stream.voters.iter().map(|voter| voter.node.clone());
         let missing = voters.filter(|node| !running.contains(node)).collect();
-        Err(TooFewCopies::of_voters(stream, missing).into())
+        Err(self.no_majority(stream, missing).into())
     }
 
     /// Whether a node is a running member, of any zone, whose version can be given a stream.

@@ -29,7 +29,7 @@ use crate::copies::{
 };
 use crate::directory::Directory;
 use crate::questions::ELECTED_WITHIN;
-use crate::requests::{StreamError, TooFewCopies};
+use crate::requests::StreamError;
 use crate::rules::candidate::{Defeat, Occasion, Polled};
 use crate::rules::canvass::Canvass;
 use crate::rules::election::is_majority;
@@ -184,7 +184,7 @@ impl Elections {
                 // A node that has just started waits for its links.
                 Err(Lost::Defeat(Defeat::NoMajority(missing))) if self.node.uptime() >= ELECTED_WITHIN => {
                     self.directory.own_definition(id)?;
-                    return Err(TooFewCopies::of_voters(&stream, missing).into());
+                    return Err(self.node.no_majority(&stream, missing).into());
                 }
                 Err(Lost::Defeat(Defeat::Unwritable(voters))) => return Err(unwritable(cannot_vote(&voters))),
                 Err(Lost::Defeat(Defeat::Unfit(voters))) => {

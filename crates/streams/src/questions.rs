@@ -148,6 +148,8 @@ questions! {
             Impaired(NodeId, Epoch, Impairment) -> (),
             /// This home, in this epoch, has a holder test its disk. Answered with the holder's epoch if it cannot write.
             CheckDisk(NodeId, Epoch) -> Option<Epoch>,
+            /// Which of these nodes are reached from the zone of the node that is asked.
+            Reached(Vec<NodeId>) -> Vec<NodeId>,
         ]
     }
 }

@@ -16,12 +16,13 @@
 //! - [`election`]: how the voters of a stream choose its next home, and how they are changed; [`candidate`]: the steps of
 //!   a node that stands.
 //! - [`Cut`] and [`Restoration`]: how the logs of a home and its holders become equal again.
-//! - [`StreamProblem`] and [`Failover`]: what operators are told about a stream.
+//! - [`StreamProblem`] and [`Failover`]: what operators are told about a stream; `advice`: when to give data up.
 //!
 //! All are plain state: time is passed in, and nothing here reads or writes a file.
 
 mod additions;
 pub(crate) mod admission;
+pub(crate) mod advice;
 mod ages;
 pub(crate) mod append;
 mod bucket;

@@ -195,7 +195,7 @@ impl Forgotten {
         if !self.home_of.is_empty() {
             print_stderr(format_args!(
                 "{member} is still the home of {}: `bellwether streams move --from {member} --lost` continues those with \
-                 copies; delete the others, or restore them from a backup",
+                 copies; `bellwether doctor` says what to do about the others",
                 printable(&self.home_of.join(", "))
             ));
         }

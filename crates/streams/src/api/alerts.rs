@@ -91,10 +91,6 @@ impl ProblemWatch {
         if self.checks - last < if is_of_limit { STEADY_AFTER } else { 1 } {
             return Sight::MayHold;
         }
-        let is_meant = |stream: &&Examination| match subject.strip_prefix(OF_HOME) {
-            Some(home) => stream.info.home.as_str() == home,
-            None => stream.info.name.as_str() == subject,
-        };
         let of_stream = |stream: &Examination| {
             let (home, voters) = (&stream.info.home, &stream.info.voters);
             let running = voters.iter().filter(|voter| living.contains(*voter)).count();
@@ -108,12 +104,14 @@ impl ProblemWatch {
             };
             if is_over { Sight::OverHere } else { Sight::MayHold }
         };
-        streams
-            .iter()
-            .filter(is_meant)
-            .map(of_stream)
-            .min()
-            .unwrap_or(Sight::OverHere)
+        let sight = match subject.strip_prefix(OF_HOME) {
+            Some(home) => {
+                let of_home = streams.iter().filter(|stream| stream.info.home.as_str() == home);
+                of_home.map(of_stream).min()
+            }
+            None => Examination::find(streams, subject).map(of_stream),
+        };
+        sight.unwrap_or(Sight::OverHere)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Applies the [rule of problems](crate::rules::StreamProblem) to what a node knows of its streams.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use bellwether_mesh::{Feature, Mesh, living};
+use bellwether_mesh::{Feature, living};
 use bellwether_message::NodeId;
 
 use super::Streams;
@@ -22,6 +22,17 @@ pub struct Examination {
     pub problems: Option<Vec<StreamProblem>>,
     /// Whether its home is of a release that leaves the alerts of a former home to that node.
     pub has_earlier_home: bool,
+}
+
+impl Examination {
+    /// Finds a stream in the result of [`Streams::examine`].
+    pub fn find<'a>(streams: &'a [Self], name: &str) -> Option<&'a Self> {
+        streams.get(
+            streams
+                .binary_search_by(|stream| stream.info.name.as_str().cmp(name))
+                .ok()?,
+        )
+    }
 }
 
 impl Streams {
@@ -48,21 +59,10 @@ impl Streams {
         info.examined().failover(info.term, voters.collect(), &without_votes)
     }
 
-    /// Like [`StreamInfo::problems`], but tells a home that is away from one that has no link with this node.
+    /// Like [`StreamInfo::problems`], but tells nodes that are away from nodes that only this node does not reach.
     #[doc(hidden)]
     pub fn problems(&self, info: &StreamInfo, figures: Result<&StreamFigures, &StreamError>) -> Vec<StreamProblem> {
-        match figures {
-            Err(StreamError::HomeAway { .. }) if self.running_without_link().contains(&info.home) => {
-                info.examined().problems(Err(Outage::NoLink(self.0.node.own().clone())))
-            }
-            figures => info.problems(figures),
-        }
-    }
-
-    /// The nodes whose gossip arrives by way of others, while a link with them is missing.
-    fn running_without_link(&self) -> BTreeSet<NodeId> {
-        let unlinked = self.0.node.mesh.iter().flat_map(Mesh::unlinked);
-        unlinked.map(|other| other.node).collect()
+        info.problems_with(figures, |lacked| self.0.node.doubt_about(lacked))
     }
 
     /// Whether a stream has voters, and this node reaches no majority of them. Another home may have later messages then.
@@ -72,7 +72,7 @@ impl Streams {
         stream.is_some_and(|stream| stream.has_elections() && self.0.node.check_voters(&stream).is_err())
     }
 
-    /// Examines all streams, without waiting for a disk or another node.
+    /// Examines all streams, in the order of their names, without waiting for a disk or another node.
     #[doc(hidden)]
     pub fn examine(&self) -> Vec<Examination> {
         let (node, serving) = (&self.0.node, &self.0.serving);
@@ -91,7 +91,8 @@ impl Streams {
         // Sites behind NAT never reach each other. Nodes that reach all zones tell when a home there is away.
         let zones = node.mesh.iter().flat_map(|mesh| mesh.other_zones());
         let may_be_out_of_sight = zones.into_iter().any(|zone| zone.never_reached);
-        let without_link = self.running_without_link();
+        // The streams of a lost node mostly lack the same nodes.
+        let mut doubts = BTreeMap::new();
         let examine = |(id, info): (StreamId, StreamInfo)| {
             let (figures, outage) = match info.home == *node.own() {
                 true => match serving
@@ -106,16 +107,19 @@ impl Streams {
                     let (left, missing): (Vec<NodeId>, _) = info.voters.iter().cloned().partition(runs);
                     let outage = match !missing.is_empty() && left.len() < majority(info.voters.len()) {
                         true => Outage::NoMajority(missing, left.into_iter().next()),
-                        false if without_link.contains(&info.home) => Outage::NoLink(node.own().clone()),
                         false => Outage::Away,
                     };
                     (None, (!runs(&info.home)).then_some(outage))
                 }
             };
+            let doubt = outage.as_ref().and_then(|outage| {
+                let known = doubts.entry(info.examined().lacked(outage));
+                known.or_insert_with_key(|lacked| node.doubt_about(lacked)).clone()
+            });
             let state = figures.map(|figures| Ok(figures.measured())).or(outage.map(Err));
             Examination {
                 has_earlier_home: node.lacks(&info.home, Feature::KeptAlerts),
-                problems: state.map(|state| info.examined().problems(state)),
+                problems: state.map(|state| info.examined().problems(state, doubt.as_ref())),
                 info,
                 figures,
             }

@@ -67,6 +67,13 @@ impl NodeStreams {
                 .clone()
                 .share_impairments(mesh.clone(), move || directory.keepers_of(|_| true));
             self.node.supervisor.spawn_forever("impairments of voters", telling);
+            if mesh.zone().is_some() {
+                let directory = self.directory.clone();
+                let asking = self.node.clone().ask_other_zones(mesh.clone(), move |running| {
+                    directory.keepers_of(|known| !running.contains(&known.home))
+                });
+                self.node.supervisor.spawn_forever("homes in other zones", asking);
+            }
             if !mesh.has_joined() && self.directory.list().is_empty() {
                 let asking = self.directory.clone().ask_what_is_kept_here(mesh.clone());
                 self.node.supervisor.spawn("streams of an empty node", asking);

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::NodeStreams;
 use crate::directory::info;
+use crate::rules::advice::ASK_DOCTOR;
 use crate::rules::election::is_majority;
 use crate::rules::{COPIES_FOR_FAILOVER, Definition, StreamName};
 use crate::serving::Departure;
@@ -102,9 +103,7 @@ impl NodeStreams {
         } else if stream.has_elections() && !is_majority(stream, |voter| running.contains(&voter.node)) {
             Some("most of its voters are away: start them".to_owned())
         } else if !stream.has_elections() && !running.contains(home) {
-            Some(format!(
-                "its home {home} is away: start it, or move the stream with `--lost`"
-            ))
+            Some(format!("its home {home} is away: start it. {ASK_DOCTOR}"))
         } else if home == own && !stream.has_elections() && self.cannot_serve(stream) {
             Some("this node cannot open it or write to it: mend its disk, as `bellwether doctor` says".to_owned())
         } else if is_released(home) {

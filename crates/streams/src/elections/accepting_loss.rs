@@ -8,6 +8,7 @@ use super::Elections;
 use super::standing::Lost;
 use crate::copies::CopyError;
 use crate::requests::MoveError;
+use crate::rules::advice::ASK_DOCTOR;
 use crate::rules::candidate::{Defeat, Occasion};
 use crate::rules::canvass::MAJORITY_WITHIN;
 use crate::rules::election::{TERMS_AFTER_LOSS, next_term};
@@ -31,7 +32,7 @@ impl Elections {
         let mine = self.poll(own, &stream).await.map_err(failed)?;
         if !mine.serves && !mine.is_whole {
             let why = match stream.holders.is_empty() {
-                true => "it has no copies: start its home, or delete the stream and restore a backup".to_owned(),
+                true => format!("it has no copies: start its home. {ASK_DOCTOR}"),
                 false => format!("`{own}` has no complete copy of it: name one of the `holders` that is running"),
             };
             return Err(MoveError::Failed(why));

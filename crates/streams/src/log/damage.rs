@@ -15,6 +15,7 @@ use super::queue::Request;
 use super::stream::Stream;
 use super::writer::Writer;
 use crate::requests::{PurgeError, StreamError};
+use crate::rules::advice::LastResort;
 use crate::rules::{Protected, Purge, Ranges};
 
 /// Holes count as lost when holders have not answered for this long. They are still asked for.
@@ -103,8 +104,8 @@ impl Stream {
     pub(crate) fn damaged(&self, (first, last): (u64, u64)) -> StreamError {
         let remedy = match self.damage.is_lost((first, last)) {
             true => format!(
-                "no copy has given them; restore a backup, or accept the loss: `bellwether streams purge {} --damaged`",
-                self.name()
+                "no copy has given them; {}",
+                LastResort::PurgeDamaged(&self.name()).words()
             ),
             false => "they are being fetched from a copy; try again".to_owned(),
         };

@@ -250,12 +250,12 @@ impl Stream {
     }
 
     pub(crate) fn too_few_copies(&self, may_be_stored: bool) -> TooFewCopies {
-        self.copying.with_rule(|rule, now| {
+        let mut too_few = self.copying.with_rule(|rule, now| {
             let definition = rule.definition();
             match rule.missing_voters(now) {
                 Some(missing) => TooFewCopies {
                     may_be_stored,
-                    ..TooFewCopies::of_voters(definition, missing)
+                    ..TooFewCopies::of_voters(definition, missing, None)
                 },
                 None => TooFewCopies {
                     name: definition.name.clone(),
@@ -264,9 +264,14 @@ impl Stream {
                     may_be_stored,
                     missing: Vec::new(),
                     left: None,
+                    doubt: None,
                 },
             }
-        })
+        });
+        if !too_few.missing.is_empty() {
+            too_few.doubt = self.node.doubt_about(&too_few.missing).map(Box::new);
+        }
+        too_few
     }
 
     /// A request is refused for this reason. It is sent as text, which nodes of all releases read.

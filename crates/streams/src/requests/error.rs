@@ -8,6 +8,7 @@ use bellwether_message::{DraftError, HeaderError, MAX_PAYLOAD_BYTES, NodeId, Top
 use serde::{Deserialize, Serialize};
 
 use super::MAX_APPENDED;
+use crate::rules::advice::{ASK_DOCTOR, Doubt, LastResort, advice};
 use crate::rules::{Definition, DefinitionError, Limit, MAX_PURGES, StreamName, TooManyPurges, WrongVersion, majority};
 
 /// Why a stream cannot be used.
@@ -43,8 +44,8 @@ pub enum StreamError {
     },
     /// The node that keeps the stream does not answer. Nothing was changed.
     #[error(
-        "the node `{home}`, which keeps the stream, is away, or has no link with this node: try again, or ask another node; \
-         `bellwether doctor` says what is wrong"
+        "the node `{home}`, which keeps the stream, is away, or has no link with this node, which may itself be cut off: try \
+         again, or ask another node; `bellwether doctor` says what is wrong"
     )]
     HomeAway {
         /// The node.
@@ -52,7 +53,7 @@ pub enum StreamError {
     },
     /// The node that keeps the stream has none of its files.
     #[error(
-        "the node `{home}` has lost the files of the stream `{name}`: see whether its disk is mounted, or delete the stream"
+        "the node `{home}` has lost the files of the stream `{name}`: see whether its disk is mounted; {ASK_DOCTOR}"
     )]
     Lost {
         /// The name.
@@ -101,9 +102,10 @@ fn named(nodes: &[NodeId]) -> String {
 
 fn copies_away(holders: &[NodeId], present: usize) -> String {
     match holders.len() {
-        0 => "no other node keeps a copy; start its home again, or delete the stream".to_owned(),
+        0 => format!("no other node keeps a copy; start its home again. {ASK_DOCTOR}"),
         all => format!(
-            "that takes {} of the copies on {}, and {present} can be reached; start these nodes, or delete the stream",
+            "that takes {} of the copies on {}, and {present} can be reached; unless this node is the one that is cut off, \
+             start these nodes. {ASK_DOCTOR}",
             majority(all),
             named(holders)
         ),
@@ -134,11 +136,14 @@ pub struct TooFewCopies {
     /// A voter that is left, from whose copy the stream could go on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left: Option<NodeId>,
+    /// Why the missing voters may not be lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) doubt: Option<Box<Doubt>>,
 }
 
 impl TooFewCopies {
     /// For a stream with elections whose voters are there, but the `missing` ones.
-    pub(crate) fn of_voters(stream: &Definition, missing: Vec<NodeId>) -> Self {
+    pub(crate) fn of_voters(stream: &Definition, missing: Vec<NodeId>, doubt: Option<Doubt>) -> Self {
         let voters = stream.voters.iter().map(|voter| &voter.node);
         let left = voters.filter(|node| !missing.contains(node));
         Self {
@@ -148,6 +153,7 @@ impl TooFewCopies {
             may_be_stored: false,
             left: left.max_by_key(|node| **node == stream.home).cloned(),
             missing,
+            doubt: doubt.map(Box::new),
         }
     }
 
@@ -161,14 +167,16 @@ impl TooFewCopies {
                  them, add a node, or lower `copies`"
             );
         }
+        let doubt = self.doubt.as_deref();
         let remedy = match &self.left {
             Some(node) => {
-                format!("`bellwether streams move {name} {node} --lost --accept-loss` goes on from the last copy")
+                let resort = ("their disks are lost", LastResort::AcceptLoss(name, node));
+                advice(doubt, "start these nodes", Some(resort))
             }
-            None => "delete the stream".to_owned(),
+            None => advice(doubt, &format!("start these nodes. {ASK_DOCTOR}"), None),
         };
         format!(
-            "the stream `{name}` needs most of its voters, and lacks {}; start these nodes. If their disks are lost, {remedy}",
+            "the stream `{name}` needs most of its voters, and lacks {}; {remedy}",
             named(&self.missing)
         )
     }

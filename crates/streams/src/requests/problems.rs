@@ -1,9 +1,11 @@
 //! What the figures of a stream, or the error in their place, say about its [problems](StreamProblem).
 
+use bellwether_message::NodeId;
 use bellwether_text::with_causes;
 
 use super::error::StreamError;
 use super::info::{StreamFigures, StreamInfo};
+use crate::rules::advice::Doubt;
 use crate::rules::{Examined, Measured, Outage, Space, StreamProblem, Usage};
 
 /// Maximum size in bytes of the files of all streams. When it is exceeded, appends are refused, and nothing is deleted.
@@ -12,11 +14,28 @@ pub(crate) const HOME_BYTES: u64 = 16 * 1024 * 1024 * 1024;
 impl StreamInfo {
     /// What is wrong with the stream, the most urgent first, by its [figures](crate::Streams::figures) or by why there are none.
     pub fn problems(&self, figures: Result<&StreamFigures, &StreamError>) -> Vec<StreamProblem> {
-        let state = match figures {
-            Ok(figures) => Some(Ok(figures.measured())),
-            Err(err) => outage_of(err).map(Err),
+        self.problems_with(figures, |_| None)
+    }
+
+    /// The problems, for a node that may have a doubt about the nodes that the stream lacks.
+    pub(crate) fn problems_with(
+        &self,
+        figures: Result<&StreamFigures, &StreamError>,
+        doubt_about: impl Fn(&[NodeId]) -> Option<Doubt>,
+    ) -> Vec<StreamProblem> {
+        let (stream, err) = match figures {
+            Ok(figures) => return self.examined().problems(Ok(figures.measured()), None),
+            Err(err) => (self.examined(), err),
         };
-        state.map(|state| self.examined().problems(state)).unwrap_or_default()
+        let Some(outage) = outage_of(err) else {
+            return Vec::new();
+        };
+        let doubt = match err {
+            StreamError::NoMajority(too_few) => too_few.doubt.as_deref().cloned(),
+            _ => None,
+        };
+        let doubt = doubt.or_else(|| doubt_about(&stream.lacked(&outage)));
+        stream.problems(Err(outage), doubt.as_ref())
     }
 
     /// Whether users know the stream as a `stream`, a `bucket` or a `process`, and by which name.

@@ -18,7 +18,8 @@ use crate::log::Waiting;
 use crate::questions::{
     AcceptLoss, AllowAges, Append, AppendHead, Asks, Captured, CheckDisk, Create, Delete, Deleted, Figures, FiguresOf,
     Find, HandOver, Impaired, KeptBy, Known, MayGo, News, OrRefused, Outcomes, PageHead, Purge, PurgeDamaged, Question,
-    Read, Refused, Reserve, STREAM, Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head, unframe,
+    Reached, Read, Refused, Reserve, STREAM, Save, Set, SetAnswer, TakeOver, Topics, WasHome, frame, split_head,
+    unframe,
 };
 use crate::requests::{self, ReadStream, SetOutcome, StreamError};
 use crate::rules::{Definition, Keeps, StreamId, StreamName};
@@ -118,6 +119,7 @@ impl Router {
                 self.node.impairments.on_impaired(said);
                 reply::<Impaired>(())
             }
+            Question::Reached(Reached(nodes)) => reply::<Reached>(self.node.reached_among(nodes)),
             Question::CheckDisk(question) => reply::<CheckDisk>(self.node.on_check_disk(question).await),
             Question::FiguresOf(FiguresOf(id)) => {
                 let figures = async {

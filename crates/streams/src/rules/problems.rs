@@ -7,6 +7,7 @@ use bellwether_problems::{Kind, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::rules::advice::{Doubt, LastResort, advice, command, listed};
 use crate::rules::{Bucket, StreamName, StreamSettings, Usage, WhenDone, WhenFull, majority};
 
 /// Part of a limit from which a stream is near it.
@@ -83,8 +84,6 @@ pub(crate) struct Examined<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outage {
     Away,
-    /// Its home runs, but has no link with this other node.
-    NoLink(NodeId),
     /// With the number of holders that answer and have their copy.
     Lost(usize),
     /// With the voters that are missing, and one that is left.
@@ -112,14 +111,13 @@ pub(crate) struct Space {
 }
 
 impl Examined<'_> {
-    /// The problems of the stream, the most urgent first.
-    pub(crate) fn problems(&self, state: Result<Measured, Outage>) -> Vec<StreamProblem> {
+    /// The problems of the stream, the most urgent first. The `doubt` is about the nodes that an outage [lacks](Self::lacked).
+    pub(crate) fn problems(&self, state: Result<Measured, Outage>, doubt: Option<&Doubt>) -> Vec<StreamProblem> {
         let measured = match state {
             Ok(measured) => measured,
-            Err(Outage::Away) => return vec![self.away()],
-            Err(Outage::NoLink(node)) => return vec![self.no_link(&node)],
-            Err(Outage::Lost(present)) => return vec![self.lost(present)],
-            Err(Outage::NoMajority(missing, left)) => return vec![self.no_majority(&missing, left.as_ref())],
+            Err(Outage::Away) => return vec![self.away(doubt)],
+            Err(Outage::Lost(present)) => return vec![self.lost(present, doubt)],
+            Err(Outage::NoMajority(missing, left)) => return vec![self.no_majority(&missing, left.as_ref(), doubt)],
             Err(Outage::Failed(why)) => return vec![self.failed(&why)],
         };
         let found = [
@@ -133,20 +131,30 @@ impl Examined<'_> {
         found
     }
 
-    fn no_majority(&self, missing: &[NodeId], left: Option<&NodeId>) -> StreamProblem {
-        let missing = missing.iter().map(NodeId::as_str).collect::<Vec<_>>().join(", ");
-        let otherwise = match left {
-            Some(node) => {
-                let moving = command("streams move", "--lost --accept-loss", &format!("{} {node}", self.name));
-                format!("go on from the last copy with {moving}")
+    /// The nodes for whose absence the stream has an outage.
+    pub(crate) fn lacked(&self, outage: &Outage) -> Vec<NodeId> {
+        match outage {
+            Outage::Away => vec![self.home.clone()],
+            Outage::Lost(_) => self.holders.to_vec(),
+            Outage::NoMajority(missing, _) => missing.clone(),
+            Outage::Failed(_) => Vec::new(),
+        }
+    }
+
+    fn no_majority(&self, missing: &[NodeId], left: Option<&NodeId>, doubt: Option<&Doubt>) -> StreamProblem {
+        let (noun, known_as) = (self.noun(), self.known_as());
+        let words = match doubt {
+            Some(Doubt::NoLink(node, _) | Doubt::NoWitness(node)) => {
+                format!("{noun} cannot be used at {node}, which has no link with most of its voters")
             }
-            None => self.begin_again(),
+            _ => format!("{noun} cannot be used: most of its voters are away"),
         };
-        critical(
-            ProblemKind::NoMajority,
-            format!("{} cannot be used: most of its voters are away", self.noun()),
-            format!("start the missing voters ({missing}). If their disks are lost, {otherwise}"),
-        )
+        let resort = left.map_or(LastResort::Delete(&known_as), |node| {
+            LastResort::AcceptLoss(self.name, node)
+        });
+        let starting = format!("start the missing voters ({})", listed(missing));
+        let remedy = advice(doubt, &starting, Some(("their disks are lost", resort)));
+        critical(ProblemKind::NoMajority, words, remedy)
     }
 
     /// Whether users know it as a `stream`, a `bucket` or a `process`, and by which name.
@@ -199,57 +207,50 @@ impl Examined<'_> {
         }
     }
 
-    fn away(&self) -> StreamProblem {
-        let (noun, home) = (self.noun(), self.home);
-        let otherwise = match self.holders.first() {
-            Some(_) if self.has_elections => {
-                "its voters elect another home once they reach each other: see their logs".to_owned()
+    fn away(&self, doubt: Option<&Doubt>) -> StreamProblem {
+        let (noun, known_as, stream, home) = (self.noun(), self.known_as(), self.name, self.home);
+        let words = match doubt {
+            Some(Doubt::NoLink(node, _)) => {
+                format!("{noun} cannot be used at {node}: its home {home} runs, but the two have no link")
             }
-            Some(holder) => {
-                let moving = command("streams move", "--lost", &format!("{} {holder}", self.name));
-                let all = format!("`bellwether streams move --from={home} --lost`");
-                format!(
-                    "make sure that it is off, and continue from the copies with {moving}, or with {all} for all its streams"
-                )
+            Some(Doubt::NoWitness(node)) => {
+                format!("{noun} cannot be used at {node}, which has no link with its home {home}")
             }
-            // A deletion waits for the home for as long as the home is listed as a member.
-            None => format!(
-                "there is no copy: run `bellwether forget {home}`, then {}",
-                self.begin_again()
-            ),
+            _ => format!("{noun} cannot be used: its home {home} is away"),
         };
-        let words = format!("{noun} cannot be used: its home {home} is away");
-        critical(
-            ProblemKind::Away,
-            words,
-            format!("start {home}. If it is gone for good, {otherwise}"),
-        )
+        let mut starting = format!("start {home}");
+        let resort = match self.holders.first() {
+            Some(_) if self.has_elections => {
+                starting += ". If it is gone for good, its voters elect another home once they reach each other: see their logs";
+                None
+            }
+            Some(holder) => Some(LastResort::TakeOver { stream, home, holder }),
+            None => Some(LastResort::ForgetAndDelete(home, &known_as)),
+        };
+        let remedy = advice(doubt, &starting, resort.map(|resort| ("it is gone for good", resort)));
+        critical(ProblemKind::Away, words, remedy)
     }
 
-    fn no_link(&self, node: &NodeId) -> StreamProblem {
-        let (noun, home) = (self.noun(), self.home);
-        critical(
-            ProblemKind::Away,
-            format!("{noun} cannot be used at {node}: its home {home} runs, but the two have no link"),
-            format!("allow UDP between {node} and {home}. Until then, let the clients of {node} use another node"),
-        )
-    }
-
-    fn lost(&self, present: usize) -> StreamProblem {
-        let (noun, home, again) = (self.noun(), self.home, self.begin_again());
-        let words = format!("{noun} is lost: its home {home} has none of its files");
+    fn lost(&self, present: usize, doubt: Option<&Doubt>) -> StreamProblem {
+        let (noun, home, known_as) = (self.noun(), self.home, self.known_as());
+        let again = LastResort::Delete(&known_as);
         if self.holders.is_empty() {
-            let remedy = format!("mount the disk of {home}, and restart it. If the files are gone, {again}");
-            return critical(ProblemKind::Lost, words + ", and there is no copy", remedy);
+            return critical(
+                ProblemKind::Lost,
+                format!("{noun} is lost: its home {home} has none of its files, and there is no copy"),
+                format!(
+                    "mount the disk of {home}, and restart it. If the files are gone, {}",
+                    again.words()
+                ),
+            );
         }
-        let holders: Vec<&str> = self.holders.iter().map(NodeId::as_str).collect();
-        let (needed, holders) = (majority(holders.len()), holders.join(", "));
+        let (needed, starting) = (majority(self.holders.len()), format!("start {}", listed(self.holders)));
         critical(
             ProblemKind::Lost,
             format!(
                 "{noun} cannot be restored on {home}: that takes {needed} of its copies, and {present} can be reached"
             ),
-            format!("start {holders}. If the copies are gone, {again}"),
+            advice(doubt, &starting, Some(("the copies are gone", again))),
         )
     }
 
@@ -264,15 +265,13 @@ impl Examined<'_> {
 
     fn damaged(&self, messages: u64) -> StreamProblem {
         let (noun, home) = (self.noun(), self.home);
-        let accepting = command("streams purge", "--damaged", self.name.as_str());
+        let accepting = LastResort::PurgeDamaged(self.name).words();
         critical(
             ProblemKind::Damaged,
             format!(
                 "{noun} is damaged on {home}: {messages} of its messages cannot be read, and no copy has mended them"
             ),
-            format!(
-                "check the disk of {home}. Start a node that has a copy, restore a backup, or accept the loss with {accepting}"
-            ),
+            format!("check the disk of {home}. Start a node that has a copy, {accepting}"),
         )
     }
 
@@ -379,15 +378,6 @@ impl Examined<'_> {
             _ => command("streams set", flag, self.name.as_str()),
         }
     }
-
-    fn begin_again(&self) -> String {
-        let deleting = match self.known_as() {
-            ("bucket", name) => command("kv delete", "", &name),
-            ("process", name) => command("processes delete", "", &name),
-            (_, name) => command("streams delete", "", &name),
-        };
-        format!("delete it with {deleting}, then restore a backup or create it again")
-    }
 }
 
 /// A limit of a stream.
@@ -417,16 +407,6 @@ fn critical(kind: ProblemKind, words: String, remedy: String) -> StreamProblem {
     }
 }
 
-/// A command to paste. Names have no characters that a shell reads, but they may look like an option.
-fn command(verb: &str, flags: &str, names: &str) -> String {
-    let words = match names.split(' ').any(|name| name.starts_with('-')) {
-        true => [verb, flags, "--", names],
-        false => [verb, names, flags, ""],
-    };
-    let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
-    format!("`bellwether {}`", words.join(" "))
-}
-
 #[cfg(test)]
 mod tests {
     use bellwether_message::{Instance, Pattern};
@@ -454,7 +434,7 @@ mod tests {
             has_elections: false,
             settings,
         };
-        stream.problems(state)
+        stream.problems(state, None)
     }
 
     #[test]
