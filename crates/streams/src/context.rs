@@ -319,6 +319,12 @@ impl NodeContext {
         going(self.mesh.as_ref()?.lives().iter().find(|member| member.node == *node)?)
     }
 
+    /// Whether the last that is known of a member is its clean stop.
+    pub(crate) fn has_stopped(&self, node: &NodeId) -> bool {
+        let mut absent = self.mesh.iter().flat_map(Mesh::absent_lives);
+        absent.any(|member| member.node == *node && member.life == Life::Stopped)
+    }
+
     /// Fails if this node is ephemeral, so that it must not become the home of a stream.
     pub(crate) fn check_lasting(&self) -> Result<(), StreamError> {
         if !self.mesh.as_ref().is_some_and(|mesh| mesh.is_ephemeral(self.own())) {

@@ -14,6 +14,7 @@
 //! With several voters, a node is the home only after an election. A vote begins a session, too, in
 //! which the winner fetches what it lacks.
 
+mod abandoned;
 mod fetching;
 mod files;
 mod fills;

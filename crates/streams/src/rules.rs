@@ -59,7 +59,7 @@ mod usage;
 pub use self::additions::Additions;
 pub use self::ages::{Ages, Marker, SteadyClock};
 pub use self::bucket::{Bucket, BucketError};
-pub use self::definitions::{Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
+pub use self::definitions::{Abandoned, Definition, DefinitionError, Definitions, MAX_STREAMS, StreamId};
 pub use self::expiring::Expiring;
 pub(crate) use self::failover::COPIES_FOR_FAILOVER;
 pub use self::failover::{Failover, VoterInfo, VoterState};

@@ -274,17 +274,23 @@ impl Restores {
             {
                 return Err(exists());
             }
+            if self.serving.copies.is_saving(id) {
+                let words = "its old files are not saved as a branch yet: try again, or restore it at another node";
+                return Err(storage(part, io::Error::other(words)));
+            }
             let mut settings = part.settings.clone();
             // With `captures_from`, the restored stream would once more capture all messages that the nodes retain.
             settings.additions.captures_from = None;
             let deleted_in = deleted.as_ref().map_or(0, |deleted| deleted.term);
             // A mesh that never had the stream cannot know how many terms have followed the backup.
             let term = saved.term.max(deleted_in) + if deleted.is_some() { 1 } else { TERMS_AFTER_LOSS };
+            // Copies that have missed a deletion drop their later messages, but only if the home has made it.
+            let is_abandoned = deleted.as_ref().is_some_and(|deleted| deleted.abandoned.is_some());
             let definition = Definition {
                 change: deleted.map_or(0, |deleted| deleted.change) + 1,
                 settings: Some(settings),
                 is_branch: saved.is_branch,
-                deleted_in,
+                deleted_in: if is_abandoned { 0 } else { deleted_in },
                 has_default_copies: saved.has_default_copies,
                 ..Definition::new(saved.name.clone(), id, self.node.own().clone(), saved.created_at)
             }

@@ -249,6 +249,13 @@ impl CopyFiles {
         self.state.as_ref().map(|state| state.standing).unwrap_or_default()
     }
 
+    /// Whether the files are those of a voter or a home.
+    pub(super) fn are_of_voter(&self) -> bool {
+        self.state
+            .as_ref()
+            .is_none_or(|state| state.standing.copy != 0 || state.home_in.is_some())
+    }
+
     pub(crate) fn groups(&self) -> GroupStates {
         self.state
             .as_ref()

@@ -23,7 +23,7 @@ use crate::log::{Claim, Claims, Stream, TOPICS, is_stub};
 use crate::requests::{GroupStates, StreamError};
 use crate::rules::candidate::Polled;
 use crate::rules::election::Standing;
-use crate::rules::{Definition, LogOutline, Removed, StreamId, StreamSettings};
+use crate::rules::{Definition, LogOutline, Removed, StreamId};
 
 /// Pause between two attempts to mend damaged copies.
 const MENDED_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -39,6 +39,8 @@ pub struct Copies {
     with_files: Mutex<BTreeSet<StreamId>>,
     /// The last term for which this node has received each stream as its next home. Never on disk, where a backup would keep it.
     received_for: Mutex<BTreeMap<StreamId, u64>>,
+    /// The abandoned streams whose logs are being saved, or could not be saved. No session begins with their files.
+    pub(super) saving: Mutex<BTreeSet<StreamId>>,
     pub(crate) claims: Arc<Claims>,
     pub(crate) fills: Mutex<Fills>,
     /// Notified when there are files of one more stream.
@@ -79,6 +81,7 @@ impl Copies {
             slots: Mutex::default(),
             with_files: Mutex::new(folders.iter().filter_map(|name| name.parse().ok()).collect()),
             received_for: Mutex::default(),
+            saving: Mutex::default(),
             claims: Arc::default(),
             fills: Mutex::default(),
             added: Notify::new(),
@@ -314,7 +317,7 @@ impl Copies {
             // While this node opens the stream as its home, it may be restoring the files, so another home gets no
             // session. That is not needed with elections: a candidate uses its files only within a session.
             let is_restored = stream.home != *this.node.own() && !stream.has_elections() && is_open();
-            if slot.is_branching || is_restored || this.served(stream.id).is_some() {
+            if slot.is_branching || this.is_saving(stream.id) || is_restored || this.served(stream.id).is_some() {
                 return Err(CopyError::failed(
                     "the node is still busy with its own files of the stream",
                 ));
@@ -512,7 +515,7 @@ impl Copies {
     }
 
     /// Boxed, because it opens a stream, and may be called while another one is opened.
-    fn save_branch(
+    pub(super) fn save_branch(
         self: Arc<Self>,
         stream: Definition,
         (log, removed): (StreamLog, Arc<Removed>),
@@ -551,10 +554,15 @@ impl Copies {
             }
             if let Some(branch) = branch {
                 let (name, branch) = (&stream.name, branch.name());
-                tracing::error!(stream = %name, %branch, messages = saved, "the stream has gone on without messages that this node has: they are in a stream of their own");
-                let message = format!(
-                    "{saved} messages of the stream {name} that its new home lacked are in {branch}; their senders may have appended them again"
-                );
+                tracing::error!(stream = %name, %branch, messages = saved, "the mesh has gone on without messages that this node has: they are in a stream of their own");
+                let message = match stream.settings {
+                    Some(_) => format!(
+                        "{saved} messages of the stream {name} that its new home lacked are in {branch}; their senders may have appended them again"
+                    ),
+                    None => format!(
+                        "the stream {name} was deleted at a node that did not reach its home: {saved} messages are saved in {branch}"
+                    ),
+                };
                 self.node.host().on_event(branch.problem(Kind::StreamBranched, message));
             }
             Ok(())
@@ -570,10 +578,9 @@ impl Copies {
             .directory
             .with_table(|table| table.definitions.free_name(&stream.name, self.node.own()));
         let (name, settings) = name
-            .zip(stream.settings.as_ref())
+            .zip(stream.settings_of_branch())
             .ok_or_else(|| self.directory.gone(stream.id, &stream.name))?;
         let (id, now) = (new_id(&name), self.node.broker.timestamp());
-        let settings = StreamSettings::new(settings.instance, settings.patterns.clone());
         let branch = Definition {
             is_branch: true,
             ..Definition::new(name, id, self.node.own().clone(), now).changed(Some(settings))

@@ -78,6 +78,12 @@ impl Directory {
     pub(crate) fn learn(self: &Arc<Self>, definitions: impl IntoIterator<Item = Definition>) {
         let own = self.node.own();
         let (learned, renamed) = self.with_table(|table| {
+            let mut definitions = Vec::from_iter(definitions);
+            for next in &mut definitions {
+                if let Some(known) = table.definitions.by_id(next.id) {
+                    next.mark_if_abandoned(known, own);
+                }
+            }
             let learned = table.learn(definitions);
             let created = &table.definitions;
             // A stream may be deleted before this node has learned of its creation. That also ends its reservation.

@@ -13,6 +13,7 @@ use crate::questions::{
     Refused, Set, SetAnswer, TakeOver, Wanted, outdated,
 };
 use crate::requests::{MoveError, SetOutcome, SetStreamError, StreamError};
+use crate::rules::advice::Doubt;
 use crate::rules::{Bucket, Definition, StreamId, StreamName};
 
 /// What an operator says of the home from which a stream is moved.
@@ -167,8 +168,8 @@ impl Router {
         })
     }
 
-    /// Deletes a stream, at its home. If the home is gone, it deletes its files when it returns. Returns whether there was
-    /// one.
+    /// Deletes a stream, at its home. If nobody reaches the home, the stream is [abandoned](crate::Abandoned). Returns whether
+    /// there was one.
     pub(crate) fn delete<'a>(self: &'a Arc<Self>, name: &'a StreamName) -> BoxFuture<'a, Result<bool, StreamError>> {
         Box::pin(async move {
             let stream = match self.directory.find(name).await {
@@ -180,6 +181,12 @@ impl Router {
             let has_no_home =
                 || !self.node.running().contains(&stream.home) && self.node.check_voters(&stream).is_err();
             if (is_gone || (stream.has_elections() && has_no_home())) && stream.home != *self.node.own() {
+                if matches!(
+                    self.node.doubt_about(std::slice::from_ref(&stream.home)),
+                    Some(Doubt::NoLink(..))
+                ) {
+                    return Err(self.directory.away(stream.id, stream.home));
+                }
                 return self.serving.delete_here(stream.id, true).await;
             }
             let deleted = self.ask_home(&stream.home, Delete(stream.id)).await?;

@@ -107,6 +107,18 @@ pub struct Definition {
     /// Whether nobody has chosen the number of its copies, so that it follows the size of the mesh. Released versions drop it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_default_copies: bool,
+    /// Of a stream that was deleted without its home. Released versions drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned: Option<Box<Abandoned>>,
+}
+
+/// A deletion without the home. The stream may have gone on behind a cut, so its voters save their logs as branches.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Abandoned {
+    /// The node that got the order, if it is known. It saves nothing.
+    by: Option<NodeId>,
+    /// The settings of the branches.
+    branch: StreamSettings,
 }
 
 impl Definition {
@@ -127,6 +139,7 @@ impl Definition {
             ended_at: None,
             deleted_in: 0,
             has_default_copies: false,
+            abandoned: None,
         }
     }
 
@@ -294,6 +307,36 @@ impl Definition {
             change: self.change + 1,
             settings,
             ..self.clone()
+        }
+    }
+
+    /// What a deletion of this stream without its home has to carry.
+    pub(crate) fn abandoned_by(&self, by: Option<NodeId>) -> Option<Box<Abandoned>> {
+        let branch = self.settings_of_branch()?;
+        Some(Box::new(Abandoned { by, branch }))
+    }
+
+    /// Marks a deletion that `node` learns of as [`Abandoned`] if the present home cannot have made it. Released versions
+    /// do not mark theirs.
+    pub(crate) fn mark_if_abandoned(&mut self, known: &Self, node: &NodeId) {
+        let is_without_home = self.home == *node || self.change <= known.change;
+        if self.settings.is_none() && self.abandoned.is_none() && known.has_elections() && is_without_home {
+            self.abandoned = known.abandoned_by(None);
+        }
+    }
+
+    /// Whether the stream is deleted, and `node` has to save its log if it is a voter or the home.
+    pub(crate) fn is_saved_by(&self, node: &NodeId) -> bool {
+        self.abandoned
+            .as_ref()
+            .is_some_and(|abandoned| abandoned.by.as_ref() != Some(node))
+    }
+
+    /// A branch has the topics of its stream, and no limits. `None` if the home has deleted the stream.
+    pub(crate) fn settings_of_branch(&self) -> Option<StreamSettings> {
+        match &self.settings {
+            Some(settings) => Some(StreamSettings::new(settings.instance, settings.patterns.clone())),
+            None => Some(self.abandoned.as_ref()?.branch.clone()),
         }
     }
 
@@ -567,6 +610,28 @@ mod tests {
         assert_eq!(serde_json::from_str::<Definition>(text).unwrap(), deleted);
         for id in ["7", "000000000000000G", "+000000000000007", "000000000000000A"] {
             assert!(id.parse::<StreamId>().is_err(), "{id}");
+        }
+    }
+
+    #[test]
+    fn a_voter_recognises_an_unmarked_deletion_that_the_home_cannot_have_made() {
+        let [a, b] = ["a", "b"].map(|node| NodeId::new(node).unwrap());
+        let mut first = definition("orders", Some(settings(Instance::Events, "orders:*"))).in_term(FIRST_TERM);
+        first.voters.push(Voter {
+            node: b.clone(),
+            copy: 1,
+        });
+        let second = first.elected(b.clone(), FIRST_TERM + 1, 0);
+        for (deleted, known, node, is_saved) in [
+            (&first, &first, &a, true),
+            (&first, &first, &b, false),
+            (&first, &second, &b, true),
+            (&second, &first, &a, false),
+        ] {
+            let mut deletion = deleted.changed(None);
+            deletion.mark_if_abandoned(known, node);
+            let stored: Definition = serde_json::from_str(&serde_json::to_string(&deletion).unwrap()).unwrap();
+            assert_eq!(stored.is_saved_by(node), is_saved, "{stored:?} at {node}");
         }
     }
 

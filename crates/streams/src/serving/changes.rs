@@ -139,7 +139,11 @@ impl Serving {
                 if definition.home != *this.node.own() && !is_gone {
                     return Err(StreamError::HomeAway { home: definition.home });
                 }
-                let deleted = definition.changed(None);
+                let (mut deleted, own) = (definition.changed(None), this.node.own());
+                let may_go_on = || definition.has_elections() || !this.node.has_stopped(&definition.home);
+                if definition.home != *own && may_go_on() {
+                    deleted.abandoned = definition.abandoned_by(Some(own.clone()));
+                }
                 let is_bucket = |settings| Bucket::of(&definition.name, settings).is_some();
                 let bucket = match definition.settings.as_ref().is_some_and(is_bucket) {
                     true => this.open(&definition).await.ok(),
@@ -167,7 +171,7 @@ impl Serving {
         self.node.complete(deleting).await
     }
 
-    /// Ends a deleted stream, and deletes its files.
+    /// Ends a deleted stream, and deletes its files. Those of an abandoned stream are saved first, in the background.
     pub(super) async fn end(self: &Arc<Self>, deleted: &Definition) {
         // The cell stays in `open` until the stream has ended, so that another caller that deletes the stream at the
         // same time waits, too.
@@ -183,6 +187,10 @@ impl Serving {
             drop(stream.claim.lock().take());
         }
         self.open.lock().remove(&deleted.id);
+        if deleted.is_saved_by(self.node.own()) {
+            self.copies.save_abandoned(deleted.clone());
+            return self.node.on_stored();
+        }
         let (this, id) = (self.clone(), deleted.id);
         let removed = on_disk(&*self.node.disk, move || {
             this.copies.close(id, || this.copies.remove_files(id))

@@ -93,6 +93,13 @@ impl Serving {
                 })
             })
         });
+        // A stream that was created since the start is not among the copies.
+        let abandoned = self.all_open().into_iter().map(|stream| stream.id).filter(|id| {
+            let is_saved = |known: &Definition| known.is_saved_by(self.node.own());
+            self.directory
+                .with_table(|table| table.definitions.by_id(*id).is_some_and(is_saved))
+        });
+        let copies = BTreeSet::from_iter(copies.chain(abandoned));
         own.chain(copies).filter_map(|id| self.directory.by_id(id)).collect()
     }
 
