@@ -344,7 +344,8 @@ impl Streams {
     }
 
     /// Deletes a stream with all its messages. Its readers end. Returns whether there was one. If its home is no longer a
-    /// member of the mesh, it deletes the messages when it returns.
+    /// member of the mesh, or is down with most voters, the stream is deleted all the same. Voters that return then save their
+    /// messages as a branch. So does a home without failover, unless it had stopped cleanly.
     ///
     /// # Errors
     /// [`StreamError`]; the stream is still there.

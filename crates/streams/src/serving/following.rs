@@ -94,12 +94,11 @@ impl Serving {
             })
         });
         // A stream that was created since the start is not among the copies.
-        let abandoned = self.all_open().into_iter().map(|stream| stream.id).filter(|id| {
-            let is_saved = |known: &Definition| known.is_saved_by(self.node.own());
-            self.directory
-                .with_table(|table| table.definitions.by_id(*id).is_some_and(is_saved))
-        });
-        let copies = BTreeSet::from_iter(copies.chain(abandoned));
+        let open = self.all_open().into_iter().filter(|stream| !stream.is_ending());
+        let deleted = open
+            .map(|stream| stream.id)
+            .filter(|id| self.directory.home_of(*id).is_none());
+        let copies = BTreeSet::from_iter(copies.chain(deleted));
         own.chain(copies).filter_map(|id| self.directory.by_id(id)).collect()
     }
 

@@ -83,7 +83,9 @@ pub enum OutcomeError {
         name: GroupName,
     },
     /// The home of the stream does not answer.
-    #[error("the node `{home}`, which keeps the stream, is away, or has no link with this node: try again")]
+    #[error(
+        "the node `{home}`, which keeps the stream, is away, or has no link with this node, which may itself be cut off: try again"
+    )]
     HomeAway {
         /// The node.
         home: NodeId,
