@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed set-up fails the test")]
 
+#[path = "fleet/advice.rs"]
+mod advice;
 #[path = "fleet/crowd.rs"]
 mod crowd;
 #[path = "fleet/hosts.rs"]
@@ -16,10 +18,14 @@ mod lives;
 mod order;
 #[path = "fleet/pages.rs"]
 mod pages;
+#[path = "fleet/replaced_seed.rs"]
+mod replaced_seed;
 #[path = "fleet/replacing.rs"]
 mod replacing;
 #[path = "fleet/stopping.rs"]
 mod stopping;
+#[path = "fleet/voters.rs"]
+mod voters;
 
 use std::time::Duration;
 

@@ -97,6 +97,23 @@ impl Ledger {
         hosts.map(|(host, _)| *host).collect()
     }
 
+    /// Checks that every answered message is in the stream, or in a branch that has an alert. Returns the number of branches.
+    pub(crate) async fn check_with_branches(&self, node: &Node, event: &str) -> usize {
+        let (mut found, mut branches) = (BTreeSet::new(), 0);
+        for StreamInfo { name, .. } in node.streams().list() {
+            let is_branch = name.as_str().starts_with(&format!("{}-", self.name))
+                && node.alerts().is_raised(&format!("stream_branched:{name}"));
+            if is_branch || name == self.name {
+                found.extend(messages(node, &name).await.into_iter().map(|(_, text)| text));
+                branches += usize::from(is_branch);
+            }
+        }
+        for (_, text, _) in &self.written.lock().answered {
+            assert!(found.contains(text.as_bytes()), "`{text}` is lost after {event}");
+        }
+        branches
+    }
+
     /// Checks that the stream soon takes an append, and has every answered message under its number.
     pub(crate) async fn check(&self, node: &Node, event: &str) {
         let (name, deadline) = (&self.name, Instant::now() + HEALED_WITHIN);
@@ -106,19 +123,24 @@ impl Ledger {
             sleep(PAUSE).await;
         }
         let answered = self.written.lock().answered.clone();
-        let (mut read, mut found) = (ReadStream::new([]), BTreeSet::new());
-        loop {
-            let page = node.streams().read(name, &read).await.unwrap();
-            let messages = page.messages.iter();
-            found.extend(messages.map(|message| (message.number, message.envelope.payload().to_vec())));
-            read.after = page.through;
-            if page.is_end {
-                break;
-            }
-        }
+        let found = messages(node, name).await;
         for (number, text, _) in answered {
             let is_there = found.contains(&(number, text.into_bytes()));
             assert!(is_there, "message {number} of {name} is lost after {event}");
+        }
+    }
+}
+
+/// The numbers and payloads of all messages of a stream.
+async fn messages(node: &Node, name: &StreamName) -> BTreeSet<(u64, Vec<u8>)> {
+    let (mut read, mut found) = (ReadStream::new([]), BTreeSet::new());
+    loop {
+        let page = node.streams().read(name, &read).await.unwrap();
+        let messages = page.messages.iter();
+        found.extend(messages.map(|message| (message.number, message.envelope.payload().to_vec())));
+        read.after = page.through;
+        if page.is_end {
+            return found;
         }
     }
 }
