@@ -24,7 +24,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use self::impairments::Impairments;
+use self::impairments::{Impairments, add_impairments};
 use self::space::Space;
 use crate::questions::{Asks, Question, STREAM, frame, unframe};
 use crate::requests::{HOME_BYTES, StreamError};
@@ -297,7 +297,7 @@ impl NodeContext {
                 .domains
                 .extend(member.domain.map(|domain| (member.node, domain)));
         }
-        self.add_impairments(&mut placement);
+        add_impairments(self, &mut placement);
         let mut ranked = mesh.ranked_in_zone(&stream.to_string());
         ranked.retain(|node| {
             node != self.own() && !placement.going.contains_key(node) && !self.lacks(node, Feature::StreamCopies)

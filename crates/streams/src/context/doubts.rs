@@ -46,7 +46,7 @@ impl NodeContext {
                 .iter()
                 .any(|zone| !matches!(&*zone.state, "up" | "stopped"))
         };
-        if lacked.iter().any(is_unasked) && lacks_zone() && !self.witnesses(mesh).is_empty() {
+        if lacked.iter().any(is_unasked) && lacks_zone() && !witnesses(mesh, &own).is_empty() {
             return Some(Doubt::NoWitness(own));
         }
         if !reaches_majority(mesh) {
@@ -79,7 +79,7 @@ impl NodeContext {
             let witnesses = if missing.is_empty() {
                 Vec::new()
             } else {
-                self.witnesses(&mesh)
+                witnesses(&mesh, self.own())
             };
             let (answers, silent) = self.ask_each(witnesses, Reached(missing.clone())).all().await;
             let verdicts = missing.into_iter().filter_map(|node| {
@@ -89,14 +89,14 @@ impl NodeContext {
             *self.witnessed.lock() = verdicts.collect();
         }
     }
+}
 
-    /// A running member of each other zone. Each node chooses other members.
-    fn witnesses(&self, mesh: &Mesh) -> Vec<NodeId> {
-        let ranked = mesh.ranked_for(self.own().as_str()).into_iter();
-        let mut by_zone = BTreeMap::from_iter(ranked.filter_map(|node| Some((mesh.zone_of(&node)?, node))));
-        by_zone.retain(|zone, _| Some(zone) != mesh.zone());
-        by_zone.into_values().collect()
-    }
+/// A running member of each other zone. Each node chooses other members.
+fn witnesses(mesh: &Mesh, own: &NodeId) -> Vec<NodeId> {
+    let ranked = mesh.ranked_for(own.as_str()).into_iter();
+    let mut by_zone = BTreeMap::from_iter(ranked.filter_map(|node| Some((mesh.zone_of(&node)?, node))));
+    by_zone.retain(|zone, _| Some(zone) != mesh.zone());
+    by_zone.into_values().collect()
 }
 
 /// Whether more members answer than are missing. Members that have announced their stop are left out.

@@ -85,10 +85,10 @@ impl NodeContext {
                 _ = health.changed() => {}
             }
             if self.space.refuses_copies() || (turn.is_multiple_of(TURNS_PER_LOOK) && self.space.is_in_use()) {
-                self.on_disk_briefly(|node| node.space.refresh()).await;
+                on_disk_briefly(&self, |node| node.space.refresh()).await;
             }
             let own = Impairment {
-                cannot_write: self.refuses_copies(),
+                cannot_write: refuses_copies(&self),
                 unlinked: links.lasting(mesh.unlinked().into_iter().map(|other| other.node), self.uptime()),
             };
             if std::mem::replace(&mut could_not_write, own.cannot_write) != own.cannot_write {
@@ -149,7 +149,7 @@ impl NodeContext {
     /// Tests the disk for a home. Returns the epoch of this node if it cannot write.
     pub(crate) async fn on_check_disk(self: &Arc<Self>, CheckDisk(home, epoch): CheckDisk) -> Option<Epoch> {
         self.check_disk().await;
-        self.refuses_copies().then(|| {
+        refuses_copies(self).then(|| {
             self.impairments.beliefs.lock().on_asked(home, epoch);
             self.broker.source().epoch
         })
@@ -157,39 +157,39 @@ impl NodeContext {
 
     /// Brings the health and the free space of the disk up to date.
     pub(crate) async fn check_disk(self: &Arc<Self>) {
-        if !self.refuses_copies() {
-            self.on_disk_briefly(|node| node.space.probe()).await;
+        if !refuses_copies(self) {
+            on_disk_briefly(self, |node| node.space.probe()).await;
         }
     }
+}
 
-    /// Runs `work`, which may block, and waits for it for up to [`CHECKED_WITHIN`].
-    async fn on_disk_briefly(self: &Arc<Self>, work: fn(&Self)) {
-        let (this, turns) = (self.clone(), &self.impairments.disk_turn);
-        let working = async {
-            let turn = turns.clone().acquire_owned().await;
-            self.in_background(move || {
-                work(&this);
-                drop(turn);
-            });
-            drop(turns.acquire().await);
-        };
-        let _ = timeout(CHECKED_WITHIN, working).await;
+/// Runs `work`, which may block, and waits for it for up to [`CHECKED_WITHIN`].
+async fn on_disk_briefly(node: &Arc<NodeContext>, work: fn(&NodeContext)) {
+    let (this, turns) = (node.clone(), &node.impairments.disk_turn);
+    let working = async {
+        let turn = turns.clone().acquire_owned().await;
+        node.in_background(move || {
+            work(&this);
+            drop(turn);
+        });
+        drop(turns.acquire().await);
+    };
+    let _ = timeout(CHECKED_WITHIN, working).await;
+}
+
+fn refuses_copies(node: &NodeContext) -> bool {
+    node.space.refuses_copies() || node.health.trouble().is_some_and(|trouble| trouble.stops_writes())
+}
+
+/// Adds the impairments of all members. A member that goes keeps that state.
+pub(super) fn add_impairments(node: &NodeContext, placement: &mut Placement) {
+    if refuses_copies(node) {
+        placement.going.entry(node.own().clone()).or_insert(Going::Unwritable);
     }
-
-    fn refuses_copies(&self) -> bool {
-        self.space.refuses_copies() || self.health.trouble().is_some_and(|trouble| trouble.stops_writes())
-    }
-
-    /// Adds the impairments of all members. A member that goes keeps that state.
-    pub(super) fn add_impairments(&self, placement: &mut Placement) {
-        if self.refuses_copies() {
-            placement.going.entry(self.own().clone()).or_insert(Going::Unwritable);
+    for (other, (_, said)) in node.impairments.of_others.borrow().iter() {
+        if said.cannot_write {
+            placement.going.entry(other.clone()).or_insert(Going::Unwritable);
         }
-        for (node, (_, said)) in self.impairments.of_others.borrow().iter() {
-            if said.cannot_write {
-                placement.going.entry(node.clone()).or_insert(Going::Unwritable);
-            }
-            placement.unlinked.insert(node.clone(), said.unlinked.clone());
-        }
+        placement.unlinked.insert(other.clone(), said.unlinked.clone());
     }
 }
