@@ -345,7 +345,7 @@ impl Streams {
 
     /// Deletes a stream with all its messages. Its readers end. Returns whether there was one. If its home is no longer a
     /// member of the mesh, or is down with most voters, the stream is deleted all the same. Voters that return then save their
-    /// messages as a branch. So does a home without failover, unless it had stopped cleanly.
+    /// messages as a branch. So do the nodes of a stream without failover, unless its home had stopped cleanly.
     ///
     /// # Errors
     /// [`StreamError`]; the stream is still there.

@@ -66,7 +66,7 @@ impl Copies {
         let files = on_disk(&*self.node.disk, open)
             .await
             .map_err(|err| storage(deleted, err))?;
-        if let Some(files) = files.filter(CopyFiles::are_of_voter) {
+        if let Some(files) = files.filter(CopyFiles::were_complete) {
             if self.node.cannot_write() {
                 return Err(storage(deleted, std::io::Error::other("the disk is full or fails")));
             }

@@ -249,11 +249,9 @@ impl CopyFiles {
         self.state.as_ref().map(|state| state.standing).unwrap_or_default()
     }
 
-    /// Whether the files are those of a voter or a home.
-    pub(super) fn are_of_voter(&self) -> bool {
-        self.state
-            .as_ref()
-            .is_none_or(|state| state.standing.copy != 0 || state.home_in.is_some())
+    /// Whether the files are those of a home, or a copy that has caught up once.
+    pub(super) fn were_complete(&self) -> bool {
+        self.state.as_ref().is_none_or(|state| state.is_whole)
     }
 
     pub(crate) fn groups(&self) -> GroupStates {

@@ -112,7 +112,7 @@ pub struct Definition {
     pub abandoned: Option<Box<Abandoned>>,
 }
 
-/// A deletion without the home. The stream may have gone on behind a cut, so its voters save their logs as branches.
+/// A deletion without a working home. The stream may have gone on behind a cut, so its other nodes save their logs as branches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Abandoned {
     /// The node that got the order, if it is known. It saves nothing.
@@ -325,7 +325,7 @@ impl Definition {
         }
     }
 
-    /// Whether the stream is deleted, and `node` has to save its log if it is a voter or the home.
+    /// Whether the stream is deleted, and `node` has to save its log if it has one.
     pub(crate) fn is_saved_by(&self, node: &NodeId) -> bool {
         self.abandoned
             .as_ref()

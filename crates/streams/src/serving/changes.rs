@@ -139,10 +139,9 @@ impl Serving {
                 if definition.home != *this.node.own() && !is_gone {
                     return Err(StreamError::HomeAway { home: definition.home });
                 }
-                let (mut deleted, own) = (definition.changed(None), this.node.own());
-                let may_go_on = || definition.has_elections() || !this.node.has_stopped(&definition.home);
-                if definition.home != *own && may_go_on() {
-                    deleted.abandoned = definition.abandoned_by(Some(own.clone()));
+                let mut deleted = definition.changed(None);
+                if may_be_elsewhere(&this, &definition) {
+                    deleted.abandoned = definition.abandoned_by(Some(this.node.own().clone()));
                 }
                 let is_bucket = |settings| Bucket::of(&definition.name, settings).is_some();
                 let bucket = match definition.settings.as_ref().is_some_and(is_bucket) {
@@ -202,6 +201,16 @@ impl Serving {
         self.copies.forget(id);
         self.node.on_stored();
     }
+}
+
+/// Whether a stream that this node is about to delete may be in use, or intact, at nodes that it does not reach.
+fn may_be_elsewhere(serving: &Serving, stream: &Definition) -> bool {
+    let node = &serving.node;
+    if stream.home != *node.own() {
+        return stream.has_elections() || !node.has_stopped(&stream.home);
+    }
+    // A home that lacks its majority or its files may be the home only by name.
+    (stream.has_elections() && node.check_voters(stream).is_err()) || serving.outages.has(stream.id)
 }
 
 fn first_settings(placement: &Placement, wanted: &Wanted) -> StreamSettings {
