@@ -6,9 +6,13 @@ mod certified_key;
 mod dialler;
 #[cfg(feature = "tls")]
 mod tls_client;
+#[cfg(feature = "tls")]
+mod unverified;
 
 #[cfg(feature = "tls")]
 pub use self::certified_key::{CertifiedKey, TlsError};
 pub use self::dialler::{DialError, Dialler, HttpConnection, connect_tcp};
 #[cfg(feature = "tls")]
 pub use self::tls_client::TlsClient;
+#[cfg(feature = "tls")]
+pub use self::unverified::dangerous_unverified_config;

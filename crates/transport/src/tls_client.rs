@@ -19,6 +19,7 @@ use tokio_rustls::client::TlsStream;
 #[derive(Debug, Default)]
 pub struct TlsClient {
     ca_file: Option<PathBuf>,
+    trusts_all: bool,
     /// The configuration, once it was needed, and the text of the CA file from which it was made.
     last: Mutex<Option<(String, Arc<ClientConfig>)>>,
 }
@@ -28,8 +29,24 @@ impl TlsClient {
     pub fn new(ca_file: Option<PathBuf>) -> Self {
         Self {
             ca_file,
-            last: Mutex::default(),
+            ..Self::default()
         }
+    }
+
+    /// Accepts every server, whatever its certificate.
+    pub fn dangerous_unverified() -> Self {
+        Self {
+            trusts_all: true,
+            ..Self::default()
+        }
+    }
+
+    /// Reads the authorities now, and not only for the first connection.
+    ///
+    /// # Errors
+    /// If there are no authorities, or the file is invalid.
+    pub fn check(&self) -> io::Result<()> {
+        self.config().map(drop)
     }
 
     /// The configuration for the next connection. The CA file is read each time, so it can be replaced while the
@@ -57,6 +74,9 @@ impl TlsClient {
     }
 
     fn make_config(&self, pem: &str) -> io::Result<Arc<ClientConfig>> {
+        if self.trusts_all {
+            return crate::dangerous_unverified_config();
+        }
         let roots = match &self.ca_file {
             Some(path) => roots_from_file(path, pem)?,
             None => system_roots()?,
