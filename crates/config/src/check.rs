@@ -15,9 +15,10 @@ use super::instance::{INSTANCE, instance_key};
 use super::integration::INTEGRATION;
 use super::integration::store_monitoring::store_key;
 use super::layer::NODE;
-use super::origin::Origin;
+use super::origin::{Origin, Setting};
 use super::{Config, address};
 
+const SLIPPED: &str = "this is only a tag; if you mean the setting, move it above the first [table] of the file";
 /// Longest cluster name in bytes. The name is sent in the header of every stream, so it is kept short.
 const CLUSTER_BYTES_MAX: usize = 64;
 /// Longest version in bytes. It is in the first frame of every connection, and in a label of the metrics.
@@ -77,7 +78,34 @@ impl Config {
             let warning = pattern.wildcard_warning()?;
             Some(format!("{}: {warning}", self.origins.setting(&path)))
         });
-        warnings.chain(self.origins.warnings()).collect()
+        let slipped = self.slipped_settings().map(|setting| format!("{setting}: {SLIPPED}"));
+        warnings.chain(self.origins.warnings()).chain(slipped).collect()
+    }
+
+    /// The tags that have the name of a setting which the file lacks.
+    fn slipped_settings(&self) -> impl Iterator<Item = Setting> {
+        let tags = NODE
+            .iter()
+            .map(|setting| setting.key)
+            .filter(|key| self.integration.tags.contains_key(*key));
+        tags.filter(|key| !matches!(self.origins.of(key), Origin::File { .. }))
+            .map(|key| self.origins.setting(&format!("tags.{key}")))
+    }
+
+    /// Adds the likely cause to an error: a setting such as `secret_file` has become a tag. Single words, such as `zone`,
+    /// are usual names of tags.
+    pub(super) fn with_slipped_setting(&self, err: ConfigError) -> ConfigError {
+        match self
+            .slipped_settings()
+            .filter(|setting| setting.key.contains('_'))
+            .last()
+        {
+            Some(setting) => ConfigError::Invalid {
+                setting,
+                problem: format!("{SLIPPED}. As it is, the configuration is invalid: {err}"),
+            },
+            None => err,
+        }
     }
 
     fn check_tags(&self) -> Result<(), ConfigError> {

@@ -1,10 +1,14 @@
 //! The tables `checks.NAME`: how a node finds the health of programs that report nothing.
 
+mod options;
+
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
+pub use self::options::CheckOptions;
 use super::Config;
-use super::definition::{Given, layer, within};
+use super::definition::{Given, Texts, layer, within};
 use super::endpoint::Url;
 use super::error::ConfigError;
 use super::origin::Origins;
@@ -29,13 +33,47 @@ layer! {
 
     /// A program and its arguments, run without a shell, as the user of the node. Exit code 0 is healthy, 1 is degraded,
     /// all else is unhealthy.
-    command: Vec<String> = ["pg_isready", "-q"] => command {};
+    command: Vec<String> = ["pg_isready", "-q"] => command { texts: Texts::Verbatim, };
 
     /// Milliseconds between two runs, 100 to 3600000 (an hour).
     interval_ms: u64 = 10000 => interval { range: within(100, 3_600_000, "milliseconds"), };
 
     /// Milliseconds after which a run has failed, 10 to 3600000 (an hour).
     timeout_ms: u64 = 5000 => timeout { range: within(10, 3_600_000, "milliseconds"), };
+
+    /// Whether each failure is unhealthy, also exit code 1 and status 429. For commands such as `pgrep`.
+    degraded_is_unhealthy: bool = false => options.degraded_is_unhealthy {};
+
+    /// Severity of the alert about the unhealthy service: "warning", "error" or "critical".
+    severity: String = "error" => options.severity {};
+
+    /// Milliseconds for which the check fails before it has an alert, 100 to 86400000 (a day). Default: the value of
+    /// `service_after_ms` in the table `alerting`.
+    grace_ms: u64 = 30000 => options.grace { range: within(100, 86_400_000, "milliseconds"), };
+
+    /// With `http`: headers of the request. Default: none.
+    headers: Vec<String> = ["Host: shop.example"] => options.headers {};
+
+    /// With `http`: a file with secret headers, one `Name: value` on each line. Each run reads it. Default: none.
+    headers_file: PathBuf = "/etc/bellwether/shop.headers" => options.headers_file {};
+
+    /// With `http`: the statuses that are healthy. All others are unhealthy. Default: see `http`.
+    expect_status: Vec<String> = ["2xx", 401] => options.expect_status { texts: Texts::OrNumbers, };
+
+    /// With `http`: a text that the first MiB of the body must contain. Default: none.
+    expect_text: String = "ready" => options.expect_text { texts: Texts::Verbatim, };
+
+    /// With `http`: whether redirects are followed to any server, and only the last answer counts.
+    follow_redirects: bool = false => options.follow_redirects {};
+
+    /// With `http`: a PEM file with the certificate authorities to trust. Default: those of the system.
+    tls_ca_file: PathBuf = "/etc/bellwether/ca.pem" => options.tls_ca_file {};
+
+    /// With `http`: the name that is asked for in TLS, and that the certificate must have. Default: the host of the URL.
+    tls_server_name: String = "shop.example" => options.tls_server_name {};
+
+    /// With `http`: whether any certificate is accepted.
+    tls_skip_verify: bool = false => options.tls_skip_verify {};
 }
 
 /// A check of a service on this host.
@@ -44,6 +82,7 @@ pub struct CheckSettings {
     http: Option<String>,
     tcp: Option<String>,
     command: Option<Vec<String>>,
+    options: CheckOptions,
     /// Time from the start of one run to the start of the next.
     pub interval: Duration,
     /// Time after which a run has failed.
@@ -62,6 +101,12 @@ pub enum Probe {
 }
 
 impl CheckSettings {
+    /// Its further settings.
+    #[doc(hidden)]
+    pub fn options(&self) -> &CheckOptions {
+        &self.options
+    }
+
     /// What the check does.
     ///
     /// # Errors
@@ -79,8 +124,8 @@ impl CheckSettings {
                 }
             }
             (None, None, Some(command)) => match command.split_first() {
-                Some((program, arguments)) if !program.is_empty() && !command.concat().contains('\0') => {
-                    Ok(Probe::Command(program.clone(), arguments.to_vec()))
+                Some((program, arguments)) if !program.trim().is_empty() && !command.concat().contains('\0') => {
+                    Ok(Probe::Command(program.trim().to_owned(), arguments.to_vec()))
                 }
                 _ => Err((
                     "command",
@@ -112,10 +157,22 @@ pub(super) fn resolve(
             http: None,
             tcp: None,
             command: None,
+            options: CheckOptions::default(),
             interval: DEFAULT_INTERVAL,
             timeout: DEFAULT_TIMEOUT,
         };
         given.apply(CHECK, &mut check, |key| origins.setting(&check_key(&name, key)))?;
+        let options = &mut check.options;
+        for (key, file) in [
+            ("headers_file", &mut options.headers_file),
+            ("tls_ca_file", &mut options.tls_ca_file),
+        ] {
+            let expanded = file.as_deref().map(bellwether_text::expand_home).transpose();
+            *file = expanded.map_err(|problem| ConfigError::Home {
+                setting: origins.setting(&check_key(&name, key)),
+                problem,
+            })?;
+        }
         Ok((name, check))
     };
     given.into_iter().map(resolve_one).collect()
@@ -147,7 +204,8 @@ impl Config {
                 return Err(refuse("", NAME_RULE.to_owned()));
             }
             self.check_ranges(CHECK, check, |key| check_key(name, key))?;
-            check.probe().map_err(|(key, problem)| refuse(key, problem))?;
+            let checked = check.probe().and_then(|probe| check.options.check(&probe));
+            checked.map_err(|(key, problem)| refuse(key, problem))?;
         }
         Ok(())
     }
@@ -178,6 +236,67 @@ mod tests {
             shown.contains("\"role\" = \"web\"") && !shown.contains("-psecret"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn arguments_and_expected_texts_keep_their_blanks() {
+        let text = "checks.a.command = ['grep', ' /data ', '']\nchecks.b = {http = 'http://a', expect_text = ' up'}";
+        let checks = resolved(text).unwrap().checks;
+        assert_eq!(
+            checks["a"].probe(),
+            Ok(Probe::Command("grep".into(), vec![" /data ".into(), String::new()]))
+        );
+        assert_eq!(checks["b"].options.expect_text.as_deref(), Some(" up"));
+    }
+
+    #[test]
+    fn statuses_are_read_in_each_form_and_headers_are_not_shown() {
+        for statuses in ["204", "'204'", "[401, 204]", "['2XX']"] {
+            let text = format!("[checks.a]\nhttp = 'http://a'\nheaders = ['Key: hush']\nexpect_status = {statuses}");
+            let config = resolved(&text).unwrap();
+            let expects = |status| config.checks["a"].options.expects(status);
+            assert_eq!((expects(204), expects(304)), (Some(true), Some(false)), "{statuses}");
+            assert!(!config.to_toml().contains("hush"));
+        }
+    }
+
+    #[test]
+    fn options_that_cannot_work_are_refused() {
+        for (keys, expected) in [
+            ("tcp = 'a:1', expect_text = 'up'", "only for a check with `http`"),
+            ("tcp = 'a:1', severity = 'loud'", "write \"warning\""),
+            ("tcp = 'a:1', grace_ms = 0", "is 0"),
+            ("http = 'http://a', expect_status = 20", "write statuses"),
+            ("http = 'http://a', expect_status = []", "write statuses"),
+            ("http = 'http://a', expect_text = ''", "is empty"),
+            ("http = 'http://a', headers = ['Bearer a:b']", "`Name: value`"),
+            ("http = 'https://a', tls_server_name = 'a:443'", "write a host name"),
+            (
+                "http = 'https://a', tls_ca_file = 'a', tls_skip_verify = true",
+                "remove one",
+            ),
+        ] {
+            let err = resolved(&format!("checks.a = {{{keys}}}")).unwrap_err();
+            assert!(err.contains(expected), "{err}");
+        }
+    }
+
+    #[test]
+    fn settings_that_have_slipped_below_the_tags_are_named() {
+        let warnings = resolved("name = 'a'\n[tags]\nname = 'b'\nrole = 'c'\ndata_dir = '/d'")
+            .unwrap()
+            .warnings();
+        assert!(
+            matches!(&warnings[..], [only] if only.starts_with("a.toml:5: `tags.data_dir`")),
+            "{warnings:?}"
+        );
+        for text in ["[tags]\nseeds = ['b']", "seeds = ['b']\n[tags]\nsecret_file = '/s'"] {
+            let err = resolved(text).unwrap_err();
+            assert!(
+                err.contains("`tags.se") && err.contains("above the first [table]"),
+                "{err}"
+            );
+        }
     }
 
     #[test]

@@ -42,6 +42,18 @@ pub(crate) struct Options {
     pub(crate) unset: &'static str,
     /// The flag of `bellwether start`.
     pub(crate) flag: Option<Flag>,
+    pub(crate) texts: Texts,
+}
+
+/// How the texts of a key are read from a file.
+#[derive(Clone, Copy)]
+pub(crate) enum Texts {
+    /// Without the white space around them.
+    Trimmed,
+    /// With all their white space.
+    Verbatim,
+    /// A number counts as its digits, and a single value as a list.
+    OrNumbers,
 }
 
 impl Options {
@@ -50,6 +62,7 @@ impl Options {
         at_restart: false,
         unset: "",
         flag: None,
+        texts: Texts::Trimmed,
     };
 }
 

@@ -12,7 +12,7 @@ use toml::de::DeTable;
 use self::source::{Entry, Source, tables};
 use super::access::{AccessLayer, PrincipalLayer};
 use super::checks::CHECK;
-use super::definition::{Definition, Form, Given, Value};
+use super::definition::{Definition, Form, Given, Texts, Value};
 use super::endpoint::ROUTE_KEYS;
 use super::endpoints::{ENDPOINT, EndpointLayer};
 use super::error::ConfigError;
@@ -82,7 +82,7 @@ impl Layer {
                 let Some(definition) = NODE.iter().find(|definition| definition.key == key) else {
                     return Err(source.unknown_key(&entry, hints::above_the_tables(key)));
                 };
-                let value = self.take_value(source, &entry, definition.form)?;
+                let value = self.take_value(source, &entry, definition)?;
                 self.set(definition.key, value);
             }
         }
@@ -123,15 +123,21 @@ impl Layer {
                     .chain(route_keys.iter().copied());
                 return Err(source.unknown_key(&entry, hints::in_table(&table.path, entry.key, names)));
             };
-            layer.set(definition.key, self.take_value(source, &entry, definition.form)?);
+            layer.set(definition.key, self.take_value(source, &entry, definition)?);
             self.origins.insert(entry.path, entry.origin);
         }
         Ok(layer)
     }
 
     /// Parses a value in the form that its key requires. The elements of a list have origins of their own.
-    fn take_value(&mut self, source: &Source<'_>, entry: &Entry<'_>, form: Form) -> Result<Value, ConfigError> {
-        match form {
+    fn take_value<T>(
+        &mut self,
+        source: &Source<'_>,
+        entry: &Entry<'_>,
+        definition: &Definition<T>,
+    ) -> Result<Value, ConfigError> {
+        let texts = definition.options.texts;
+        match definition.form {
             Form::Flag => entry.flag().map(Value::Flag),
             Form::Number => {
                 if let Some(text) = entry.spelling() {
@@ -140,9 +146,14 @@ impl Layer {
                 entry.number().map(Value::Number)
             }
             Form::Decimal => entry.decimal().map(Value::Decimal),
-            Form::Text => entry.text().map(Value::Text),
+            Form::Text => entry.text_as(texts).map(Value::Text),
             Form::Path => entry.text().map(|path| Value::Path(path.into())),
-            Form::Texts => self.take_texts(source, entry).map(Value::Texts),
+            Form::Texts if matches!(texts, Texts::OrNumbers) && entry.list(TEXTS).is_err() => {
+                Ok(Value::Texts(vec![entry.text_as(texts)?]))
+            }
+            Form::Texts => self
+                .take_list(source, entry, TEXTS, |_, element| element.text_as(texts))
+                .map(Value::Texts),
         }
     }
 
@@ -195,6 +206,9 @@ impl Layer {
 
     fn take_tags(&mut self, source: &Source<'_>, table: &Entry<'_>) -> Result<(), ConfigError> {
         for entry in source.entries(table.table()?, "tags.") {
+            if entry.spelling().is_none() && NODE.iter().any(|setting| setting.key == entry.key) {
+                return Err(source.unknown_key(&entry, hints::above_the_tables(entry.key)));
+            }
             self.tags.insert(entry.key.to_owned(), entry.text()?);
             self.origins.insert(entry.path, entry.origin);
         }

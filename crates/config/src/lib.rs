@@ -59,9 +59,9 @@ pub use bellwether_protocol::address::{DEFAULT_PORT, with_port};
 pub use self::access::{AccessLayer, AccessProblem, AccessSettings, PrincipalLayer};
 pub use self::address::AddressProblem;
 pub use self::changes::Changes;
-#[doc(hidden)]
-pub use self::checks::Probe;
 pub use self::checks::{CheckLayer, CheckSettings};
+#[doc(hidden)]
+pub use self::checks::{CheckOptions, Probe};
 use self::definition::Given;
 pub use self::definition::{Flag, Form, TableLayer, Value};
 pub use self::endpoints::{EndpointLayer, EndpointProblem, EndpointSettings};
@@ -285,7 +285,7 @@ impl Config {
             config.secrets = Secrets::load(&source, &origins.of("secret_file"))?;
         }
         config.origins = origins;
-        config.check()?;
+        config.check().map_err(|err| config.with_slipped_setting(err))?;
         Ok(config)
     }
 

@@ -150,6 +150,14 @@ type Line = (Zeroizing<Vec<u8>>, Origin);
 
 /// Reads the lines of a secret file.
 fn read_lines(file: &Path) -> Result<Vec<Line>, ConfigError> {
+    read_lines_by(file, secret::in_line)
+}
+
+/// Reads what `in_line` finds in each line of a secret file.
+pub(super) fn read_lines_by(
+    file: &Path,
+    in_line: impl Fn(&[u8]) -> Result<Option<&[u8]>, SecretError>,
+) -> Result<Vec<Line>, ConfigError> {
     // Allocated at full size: a growing buffer would leave copies behind that are never overwritten.
     let mut text = Zeroizing::new(Vec::with_capacity(SECRET_FILE_BYTES_MAX + 1));
     let unreadable = |source| ConfigError::SecretFileUnreadable {
@@ -179,7 +187,7 @@ fn read_lines(file: &Path) -> Result<Vec<Line>, ConfigError> {
     let text = Zeroizing::new(text.into_owned());
     let mut secrets = Vec::new();
     for (line, text) in (1..).zip(text.split(|byte| *byte == b'\n')) {
-        let secret = secret::in_line(text).map_err(|problem| ConfigError::SecretForm {
+        let secret = in_line(text).map_err(|problem| ConfigError::SecretForm {
             origin: origin(line),
             problem,
         })?;

@@ -149,14 +149,14 @@ impl Lines<'_> {
         }
     }
 
-    /// Writes the checks without their URLs and commands, which may have passwords: a reload audits what is shown.
+    /// Writes the checks without their URLs, headers and commands, which may have passwords: a reload audits what is shown.
     fn checks(&mut self) {
         for (name, check) in &self.config.checks {
             self.push(&format!("\n[checks.{}]", text(name.clone())));
             for definition in CHECK {
                 let (key, path) = (definition.key, check_key(name, definition.key));
                 match definition.read(check) {
-                    Some(_) if ["http", "command"].contains(&key) => {
+                    Some(_) if ["http", "command", "headers"].contains(&key) => {
                         let from = self.config.origin_comment(&path);
                         self.comment(&format!("{key}: not shown, since it may be secret{from}"));
                     }

@@ -7,7 +7,7 @@ use bellwether_text::value::trim;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::definition::unit_of;
+use crate::definition::{Texts, unit_of};
 use crate::error::ConfigError;
 use crate::integration::store_monitoring::STORES;
 use crate::origin::{Origin, Setting, without_index};
@@ -101,11 +101,19 @@ pub(super) struct Entry<'a> {
 impl<'a> Entry<'a> {
     /// The text without white space around it, which is not part of a value.
     pub(super) fn text(&self) -> Result<String, ConfigError> {
+        self.text_as(Texts::Trimmed)
+    }
+
+    pub(super) fn text_as(&self, texts: Texts) -> Result<String, ConfigError> {
+        if let (Texts::OrNumbers, DeValue::Integer(number)) = (texts, self.value) {
+            return Ok(number.to_string());
+        }
         let text = self
             .value
             .as_str()
             .ok_or_else(|| self.wrong_type("a string in quotes"))?;
         match text.len() > TEXT_BYTES_MAX {
+            false if matches!(texts, Texts::Verbatim) => Ok(text.to_owned()),
             false => Ok(trim(text).to_owned()),
             true => Err(self.wrong_type(&format!("a string of up to {TEXT_BYTES_MAX} bytes"))),
         }

@@ -39,6 +39,10 @@ fn the_example_states_the_defaults() {
     layer.secret = None;
     let check = layer.checks.get_mut("shop").unwrap();
     (check.tcp, check.command) = (None, None);
+    assert_eq!(check.severity.take().as_deref(), Some("error"));
+    // These keys have no default.
+    (check.grace_ms, check.headers, check.headers_file, check.expect_status) = (None, None, None, None);
+    (check.expect_text, check.tls_ca_file, check.tls_server_name) = (None, None, None);
     let example = Config::resolve(layer).unwrap();
     let default = Config::resolve(Layer::default()).unwrap();
     assert_eq!(example.cluster, default.cluster);
