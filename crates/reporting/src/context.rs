@@ -3,6 +3,7 @@
 mod instance_info;
 mod intervals;
 mod living_members;
+pub(crate) mod records;
 mod standing;
 mod switch;
 pub(crate) mod ticks;

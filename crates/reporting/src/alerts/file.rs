@@ -7,12 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use bellwether_store::states::ALERTS;
-use bellwether_store::{DiskHealth, StateFile, read_records, write_records};
+use bellwether_store::{DiskHealth, StateFile, read_records};
 use serde_json::value::RawValue;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
 use super::AlertsState;
+use crate::context::records::{decode, encode};
 use crate::rules::alert_book::SharedRecord;
 use crate::rules::budget::Budget;
 
@@ -67,8 +68,7 @@ impl AlertsFile {
         self.tried_at = Some(Instant::now());
         let (file, records) = (self.file.clone(), state.share());
         self.writing = Some(spawn_blocking(move || {
-            let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok());
-            file.write(&write_records(records)).ok().map(|()| version)
+            file.write(&encode(&records)).ok().map(|()| version)
         }));
     }
 }
@@ -76,12 +76,7 @@ impl AlertsFile {
 fn read(file: &StateFile) -> Vec<SharedRecord> {
     file.read(
         "some alerts in a file cannot be read: they are known only if another node has them",
-        |content| {
-            let (records, damaged) = read_records(content).unwrap_or_else(|| without_checksums(content));
-            let known = Vec::from_iter(records.iter().filter_map(|record| serde_json::from_slice(record).ok()));
-            let is_whole = damaged == 0 && known.len() == records.len();
-            (known, is_whole)
-        },
+        |content| decode(read_records(content).unwrap_or_else(|| without_checksums(content))),
     )
 }
 
@@ -106,6 +101,7 @@ mod tests {
 
     use bellwether_config::Alerting;
     use bellwether_store::states::UNREAD;
+    use bellwether_store::write_records;
     use tokio::task::yield_now;
     use tokio::time::advance;
 
