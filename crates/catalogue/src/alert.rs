@@ -43,6 +43,8 @@ pub const PAGED_AS: &str = "paged_as";
 pub const NODE_FAILURE: &str = "node_failure";
 /// Type of the alert about a service that is unhealthy or silent.
 pub const SERVICE_FAILURE: &str = "service_health_failure";
+/// Type of the alert about a service that is degraded.
+const SERVICE_DEGRADED: &str = "service_degraded";
 /// Type of the alert about a circuit breaker of a node that refuses calls.
 pub const BREAKER_OPEN: &str = "circuit_breaker_open";
 /// Type and source of the alerts that Prometheus sends.
@@ -158,8 +160,7 @@ pub fn is_per_node(payload: &Value) -> bool {
 /// a service fails on all hosts.
 #[doc(hidden)]
 pub fn is_one_for_all_nodes(key: &str) -> bool {
-    key.strip_prefix(SERVICE_FAILURE)
-        .is_some_and(|rest| rest.starts_with(':'))
+    matches!(key.split_once(':'), Some((SERVICE_FAILURE | SERVICE_DEGRADED, _)))
 }
 
 /// The key of the alerts of one type about one subject.
@@ -184,6 +185,7 @@ fn ended_types(alert_type: &str) -> Vec<String> {
         return Vec::new();
     };
     let endings: &[&str] = match name {
+        "service_degradation" => return vec![SERVICE_DEGRADED.to_owned()],
         "store" => &["failure", "startup_failed", "shutdown_failed"],
         "health" => &["degraded", "critical"],
         "resource" => &["warning", "critical"],

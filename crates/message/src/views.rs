@@ -33,7 +33,9 @@ pub use self::instance::InstanceInfo;
 pub use self::member::{ClientInfo, Member, Subscriber};
 pub use self::publish::{LaterMessage, PeerOutcome};
 pub use self::selector::Selector;
-pub use self::services::{HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags};
+pub use self::services::{
+    CheckRun, HostInfo, HostList, Service, ServiceCounts, ServiceHost, ServiceList, ServiceStatus, Tags,
+};
 pub use self::silence::{NewSilence, Silence, SilenceChange, SilenceState};
 pub use self::snapshot::{
     ForeignNode, InstanceSnapshot, LaneSnapshot, Link, ProcessSnapshot, Snapshot, WorstSubscriber,

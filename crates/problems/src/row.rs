@@ -157,6 +157,11 @@ impl Kind {
         format!("{self}:{subject}")
     }
 
+    /// Whether each node raises and ends its own part of one alert, whose subject is a service.
+    pub fn has_parts(self) -> bool {
+        matches!(self, Self::ServiceHealthFailure | Self::ServiceDegraded)
+    }
+
     /// The kind of an alert that a node has raised itself. `None` for the alert of a program, whatever its type.
     pub fn of_alert(key: &str, reporter: &str, context: &Map<String, Value>) -> Option<Self> {
         let (alert_type, subject) = key.split_once(':')?;

@@ -173,6 +173,15 @@ table! {
         .doctor(Check::Services, Level::Warning, "it has reported so, has stopped to report, or its check fails")
         .remedy("the-alert-service_health_failure",
             "repair it; if it is gone for good, run `bellwether services NAME --forget`");
+    /// A service works, but not well, or its check exits with 1.
+    ServiceDegraded = "service_degraded": Row::new(Condition, Client, Warning, "grace_ms").after_seconds(30)
+        .doctor(Check::Services, Level::Warning, "it has reported so, or its check has")
+        .remedy("the-alert-service_degraded", "see `bellwether services NAME`");
+    /// A service runs nowhere, because its hosts were shut down and are overdue.
+    ServiceStopped = "service_stopped": Row::new(Condition, Mesh, Error, "stopped_at").after_seconds(600)
+        .doctor(Check::Services, Level::Warning, "no host that runs has this service")
+        .remedy("the-alert-service_stopped",
+            "start one of its hosts; if they are gone for good, run `bellwether forget NODE`");
     /// A metric is beyond the critical limit of a threshold.
     MetricCritical = "metric_critical": Row::new(Condition, Client, Critical, "rule")
         .remedy("the-alert-metric_critical", "look at the program that publishes it, or change the threshold");
@@ -391,10 +400,6 @@ table! {
         .explained_by(LOSSES)
         .doctor(Check::Processes, Level::Warning, "its runs wait")
         .remedy("problems-without-an-alert", "check its log and the stream with its events: `bellwether streams`");
-    /// A service works, but not well.
-    ServiceDegraded = "service_degraded": Row::without_alert(Client, Warning, WORKS)
-        .doctor(Check::Services, Level::Warning, "it has reported so, or its check has")
-        .remedy("the-alert-service_health_failure", "see `bellwether services NAME`");
     /// The node that keeps the health of a service does not answer.
     ServiceUnknown = "service_unknown": Row::without_alert(Mesh, Warning, "the absent node has the alert")
         .explained_by(LOSSES)

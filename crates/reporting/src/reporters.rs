@@ -8,7 +8,7 @@ mod clock;
 mod duplicates;
 mod expiries;
 mod health;
-mod lives;
+pub(crate) mod lives;
 mod members;
 mod meshes;
 mod metrics;

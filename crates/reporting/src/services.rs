@@ -6,12 +6,16 @@ mod alerting;
 mod asking;
 mod deputies;
 mod file;
+mod moving;
+mod stopped;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bellwether_catalogue::Message;
 use bellwether_catalogue::families::health::{ComponentHealth, NodeStatus};
 use bellwether_catalogue::field::Object;
+use bellwether_config::CheckSettings;
 use bellwether_lock::Mutex;
 use bellwether_message::Draft;
 #[doc(inline)]
@@ -29,7 +33,7 @@ use crate::alerts::AlertsPart;
 use crate::alerts::silences::OwnProfile;
 use crate::context::Part;
 use crate::rules::budget::Budget;
-use crate::rules::services::{Cards, MAX_ENTRIES, Report, ServiceTable, stopped_service};
+use crate::rules::services::{Cards, CheckAlert, MAX_ENTRIES, Refused, Report, ServiceTable, Stop};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Log lines about reports that the table refuses.
@@ -42,8 +46,8 @@ pub(crate) type ServicesPart = Part<ServicesState, AlertsPart>;
 pub(crate) struct ServicesState {
     table: Mutex<ServiceTable>,
     cards: Mutex<Cards>,
-    /// The names of this node's checks; `None` until the program has said them.
-    checks: Mutex<Option<BTreeSet<String>>>,
+    /// The stops that other nodes have not been told yet, with their times.
+    stops: Mutex<Vec<(Stop, Duration)>>,
     file: Mutex<ServicesFile>,
     logging: Mutex<Budget>,
 }
@@ -53,7 +57,7 @@ impl Default for ServicesState {
         Self {
             table: Mutex::default(),
             cards: Mutex::default(),
-            checks: Mutex::default(),
+            stops: Mutex::default(),
             file: Mutex::default(),
             logging: Mutex::new(LOGGING),
         }
@@ -76,25 +80,38 @@ impl ServicesPart {
         let Some(report) = Report::read(draft, self.id()) else {
             return;
         };
-        alerting::end_store_failure(self, &report);
-        let state = &self.state;
-        let is_named = |checks: &BTreeSet<String>| checks.contains(&report.service);
-        let is_check = report.node == self.id().as_str() && state.checks.lock().as_ref().is_some_and(is_named);
-        let (at, now) = (self.now(), self.uptime());
-        let is_kept = state.table.lock().on_report(report, is_check, at, now);
-        if !is_kept && state.logging.lock().take(1, now) {
-            tracing::warn!(
+        let (state, at, now) = (&self.state, self.now(), self.uptime());
+        let kept = state.table.lock().on_report(report.clone(), false, at, now);
+        if kept != Err(Refused::Foreign) {
+            alerting::end_store_failure(self, &report);
+        }
+        match kept.err().filter(|_| state.logging.lock().take(1, now)) {
+            Some(Refused::Full) => tracing::warn!(
                 max = MAX_ENTRIES,
                 "the health of further services is not kept: remove old ones with `bellwether services NAME --forget`"
-            );
+            ),
+            Some(Refused::Foreign) => tracing::warn!(
+                service = report.service,
+                topic = report.topic,
+                "a report is ignored: the service has a check, or reports on another topic"
+            ),
+            None => {}
         }
     }
 
     /// Removes a service if a message that this node has published says that it has stopped in order.
     pub(crate) fn record_stop(&self, draft: &Draft) {
-        if let Some((service, node)) = stopped_service(draft, self.id()) {
-            remove(self, &service, node.as_deref());
+        if let Some(stop) = Stop::read(draft, self.id()) {
+            let now = self.uptime();
+            let here = (stop.node.is_none() && stop.is_for_any_topic()).then_some(&*stop.service);
+            let hosts = removing(self, here, |table| table.on_stop(&stop, now));
+            moving::pass_on(self, &stop, hosts);
         }
+    }
+
+    /// The grace period of the services that have none of their own. Zero: they have no alerts.
+    fn default_grace(&self) -> Duration {
+        self.integration.settings.borrow().alerting.service_after
     }
 }
 
@@ -102,9 +119,9 @@ impl Services {
     /// The services that report through this node, by name. No other node is asked.
     pub fn here(&self) -> Vec<(String, ServiceHost)> {
         let table = self.node.state.table.lock();
-        let entries = table.entries();
-        entries
-            .map(|entry| (entry.service.clone(), entry.view(self.node.id())))
+        table
+            .entries()
+            .map(|entry| (entry.service.clone(), table.view(entry, self.node.id())))
             .collect()
     }
 
@@ -115,26 +132,42 @@ impl Services {
 
     /// Names the checks that the program runs for this node. The services of its earlier checks are removed.
     #[doc(hidden)]
-    pub fn set_checks(&self, names: BTreeSet<String>) {
-        let state = &self.node.state;
-        *state.checks.lock() = Some(names.clone());
-        removing(&self.node, None, |table| table.keep_checks(&names));
+    pub fn set_checks(&self, checks: &BTreeMap<String, CheckSettings>) {
+        let alerts = checks.iter().map(|(name, check)| {
+            let (severity, grace) = (check.options().severity(), check.options().grace);
+            (
+                (name.clone(), self.node.id().to_string()),
+                CheckAlert { severity, grace },
+            )
+        });
+        removing(&self.node, None, |table| table.set_checks(alerts.collect()));
     }
 
-    /// Publishes the result of a check, also while the integration is disabled.
+    /// Keeps and publishes the result of a check, also while the integration is disabled. If an alert is near, returns the
+    /// time within which the check has to run again.
     #[doc(hidden)]
-    pub fn report_check(&self, name: &str, status: NodeStatus, details: Object) {
-        let message = ComponentHealth::new(name, self.node.id(), status).details(details);
-        if let Err(err) = self.node.publish_typed(&message, None) {
+    pub fn report_check(&self, name: &str, status: NodeStatus, details: Object) -> Option<Duration> {
+        let (node, message_type) = (&self.node, ComponentHealth::TYPE);
+        let payload = serde_json::to_value(ComponentHealth::new(name, node.id(), status).details(details)).ok()?;
+        let draft = node.draft_payload(message_type, payload, None).ok()?;
+        // Not by `publish`, which would take the message for the report of a client.
+        if let Err(err) = node.publish_traced(message_type.instance, &draft) {
             tracing::debug!(check = name, %err, "cannot publish the result of a check");
         }
+        let (default_grace, at, now) = (node.default_grace(), node.now(), node.uptime());
+        let mut table = node.state.table.lock();
+        table.on_report(Report::read(&draft, node.id())?, true, at, now).ok()?;
+        let grace = table.check_alert(name).grace.unwrap_or(default_grace);
+        table
+            .entry(&(name.to_owned(), node.id().to_string()))?
+            .look_again_within(grace, now)
     }
-}
 
-/// Removes a service, on one host or on all. Returns the hosts on which it was known.
-fn remove(node: &ServicesPart, service: &str, host: Option<&str>) -> Vec<String> {
-    let here = host.is_none_or(|host| host == node.id().as_str()).then_some(service);
-    removing(node, here, |table| table.remove(service, host))
+    /// Gives the names of this node's services to many other nodes, before a clean stop.
+    #[doc(hidden)]
+    pub async fn hand_over_card(&self) {
+        deputies::hand_over(&self.node).await;
+    }
 }
 
 /// Finds silent services, raises their alerts, and keeps the table on disk and its names at other nodes.
@@ -142,11 +175,9 @@ pub(crate) async fn run(node: ServicesPart) {
     let state = &node.state;
     asking::answer_nodes(&node);
     deputies::answer_nodes(&node);
+    moving::answer_nodes(&node);
     file::restore(&node).await;
-    let checks = state.checks.lock().clone();
-    if let Some(checks) = checks {
-        removing(&node, None, |table| table.keep_checks(&checks));
-    }
+    removing(&node, None, ServiceTable::remove_former_checks);
     let watching = async {
         let (mut ticks, mut alerting) = (node.interval(PERIOD), Alerting::default());
         let mut profile = OwnProfile::default();
@@ -177,5 +208,5 @@ pub(crate) async fn run(node: ServicesPart) {
             file::write_if_due(&node).await;
         }
     };
-    tokio::join!(watching, keeping);
+    tokio::join!(watching, keeping, moving::run(&node), stopped::run(&node));
 }

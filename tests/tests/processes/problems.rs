@@ -74,6 +74,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         NodeCrashing | DuplicateNodeId => scene!(members::one_crashes_and_has_a_twin),
         MeshesJoined => scene!(members::one_is_of_another_mesh),
         ServiceUnknown => scene!(members::one_takes_its_service_along),
+        ServiceStopped => scene!(members::the_only_host_of_a_service_stays_away),
         NodeNotReady => scene!(members::the_seed_is_away),
         VersionsDiffer => scene!(members::one_is_not_upgraded),
         NatsSubjectsDiffer | NodeSilent | CopiesMissing | StreamUnprotected => scene!(settings::do_not_fit),

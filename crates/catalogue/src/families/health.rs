@@ -11,7 +11,7 @@ use crate::word::words;
 
 words! {
     /// Health of a node or a component.
-    NodeStatus { Healthy "healthy", Degraded "degraded", Unhealthy "unhealthy", Unknown "unknown" }
+    NodeStatus { Healthy "healthy", Degraded "degraded", Unhealthy "unhealthy" | "down" | "failed" | "critical", Unknown "unknown" }
     /// Health of a cluster.
     ClusterStatus { Healthy "healthy", Degraded "degraded", Unhealthy "unhealthy" }
     /// Whether more than half of the nodes are up.

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{NodeId, Timestamp, named};
+use crate::{NodeId, Severity, Timestamp, named};
 
 /// The tags of a host, such as `role` = `web`.
 pub type Tags = BTreeMap<String, String>;
@@ -29,7 +29,7 @@ named! {
 }
 
 impl ServiceStatus {
-    /// Whether the status leads to an alert: unhealthy or silent.
+    /// Whether the status counts as a failure: unhealthy or silent.
     pub fn is_failing(self) -> bool {
         matches!(self, Self::Silent | Self::Unhealthy)
     }
@@ -57,6 +57,9 @@ pub struct ServiceHost {
     /// The tags of the reporting node.
     #[serde(default, skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
+    /// The severity of the alert about its failure, if its check has set one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub severity: Option<Severity>,
 }
 
 impl ServiceHost {
@@ -71,6 +74,7 @@ impl ServiceHost {
             last_report: None,
             details: Map::new(),
             tags: Tags::new(),
+            severity: None,
         }
     }
 }
@@ -157,6 +161,9 @@ pub struct ServiceList {
     pub services: Vec<Service>,
     /// Nodes that have not answered. Their services are `unknown`, or not listed if no other node has their names.
     pub missing: Vec<NodeId>,
+    /// Whether services were left out because the client may not see them; `withheld` in JSON.
+    #[serde(default, rename = "withheld", skip_serializing_if = "std::ops::Not::not")]
+    pub has_withheld: bool,
 }
 
 /// The host of a node.
@@ -180,4 +187,15 @@ pub struct HostList {
     pub hosts: BTreeMap<NodeId, HostInfo>,
     /// Nodes that have not answered. They are listed with their tags only, if another node has these.
     pub missing: Vec<NodeId>,
+}
+
+/// The result of one run of a check.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckRun {
+    pub check: String,
+    pub status: ServiceStatus,
+    pub duration_ms: u64,
+    /// `None` for a client that may not receive the results of checks.
+    pub output: Option<String>,
 }

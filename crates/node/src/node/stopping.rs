@@ -67,7 +67,8 @@ impl Node {
             }
             inner.broker.refuse_publishes_in(Instance::Security);
             if let Some(announced) = announced {
-                let _ = timeout(within / 4, announced).await;
+                let services = self.services();
+                let _ = timeout(within / 4, async { tokio::join!(announced, services.hand_over_card()) }).await;
             }
             // The other half of the time is for the feeds.
             let stranded = match keeps_waiting {

@@ -10,6 +10,10 @@ pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     for service in &facts.lists.services.services {
         found.extend(unwell(service).into_iter().chain(unknown(facts, service)));
     }
+    if facts.lists.services.has_withheld {
+        let words = "services could not be checked: this client is denied some of them";
+        found.push(Problem::new(Kind::NotChecked, Check::Services, words));
+    }
     // An absent node is a problem of its own.
     let missing = facts.lists.services.missing.iter();
     let silent = Vec::from_iter(
@@ -52,7 +56,12 @@ fn unwell(service: &Service) -> Option<Problem> {
         ServiceStatus::Degraded => Kind::ServiceDegraded,
         _ => return None,
     };
-    on_hosts(kind, service, |host| host.status == service.status)
+    let (failing, default) = (
+        service.hosts.iter().filter(|host| host.status.is_failing()),
+        kind.row().severity,
+    );
+    let severity = failing.map(|host| host.severity.unwrap_or(default)).max();
+    Some(on_hosts(kind, service, |host| host.status == service.status)?.severity(severity.unwrap_or(default)))
 }
 
 /// A host that may be away is no problem while the service is known on another host.

@@ -284,13 +284,13 @@ impl Keeper {
 
     fn in_book(&self, kind: Kind, key: &str) -> Option<OpenAlert> {
         let (book, (_, subject)) = (self.node.state.book.lock(), key.split_once(':')?);
-        if kind == Kind::ServiceHealthFailure {
+        let worst: Ongoing<'_> = book.ongoing_of(key).max_by_key(|alert| alert.severity)?;
+        if kind.has_parts() {
             // Each node raises and ends its own part of that alert.
             let context = Map::from_iter([("service".to_owned(), json!(subject))]);
             let fails_here = book.fails_at(key, self.node.id().as_str());
-            return fails_here.then(|| self.own_alert(subject, kind.row().severity, context));
+            return fails_here.then(|| self.own_alert(subject, worst.severity, context));
         }
-        let worst: Ongoing<'_> = book.ongoing_of(key).max_by_key(|alert| alert.severity)?;
         Some(OpenAlert {
             subject: subject.to_owned(),
             severity: worst.severity,
@@ -324,7 +324,7 @@ impl Keeper {
     fn delay(&self, kind: Kind) -> Duration {
         let settings = self.node.integration.settings.borrow();
         match kind {
-            Kind::ServiceHealthFailure => settings.alerting.service_after,
+            _ if kind.has_parts() => settings.alerting.service_after,
             Kind::SubscriberAbsent | Kind::WorkersAbsent => settings.alerting.absent_after,
             _ => kind.row().delay,
         }

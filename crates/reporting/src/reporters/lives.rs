@@ -9,6 +9,7 @@ use bellwether_message::{NodeId, Source, Timestamp};
 use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 
+use crate::context::Context;
 use crate::reporters::ReportersPart;
 use crate::rules::budget::Budget;
 
@@ -32,13 +33,7 @@ pub(super) async fn run(node: ReportersPart, mesh: Mesh) {
     loop {
         ticks.tick().await;
         let mut absent = mesh.absent_lives();
-        absent.retain(|member| {
-            member
-                .zone
-                .as_ref()
-                .zip(mesh.zone())
-                .is_none_or(|(theirs, own)| theirs == own)
-        });
+        absent.retain(|member| is_of_own_zone(&mesh, member));
         report_stopped(&node, &mesh, &absent);
         report_crashing(&node, &mesh);
         if node.uptime() >= search_at {
@@ -97,13 +92,24 @@ impl Ephemeral {
     }
 }
 
+/// Whether a member has stopped and is overdue, and this node is the one of its zone to say so.
+pub(crate) fn reports_as_overdue(node: &Context, mesh: &Mesh, member: &MemberLife) -> bool {
+    let now = node.now();
+    let had_time = member.since >= Some(now.before(node.uptime())) || node.uptime() >= OTHERS_START_WITHIN;
+    member.is_overdue(now) && had_time && is_of_own_zone(mesh, member) && mesh.reports_on(&member.node)
+}
+
+fn is_of_own_zone(mesh: &Mesh, member: &MemberLife) -> bool {
+    member
+        .zone
+        .as_ref()
+        .zip(mesh.zone())
+        .is_none_or(|(theirs, own)| theirs == own)
+}
+
 fn report_stopped(node: &ReportersPart, mesh: &Mesh, absent: &[MemberLife]) {
     let now = node.now();
-    let started_at = now.before(node.uptime());
-    let had_time = |member: &MemberLife| member.since >= Some(started_at) || node.uptime() >= OTHERS_START_WITHIN;
-    let overdue = absent
-        .iter()
-        .filter(|member| member.is_overdue(now) && had_time(member) && mesh.reports_on(&member.node));
+    let overdue = absent.iter().filter(|member| reports_as_overdue(node, mesh, member));
     let problems = overdue.map(|MemberLife { node, since, .. }| {
         let since = since.unwrap_or(Timestamp::from_millis(0));
         let words =

@@ -1,28 +1,49 @@
 //! The last health of each service that has reported through one node.
 
 mod cards;
+mod deadline;
+mod moving;
+mod ownership;
 mod report;
 mod trouble;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_message::views::{Service, ServiceHost, ServiceStatus};
-use bellwether_message::{NodeId, Timestamp};
+use bellwether_message::{NodeId, Severity, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use self::cards::{Card, Cards, RENEW_EVERY};
-pub use self::report::{Report, stopped_service};
+pub use self::moving::{by_own_clock, names_one_host, supersedes};
+pub use self::report::{Report, Stop};
 pub use self::trouble::Trouble;
 
 /// Entries of one node. When the table is full, a new entry replaces the entry with the oldest report among those that
-/// neither fail nor have an interval; if there is none, it is refused.
+/// neither fail nor have an interval; if there is none, it is refused. The up to 256 checks are added in any case.
 pub const MAX_ENTRIES: usize = 1_024;
-/// Reports that a service may miss before it is silent.
-const MISSED_REPORTS: u32 = 3;
-/// Added to the time of these reports, so that the third is not missed by a few milliseconds.
-const SLACK: Duration = Duration::from_millis(500);
+
+/// The name of a service, and its host.
+pub type Key = (String, String);
+
+/// What a check has set for its alerts. `None`: as for all services.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CheckAlert {
+    /// Severity of the alert about its failure.
+    pub severity: Option<Severity>,
+    /// How long it fails before it has an alert.
+    pub grace: Option<Duration>,
+}
+
+/// Why a report is not kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refused {
+    /// The table is full.
+    Full,
+    /// The service belongs to a check, or to the publishers of another topic.
+    Foreign,
+}
 
 /// A service on one host. It is stored as this JSON: a new field needs a default, and none may be renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,29 +69,117 @@ pub struct Entry {
     /// Whether a check of this node reports it. It ends with that check.
     #[serde(default)]
     pub is_check: bool,
+    /// Since when it has been failing, or degraded. Unlike `since`, it stays when an unhealthy service falls silent.
+    #[serde(default)]
+    unwell_since: Option<Timestamp>,
+    /// The status that it had before the present status.
+    #[serde(default)]
+    previous: Option<ServiceStatus>,
+    /// The time that was left until its deadline, at the last tick.
+    #[serde(default)]
+    left_ms: Option<u64>,
+    /// When it counts as silent, unless it reports.
+    #[serde(skip)]
+    deadline: Option<Duration>,
     /// When the last report arrived in this epoch; zero for an entry of an earlier epoch.
     #[serde(skip)]
     heard_at: Duration,
+    /// When it became well, degraded or failing in this epoch.
+    #[serde(skip)]
+    changed_at: Duration,
+    /// When it was last compared with the entries of other nodes, since that change.
+    #[serde(skip)]
+    compared_at: Option<Duration>,
+    /// Whether this node is the one to raise its alert, by that comparison.
+    #[serde(skip)]
+    is_leading: bool,
+}
+
+fn is_unwell(status: ServiceStatus) -> bool {
+    status >= ServiceStatus::Degraded
+}
+
+/// Whether two statuses lead to the same alert.
+fn are_alike(one: ServiceStatus, other: ServiceStatus) -> bool {
+    one == other || (one.is_failing() && other.is_failing())
 }
 
 impl Entry {
-    /// The entry as others see it, without tags.
-    pub fn view(&self, reporting_node: &NodeId) -> ServiceHost {
-        let mut host = ServiceHost::unknown(self.node.clone(), reporting_node.clone(), self.topic.clone());
-        (host.status, host.since, host.last_report) = (self.status, Some(self.since), Some(self.last_report));
-        host.details.clone_from(&self.details);
-        host
+    fn new((service, node): Key, at: Timestamp) -> Self {
+        Self {
+            service,
+            node,
+            topic: String::new(),
+            status: ServiceStatus::Unknown,
+            since: at,
+            last_report: at,
+            interval_ms: None,
+            details: Map::new(),
+            is_check: false,
+            unwell_since: None,
+            previous: None,
+            left_ms: None,
+            deadline: None,
+            heard_at: Duration::ZERO,
+            changed_at: Duration::ZERO,
+            compared_at: None,
+            is_leading: false,
+        }
+    }
+
+    /// Returns whether the status is new.
+    fn set_status(&mut self, status: ServiceStatus, at: Timestamp, now: Duration) -> bool {
+        if status == self.status {
+            return false;
+        }
+        if !are_alike(status, self.status) {
+            (self.unwell_since, self.changed_at) = (is_unwell(status).then_some(at), now);
+            (self.compared_at, self.is_leading) = (None, false);
+        }
+        (self.previous, self.status, self.since) = (Some(self.status), status, at);
+        true
+    }
+
+    /// Its status or, while that is unknown, its previous status.
+    pub fn last_known_status(&self) -> ServiceStatus {
+        self.previous
+            .filter(|_| self.status == ServiceStatus::Unknown)
+            .unwrap_or(self.status)
+    }
+
+    /// Whether the status is sure enough for an alert: a check has failed more than once, and no other node knows better
+    /// about a program.
+    pub fn is_confirmed(&self, trouble: &Trouble) -> bool {
+        match self.is_check {
+            true => self.since != self.last_report || trouble.has_relapsed(),
+            false => self.is_leading || !self.can_move(),
+        }
+    }
+
+    /// The time within which a check has to run again, or other nodes have to be asked again, because an alert is near.
+    pub fn look_again_within(&self, grace: Duration, now: Duration) -> Option<Duration> {
+        trouble::look_again_within(now.saturating_sub(self.changed_at), grace).filter(|_| is_unwell(self.status))
+    }
+
+    /// Its service and host.
+    pub fn key(&self) -> Key {
+        (self.service.clone(), self.node.clone())
+    }
+
+    fn is_named(&self, name: &str, node: Option<&str>) -> bool {
+        Service::is_named(&self.service, name) && node.is_none_or(|node| node == self.node)
     }
 }
 
 /// The services of one node.
 #[derive(Debug, Default)]
 pub struct ServiceTable {
-    /// By service and originating node.
-    entries: BTreeMap<(String, String), Entry>,
-    /// Rises when an entry is added or removed, or changes its status.
+    entries: BTreeMap<Key, Entry>,
+    /// The checks of this node; `None` until the program has named them.
+    checks: Option<BTreeMap<Key, CheckAlert>>,
+    /// Rises with each change that should soon be on disk.
     pub version: u64,
-    /// Rises when an entry is added or removed.
+    /// Rises when an entry is added or removed, and when the checks are set.
     pub names_version: u64,
     /// Reports that were not kept because the table was full.
     pub refused: u64,
@@ -82,50 +191,88 @@ impl ServiceTable {
         self.entries.values()
     }
 
+    /// The entry of a service on a host.
+    pub fn entry(&self, key: &Key) -> Option<&Entry> {
+        self.entries.get(key)
+    }
+
+    /// An entry as others see it, without tags.
+    pub fn view(&self, entry: &Entry, reporting_node: &NodeId) -> ServiceHost {
+        let mut host = ServiceHost::unknown(entry.node.clone(), reporting_node.clone(), entry.topic.clone());
+        (host.status, host.since, host.last_report) = (entry.status, Some(entry.since), Some(entry.last_report));
+        host.details.clone_from(&entry.details);
+        host.severity = entry.is_check.then(|| self.check(&entry.key())?.severity).flatten();
+        host
+    }
+
+    /// The entries of a service.
+    pub fn of(&self, service: &str) -> impl Iterator<Item = &Entry> {
+        let from = self.entries.range((service.to_owned(), String::new())..);
+        from.map(|(_, entry)| entry)
+            .take_while(move |entry| entry.service == service)
+    }
+
     /// Whether a service has an entry.
     pub fn has(&self, service: &str) -> bool {
-        let mut from = self.entries.range((service.to_owned(), String::new())..);
-        from.next().is_some_and(|(_, entry)| entry.service == service)
+        self.of(service).next().is_some()
+    }
+
+    /// What the check of a service has set, if it has a check.
+    pub fn check_alert(&self, service: &str) -> CheckAlert {
+        let checked = self.of(service).find(|entry| entry.is_check);
+        checked.and_then(|entry| self.check(&entry.key())).unwrap_or_default()
+    }
+
+    fn check(&self, key: &Key) -> Option<CheckAlert> {
+        self.checks.as_ref()?.get(key).copied()
     }
 
     /// Adds the entries of an earlier epoch, except those that have reported since.
-    pub fn restore(&mut self, entries: impl IntoIterator<Item = Entry>) {
-        for entry in entries.into_iter().take(MAX_ENTRIES.saturating_sub(self.entries.len())) {
-            let key = (entry.service.clone(), entry.node.clone());
-            self.entries.entry(key).or_insert(entry);
+    pub fn restore(&mut self, entries: impl IntoIterator<Item = Entry>, at: Timestamp, now: Duration) {
+        let mut programs = self.entries().filter(|entry| !entry.is_check).count();
+        for mut entry in entries {
+            if self.entries.contains_key(&entry.key()) || (!entry.is_check && programs >= MAX_ENTRIES) {
+                continue;
+            }
+            programs += usize::from(!entry.is_check);
+            entry.set_deadline(entry.left_after_restart(at), now);
+            self.entries.insert(entry.key(), entry);
             self.names_version += 1;
         }
     }
 
-    /// Keeps a report. Returns false if the table is full.
-    pub fn on_report(&mut self, report: Report, is_check: bool, at: Timestamp, now: Duration) -> bool {
-        let key = (report.service.clone(), report.node.clone());
-        let before = self.entries.get(&key).map(|entry| (entry.status, entry.since));
-        if before.is_none() {
-            if !self.make_room() {
-                self.refused += 1;
-                return false;
-            }
-            self.names_version += 1;
+    /// Keeps the report of a program, or the result of a check.
+    ///
+    /// # Errors
+    /// [`Refused`]; no entry has changed.
+    pub fn on_report(&mut self, report: Report, is_check: bool, at: Timestamp, now: Duration) -> Result<(), Refused> {
+        let key = (report.service, report.node);
+        let known = self.entries.get(&key);
+        let may_replace = known.is_none_or(|entry| ownership::may_report(&report.topic, &entry.service, &entry.topic));
+        if !may_replace || is_check != self.check(&key).is_some() {
+            return Err(Refused::Foreign);
         }
-        let since = before
-            .filter(|(status, _)| *status == report.status)
-            .map(|(_, since)| since);
-        self.version += u64::from(since.is_none());
-        let entry = Entry {
-            service: report.service,
-            node: report.node,
-            topic: report.topic,
-            status: report.status,
-            since: since.unwrap_or(at),
-            last_report: at,
-            interval_ms: report.interval_ms,
-            details: report.details,
-            is_check,
-            heard_at: now,
-        };
-        self.entries.insert(key, entry);
-        true
+        let is_new = known.is_none();
+        if is_new && !is_check && !self.make_room() {
+            self.refused += 1;
+            return Err(Refused::Full);
+        }
+        let entry = self
+            .entries
+            .entry(key)
+            .or_insert_with_key(|key| Entry::new(key.clone(), at));
+        let status = report.status.unwrap_or(match entry.status {
+            // A word that is not understood is no good news.
+            status @ (ServiceStatus::Unhealthy | ServiceStatus::Degraded) => status,
+            _ => ServiceStatus::Unknown,
+        });
+        let has_changed = entry.set_status(status, at, now);
+        (entry.topic, entry.interval_ms, entry.details) = (report.topic, report.interval_ms, report.details);
+        (entry.is_check, entry.last_report, entry.heard_at) = (is_check, at, now);
+        entry.set_deadline(entry.longest_pause(), now);
+        self.version += u64::from(is_new || has_changed || entry.reports_seldom());
+        self.names_version += u64::from(is_new);
+        Ok(())
     }
 
     fn make_room(&mut self) -> bool {
@@ -138,36 +285,49 @@ impl ServiceTable {
         oldest.is_some_and(|key| self.entries.remove(&key).is_some())
     }
 
-    /// Marks the services that have missed their reports. After a restart, each has its whole time again.
+    /// Marks the services that have missed their reports.
     pub fn on_tick(&mut self, at: Timestamp, now: Duration) {
         for entry in self.entries.values_mut() {
-            let may_pause = |ms| {
-                Duration::from_millis(ms)
-                    .saturating_mul(MISSED_REPORTS)
-                    .saturating_add(SLACK)
-            };
-            let has_missed = entry
-                .interval_ms
-                .is_some_and(|ms| now.saturating_sub(entry.heard_at) > may_pause(ms));
-            if has_missed && entry.status != ServiceStatus::Silent {
-                (entry.status, entry.since) = (ServiceStatus::Silent, at);
-                self.version += 1;
+            if entry.count_down(now) && !entry.awaits_comparison(now) {
+                self.version += u64::from(entry.set_status(ServiceStatus::Silent, at, now));
             }
         }
     }
 
-    /// Removes a service, on one host or on all. Returns the hosts on which it was known.
+    /// Removes a service, on one host or on all, except the result of a check. Returns the hosts on which it was removed.
     pub fn remove(&mut self, name: &str, node: Option<&str>) -> Vec<String> {
-        self.remove_where(|entry| Service::is_named(&entry.service, name) && node.is_none_or(|node| node == entry.node))
+        self.remove_where(|entry| entry.is_named(name, node))
     }
 
-    /// Removes the services of checks other than these.
-    pub fn keep_checks(&mut self, names: &BTreeSet<String>) {
-        self.remove_where(|entry| entry.is_check && !names.contains(&entry.service));
+    /// Removes a program that has stopped in order, unless it has reported since. Returns the hosts on which it was removed.
+    pub fn on_stop(&mut self, stop: &Stop, stopped_at: Duration) -> Vec<String> {
+        self.remove_where(|entry| {
+            entry.is_named(&stop.service, stop.node.as_deref())
+                && entry.heard_at <= stopped_at
+                && ownership::may_remove(&stop.topic, &entry.service, &entry.topic)
+        })
     }
 
+    /// Sets the checks of this node, and removes the results of other checks.
+    pub fn set_checks(&mut self, checks: BTreeMap<Key, CheckAlert>) {
+        self.names_version += u64::from(!checks.is_empty());
+        self.checks = Some(checks);
+        self.remove_former_checks();
+    }
+
+    /// Removes the results of checks that this node no longer has, if it knows its checks.
+    pub fn remove_former_checks(&mut self) {
+        if self.checks.is_some() {
+            self.remove_where(|entry| entry.is_check);
+        }
+    }
+
+    /// Never removes the entry of a present check.
     fn remove_where(&mut self, is_gone: impl Fn(&Entry) -> bool) -> Vec<String> {
-        let gone = self.entries.extract_if(.., |_, entry| is_gone(entry));
+        let is_checked = |key: &Key| self.checks.as_ref().is_some_and(|checks| checks.contains_key(key));
+        let gone = self
+            .entries
+            .extract_if(.., |key, entry| is_gone(entry) && !is_checked(key));
         let nodes: Vec<String> = gone.map(|(_, entry)| entry.node).collect();
         self.version += nodes.len() as u64;
         self.names_version += nodes.len() as u64;

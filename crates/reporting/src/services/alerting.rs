@@ -11,54 +11,87 @@ use crate::alerts::named;
 use crate::rules::services::{Entry, Report, ServiceTable, Trouble};
 use crate::services::ServicesPart;
 
-const KIND: Kind = Kind::ServiceHealthFailure;
+const KINDS: [Kind; 2] = [Kind::ServiceHealthFailure, Kind::ServiceDegraded];
 
-/// The recent failures of this node's services.
+/// The recent troubles of this node's services, for each of the [`KINDS`].
 #[derive(Debug, Default)]
-pub(super) struct Alerting(BTreeMap<String, Trouble>);
+pub(super) struct Alerting([Troubles; 2]);
+
+/// By service.
+type Troubles = BTreeMap<String, Trouble>;
 
 impl Alerting {
     pub(super) fn check(&mut self, node: &ServicesPart) {
-        let keeper = node.keeper();
-        if !keeper.is_ready() {
-            return;
+        if node.keeper().is_ready() {
+            for (kind, troubles) in KINDS.into_iter().zip(&mut self.0) {
+                check_kind(node, kind, troubles);
+            }
         }
-        let (grace, now) = (node.integration.settings.borrow().alerting.service_after, node.uptime());
-        if grace.is_zero() {
-            self.0.clear();
-            return keeper.report(KIND, [], |_| true);
-        }
-        let (table, mut failing) = (&node.state.table, BTreeMap::<String, Vec<Entry>>::new());
-        for entry in table.lock().entries().filter(|entry| entry.status.is_failing()) {
-            failing.entry(entry.service.clone()).or_default().push(entry.clone());
-        }
-        self.0
-            .retain(|service, trouble| table.lock().has(service) && !trouble.is_over(now));
-        for service in failing.keys() {
-            let new = || match node.known_alerts().fails_at(&KIND.key(service), node.id().as_str()) {
-                true => Trouble::alerted(now),
-                false => Trouble::default(),
-            };
-            self.0.entry(service.clone()).or_insert_with(new);
-        }
-        let is_due = |(service, trouble): (&String, &mut Trouble)| {
-            trouble
-                .on_check(failing.contains_key(service), grace, now)
-                .then(|| service.clone())
-        };
-        let due: BTreeSet<String> = self.0.iter_mut().filter_map(is_due).collect();
-        let problems = due
-            .iter()
-            .filter_map(|service| Some(failure(service, failing.get(service)?)));
-        // A service that this node has lost with its disk may still fail.
-        keeper.report(KIND, problems, |alert| {
-            let service = &alert.subject;
-            !due.contains(service) && !failing.contains_key(service) && table.lock().has(service)
-        });
     }
 }
 
-fn failure(service: &str, entries: &[Entry]) -> Problem {
+fn kind_of(status: ServiceStatus) -> Option<Kind> {
+    match status {
+        ServiceStatus::Degraded => Some(Kind::ServiceDegraded),
+        _ => status.is_failing().then_some(Kind::ServiceHealthFailure),
+    }
+}
+
+fn check_kind(node: &ServicesPart, kind: Kind, troubles: &mut Troubles) {
+    let (table, default_grace, now) = (&node.state.table, node.default_grace(), node.uptime());
+    let grace_of = |service: &str| table.lock().check_alert(service).grace.unwrap_or(default_grace);
+    let has_alert = |kind: Kind, service: &str| node.known_alerts().fails_at(&kind.key(service), node.id().as_str());
+    let mut unwell = BTreeMap::<String, Vec<Entry>>::new();
+    for entry in table
+        .lock()
+        .entries()
+        .filter(|entry| kind_of(entry.status) == Some(kind))
+    {
+        unwell.entry(entry.service.clone()).or_default().push(entry.clone());
+    }
+    troubles.retain(|service, trouble| table.lock().has(service) && !trouble.is_over(now));
+    for service in unwell.keys() {
+        troubles
+            .entry(service.clone())
+            .or_insert_with(|| match has_alert(kind, service) {
+                true => Trouble::alerted(now),
+                false => Trouble::default(),
+            });
+    }
+    troubles.retain(|service, _| !grace_of(service).is_zero());
+    let (mut due, mut problems) = (BTreeSet::new(), Vec::new());
+    for (service, trouble) in troubles {
+        let (mut entries, grace) = (unwell.remove(service).unwrap_or_default(), grace_of(service));
+        if !trouble.on_check(!entries.is_empty(), grace, now) {
+            continue;
+        }
+        due.insert(service);
+        entries.retain(|entry| entry.is_confirmed(trouble));
+        if !entries.is_empty() {
+            let (problem, severity) = (
+                problem(kind, service, &entries),
+                table.lock().check_alert(service).severity,
+            );
+            problems.push(match kind {
+                Kind::ServiceDegraded => problem.context(json!({"grace_ms": grace.as_millis()})),
+                _ => problem.severity(severity.unwrap_or(kind.row().severity)),
+            });
+        }
+    }
+    node.keeper().report(kind, problems, |alert| {
+        let service = &alert.subject;
+        let statuses = Vec::from_iter(table.lock().of(service).map(Entry::last_known_status));
+        let ends_it = |status: &ServiceStatus| match kind_of(*status) {
+            None => true,
+            // A service that has got worse keeps its warning until it has the other alert.
+            Some(other) => other != kind && (other == Kind::ServiceDegraded || has_alert(other, service)),
+        };
+        // A service that this node has lost with its disk may still fail.
+        grace_of(service).is_zero() || (!due.contains(service) && !statuses.is_empty() && statuses.iter().all(ends_it))
+    });
+}
+
+fn problem(kind: Kind, service: &str, entries: &[Entry]) -> Problem {
     let status = entries
         .iter()
         .map(|entry| entry.status)
@@ -71,7 +104,7 @@ fn failure(service: &str, entries: &[Entry]) -> Problem {
     if let Some(output) = checked.and_then(|entry| entry.details.get("output")) {
         context["output"] = output.clone();
     }
-    let mut problem = Problem::new(KIND, service, format!("{service} is {status} on {hosts}")).context(context);
+    let mut problem = Problem::new(kind, service, format!("{service} is {status} on {hosts}")).context(context);
     // Silence is observed all the time.
     if entries.iter().all(|entry| entry.status != ServiceStatus::Silent) {
         problem.observed_at = entries.iter().map(|entry| entry.last_report).max();
@@ -89,8 +122,10 @@ pub(super) fn removing<T>(node: &ServicesPart, named: Option<&str>, remove: impl
     removed.retain(|service| !table.has(service));
     drop(table);
     for service in removed {
-        node.keeper()
-            .end(Problem::new(KIND, &service, "").context(json!({"service": service})));
+        for kind in KINDS {
+            node.keeper()
+                .end(Problem::new(kind, &service, "").context(json!({"service": service})));
+        }
     }
     result
 }
@@ -100,7 +135,7 @@ pub(super) fn end_store_failure(node: &ServicesPart, report: &Report) {
     let Some(store) = report
         .store
         .as_ref()
-        .filter(|_| report.status == ServiceStatus::Healthy)
+        .filter(|_| report.status == Some(ServiceStatus::Healthy))
     else {
         return;
     };

@@ -5,15 +5,17 @@ use std::future::ready;
 use std::time::Duration;
 
 use bellwether_mesh::{Lane, Life, NoAnswer, Subject, Wire};
-use bellwether_message::NodeId;
+use bellwether_message::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::alerting::removing;
 use super::{HostInfo, HostList, Service, ServiceHost, ServiceList, ServiceStatus, Services};
-use crate::rules::services::Card;
+use crate::context::LivingMembers;
+use crate::rules::services::{Card, names_one_host, supersedes};
 use crate::services::ServicesPart;
 
 /// Longest wait for a node that is not known to be away, so that a list takes less than a second.
-const ANSWER_WITHIN: Duration = Duration::from_millis(800);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(800);
 /// On the lane that every link has.
 const STATE: Subject<Wanted, NodeState> = Subject::new("services.state", Lane::Urgent).within(ANSWER_WITHIN);
 const FORGET: Subject<Forget, Vec<String>> =
@@ -28,6 +30,8 @@ struct Wanted {
     only_host: bool,
     /// Whether the details of healthy services are left out.
     is_brief: bool,
+    /// By the clock of the asking node.
+    asked_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,7 +39,20 @@ struct Wanted {
 struct NodeState {
     host: HostInfo,
     services: Vec<(String, ServiceHost)>,
+    /// In an answer: the cards that the node keeps. In the state of a missing node: its own card.
     cards: Vec<Card>,
+    /// The services that have a check on the node's own host. Nodes up to 0.4.0 do not say.
+    checks: Option<BTreeSet<String>>,
+    /// How far the node's clock is ahead of the clock of the asking node.
+    ahead_ms: i64,
+}
+
+/// Where the services of the mesh run.
+pub(super) struct Census {
+    /// The services of the nodes that have answered.
+    pub(super) present: BTreeSet<String>,
+    /// The nodes that have not answered, each with its card if another node has that.
+    pub(super) missing: BTreeMap<NodeId, Option<Card>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -76,6 +93,13 @@ fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
             host.details.clear();
         }
     }
+    let table = node.state.table.lock();
+    let checked = table
+        .entries()
+        .filter(|entry| entry.is_check && is_wanted(&entry.service));
+    state.checks = Some(checked.map(|entry| entry.service.clone()).collect());
+    drop(table);
+    state.ahead_ms = wanted.asked_at.map_or(0, |asked_at| ahead_ms(node, asked_at));
     state.cards = node.state.cards.lock().all().cloned().collect();
     for card in &mut state.cards {
         card.services.retain(|(service, ..)| is_wanted(service));
@@ -83,9 +107,53 @@ fn own_state(node: &ServicesPart, wanted: &Wanted) -> NodeState {
     state
 }
 
+/// How far this node's clock is ahead of the clock of a node that has just asked.
+pub(super) fn ahead_ms(node: &ServicesPart, asked_at: Timestamp) -> i64 {
+    node.now().as_millis().saturating_sub(asked_at.as_millis())
+}
+
+/// The hosts of each service. A program that has reported through several nodes is there once.
+fn hosts_by_service(states: BTreeMap<NodeId, NodeState>) -> BTreeMap<String, Vec<ServiceHost>> {
+    let mut hosts: BTreeMap<String, Vec<ServiceHost>> = BTreeMap::new();
+    let mut of_programs: BTreeMap<(String, String), Vec<(ServiceHost, i64)>> = BTreeMap::new();
+    for (node, state) in states {
+        for (service, mut host) in state.services {
+            host.tags.clone_from(&state.host.tags);
+            let may_be_check =
+                host.node == node.as_str() && state.checks.as_ref().is_none_or(|checks| checks.contains(&service));
+            match may_be_check || !names_one_host(&host.node) {
+                true => hosts.entry(service).or_default().push(host),
+                false => of_programs
+                    .entry((service, host.node.clone()))
+                    .or_default()
+                    .push((host, state.ahead_ms)),
+            }
+        }
+    }
+    for ((service, _), all) in of_programs {
+        let newest = all
+            .iter()
+            .filter(|other| !all.iter().any(|one| supersedes(&service, one, other)));
+        hosts
+            .entry(service.clone())
+            .or_default()
+            .extend(newest.map(|(host, _)| host.clone()));
+    }
+    hosts
+}
+
 fn forget_here(node: &ServicesPart, Forget { service, node: host }: &Forget) -> Vec<String> {
-    let mut hosts = super::remove(node, service, host.as_deref());
-    hosts.extend(node.state.cards.lock().remove(service, host.as_deref()));
+    let (host, living) = (host.as_deref(), LivingMembers::of(node));
+    let here = host
+        .is_none_or(|host| host == node.id().as_str())
+        .then_some(service.as_str());
+    let mut hosts = removing(node, here, |table| table.remove(service, host));
+    hosts.extend(
+        node.state
+            .cards
+            .lock()
+            .remove(service, host, |other| living.has_node(other)),
+    );
     hosts
 }
 
@@ -108,17 +176,11 @@ impl Services {
             names: names.to_vec(),
             only_host: false,
             is_brief,
+            asked_at: Some(self.node.now()),
         };
         let (states, missing) = self.states(&wanted).await;
-        let mut hosts: BTreeMap<String, Vec<ServiceHost>> = BTreeMap::new();
-        for state in states.into_values() {
-            for (service, mut host) in state.services {
-                host.tags.clone_from(&state.host.tags);
-                if select(&mut host) {
-                    hosts.entry(service).or_default().push(host);
-                }
-            }
-        }
+        let mut hosts = hosts_by_service(states);
+        hosts.values_mut().for_each(|hosts| hosts.retain_mut(&select));
         let mut list = ServiceList::default();
         list.missing = missing;
         list.services = Vec::from_iter(hosts.into_iter().filter_map(|(name, hosts)| Service::of(name, hosts)));
@@ -141,7 +203,8 @@ impl Services {
         list
     }
 
-    /// Removes a service at all nodes, on one host or on all, until it reports again. That ends its alert.
+    /// Removes a service at all nodes, on one host or on all, until it reports again. That ends its alert. The result of a
+    /// check stays while its node runs.
     pub async fn forget(&self, service: &str, node: Option<&str>) -> Forgotten {
         let forget = Forget {
             service: service.to_owned(),
@@ -153,16 +216,36 @@ impl Services {
         Forgotten { forgotten, missing }
     }
 
+    pub(super) async fn census(&self) -> Census {
+        let wanted = Wanted {
+            is_brief: true,
+            ..Wanted::default()
+        };
+        let (mut states, missing) = self.states(&wanted).await;
+        let with_card = |node| {
+            let card = states.remove(&node).and_then(|mut state| state.cards.pop());
+            (node, card)
+        };
+        let missing = missing.into_iter().map(with_card).collect();
+        let services = states.into_values().flat_map(|state| state.services);
+        Census {
+            present: services.map(|(service, _)| service).collect(),
+            missing,
+        }
+    }
+
     /// The states of all nodes, and the nodes that have not answered. Their states are made from their cards.
     async fn states(&self, wanted: &Wanted) -> (BTreeMap<NodeId, NodeState>, Vec<NodeId>) {
+        let own = own_state(&self.node, wanted);
         let (mut states, missing) = self.ask_others(&STATE, wanted).await;
-        states.insert(self.node.id().clone(), own_state(&self.node, wanted));
+        states.insert(self.node.id().clone(), own);
         let mut cards: Vec<Card> = states.values_mut().flat_map(|state| state.cards.drain(..)).collect();
         cards.retain(|card| missing.contains(&card.node));
         // The newest card is the last. Of equal versions, the shorter card has forgotten a service.
         cards.sort_by_key(|card| (card.version, std::cmp::Reverse(card.services.len())));
         for card in cards {
             let mut state = NodeState::default();
+            state.cards.push(card.clone());
             let unknown = |(service, node, topic)| (service, ServiceHost::unknown(node, card.node.clone(), topic));
             state.services = card.services.into_iter().map(unknown).collect();
             state.host.tags = card.tags;
@@ -173,7 +256,7 @@ impl Services {
 
     /// Returns the answers, and the members without one. Nodes of earlier releases, which have no services, and ephemeral
     /// nodes that are gone are in neither.
-    async fn ask_others<Q: Wire, A: Wire + Send + 'static>(
+    pub(super) async fn ask_others<Q: Wire, A: Wire + Send + 'static>(
         &self,
         subject: &Subject<Q, A>,
         question: &Q,

@@ -16,6 +16,9 @@ const KEEP_CARD: Subject<Card, bool> = Subject::new("services.card", Lane::Urgen
 const DEPUTIES: usize = 2;
 /// Nodes that are tried, since those of earlier releases refuse cards.
 const MAX_TRIED: usize = 8;
+/// Nodes that get the card of a node that stops, and the longest wait for them.
+const KEEPERS_OF_LAST_CARD: usize = 16;
+const HAND_OVER_WITHIN: Duration = Duration::from_millis(300);
 /// Interval at which the deputies are chosen again while the card stays the same.
 const CHOOSE_EVERY: Duration = Duration::from_secs(10);
 
@@ -69,16 +72,14 @@ impl Deputies {
 
     async fn send(&mut self, node: &ServicesPart, mesh: &Mesh) {
         let epochs: BTreeMap<NodeId, Epoch> = node.living().into_iter().collect();
-        let ranked = mesh.ranked_for(node.id().as_str()).into_iter();
-        let lasting = ranked.filter(|other| other != node.id() && !mesh.is_ephemeral(other));
-        let candidates = lasting.filter_map(|other| epochs.get(&other).map(|epoch| (other, *epoch)));
+        let candidates = candidates(node, mesh).filter_map(|other| epochs.get(&other).map(|epoch| (other, *epoch)));
         let (before, now) = (std::mem::take(&mut self.sent), node.uptime());
         for candidate in candidates.take(MAX_TRIED) {
             let is_current =
                 |sent: &&Sent| (sent.version == self.version || !sent.is_kept) && now < sent.at + RENEW_EVERY;
             let sent = match before.get(&candidate).filter(is_current) {
                 Some(sent) => *sent,
-                None => match mesh.ask(&KEEP_CARD, &candidate.0, &self.card(node)).await {
+                None => match mesh.ask(&KEEP_CARD, &candidate.0, &card(node, self.version)).await {
                     answer @ (Ok(_) | Err(NoAnswer::Refused)) => Sent {
                         version: self.version,
                         at: now,
@@ -97,17 +98,43 @@ impl Deputies {
             self.choose_at = now;
         }
     }
+}
 
-    fn card(&self, node: &ServicesPart) -> Card {
-        let table = node.state.table.lock();
-        let entries = table.entries();
-        let services = entries.map(|entry| (entry.service.clone(), entry.node.clone(), entry.topic.clone()));
-        Card {
-            node: node.id().clone(),
-            version: (node.epoch(), self.version),
-            tags: self.content.1.clone(),
-            services: services.collect(),
-        }
+/// Sends the last card of this epoch to many nodes, since the deputies may be shut down together with this node.
+pub(super) async fn hand_over(node: &ServicesPart) {
+    let has_had_services = node.state.table.lock().names_version > 0;
+    let is_missed = |mesh: &&Mesh| has_had_services && !mesh.is_ephemeral(node.id()) && !mesh.leaves_for_good();
+    if let Some(mesh) = node.mesh().filter(is_missed) {
+        let (subject, nodes) = (
+            KEEP_CARD.within(HAND_OVER_WITHIN),
+            candidates(node, mesh).take(KEEPERS_OF_LAST_CARD),
+        );
+        let asked = mesh.ask_all(&subject, nodes, &card(node, u64::MAX));
+        let _ = asked.all().await;
+    }
+}
+
+/// The nodes that may keep the card of this node, the first choice first.
+fn candidates(node: &ServicesPart, mesh: &Mesh) -> std::vec::IntoIter<NodeId> {
+    let mut ranked = mesh.ranked_for(node.id().as_str());
+    ranked.retain(|other| other != node.id() && !mesh.is_ephemeral(other));
+    ranked.into_iter()
+}
+
+fn card(node: &ServicesPart, version: u64) -> Card {
+    let (tags, table) = (node.tags(), node.state.table.lock());
+    let services = table
+        .entries()
+        .map(|entry| (entry.service.clone(), entry.node.clone(), entry.topic.clone()));
+    let checked = table.entries().filter(|entry| entry.is_check);
+    let severities =
+        checked.filter_map(|entry| Some((entry.service.clone(), table.check_alert(&entry.service).severity?)));
+    Card {
+        node: node.id().clone(),
+        version: (node.epoch(), version),
+        tags,
+        services: services.collect(),
+        severities: severities.collect(),
     }
 }
 

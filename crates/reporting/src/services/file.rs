@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use bellwether_store::states::SERVICES;
-use bellwether_store::{StateFile, read_records, write_records};
+use bellwether_store::{StateFile, read_records};
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use crate::context::records::{decode, encode};
 use crate::rules::services::{Card, Entry};
 use crate::services::ServicesPart;
 
@@ -42,7 +43,8 @@ pub(super) async fn restore(node: &ServicesPart) {
             Record::Card(card) => state.cards.lock().keep(card, Duration::ZERO),
         }
     }
-    state.table.lock().restore(entries);
+    let (at, now) = (node.now(), node.uptime());
+    state.table.lock().restore(entries, at, now);
     state.file.lock().is_open = true;
 }
 
@@ -96,21 +98,12 @@ fn write(node: &ServicesPart) -> JoinHandle<Option<(u64, u64)>> {
     let mut records: Vec<Record> = state.table.lock().entries().cloned().map(Record::Service).collect();
     records.extend(state.cards.lock().all().cloned().map(Record::Card));
     let file = node.file(SERVICES);
-    spawn_blocking(move || {
-        let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok());
-        let written = file.write(&write_records(records));
-        written.ok().map(|()| versions)
-    })
+    spawn_blocking(move || file.write(&encode(&records)).ok().map(|()| versions))
 }
 
 fn read(file: &StateFile) -> Vec<Record> {
     file.read(
         "some services in a file cannot be read: each is known again from its next report",
-        |content| {
-            let (records, damaged) = read_records(content).unwrap_or((Vec::new(), 1));
-            let known = Vec::from_iter(records.iter().filter_map(|record| serde_json::from_slice(record).ok()));
-            let is_whole = damaged == 0 && known.len() == records.len();
-            (known, is_whole)
-        },
+        |content| decode(read_records(content).unwrap_or((Vec::new(), 1))),
     )
 }

@@ -113,6 +113,17 @@ pub(super) async fn one_takes_its_service_along(mut stage: Stage) {
     check(&mut stage, "service_unknown:db", async |stage| stage.start("c").await).await;
 }
 
+pub(super) async fn the_only_host_of_a_service_stays_away(mut stage: Stage) {
+    stage.configure("c", "checks.db.command = ['true']");
+    stage.join("w a c").await;
+    stage.run("c", "services --run-checks").await;
+    let mut node = stage.take("c");
+    let mut drain = bellwether_tests::program::spawn(&mut node.command("drain --for 1s"));
+    node.exit_code().await;
+    drain.wait().await.unwrap();
+    check(&mut stage, "service_stopped:db", async |stage| stage.start("c").await).await;
+}
+
 pub(super) async fn the_seed_is_away(mut stage: Stage) {
     let seed = stage.host("b").mesh;
     stage.configure("w", &format!("seeds = ['{seed}']"));

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use bellwether_catalogue::alert::{is_about_itself, mark_as_end};
 use bellwether_message::Severity;
 use bellwether_message::planted::{Planted, is_planted};
-use bellwether_problems::{About, Kind};
+use bellwether_problems::About;
 use serde_json::json;
 
 use super::Keeper;
-use super::messages::SERVICE_RECOVERED;
+use super::messages::recovery_type;
 use crate::rules::alert_book::Ongoing;
 
 impl Keeper {
@@ -26,9 +26,9 @@ impl Keeper {
         }
         for (kind, key, member) in ends {
             let words = format!("Node {member} is forgotten");
-            match key.split_once(':').filter(|_| kind == Some(Kind::ServiceHealthFailure)) {
-                Some((_, service)) => {
-                    self.publish_recovery(SERVICE_RECOVERED, &member, &words, json!({"service": service}));
+            match kind.filter(|kind| kind.has_parts()).zip(key.split_once(':')) {
+                Some((kind, (_, service))) => {
+                    self.publish_recovery(recovery_type(kind), &member, &words, json!({"service": service}));
                 }
                 None => {
                     let context = mark_as_end(json!({"node": member}), &key);
@@ -59,7 +59,7 @@ fn gone_with<'a>(
         .copied()
         .filter(|_| failing.iter().all(|node| is_forgotten(node)));
     let node = match alert.kind().map(|kind| (kind, kind.row().about)) {
-        Some((Kind::ServiceHealthFailure, _)) => return failing.iter().copied().filter(is_gone).collect(),
+        Some((kind, _)) if kind.has_parts() => return failing.iter().copied().filter(is_gone).collect(),
         Some((_, About::OwnNode | About::Client)) => Some(reporter).filter(is_gone).or(forgotten),
         Some((_, About::Member)) => failing.first().copied().filter(is_gone),
         Some((_, About::Mesh)) => None,

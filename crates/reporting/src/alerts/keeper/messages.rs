@@ -9,9 +9,8 @@ use super::Keeper;
 use crate::alerts::collection::apply_own;
 use crate::integration::{Integration, Sent};
 
-/// Types of the alerts that a node or a service is back. The types are also the topics.
+/// Type and topic of the alert that a node is back.
 pub(crate) const NODE_RECOVERED: &str = "node_recovered";
-pub(super) const SERVICE_RECOVERED: &str = "service_health_recovered";
 
 /// Who gets a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +61,7 @@ impl Keeper {
         match alert_type {
             // Their keys come from the context. Only then does the book tell the hosts of a service apart.
             Kind::NodeFailure => integration = integration.about_node(&*problem.subject),
-            Kind::ServiceHealthFailure => {}
+            kind if kind.has_parts() => {}
             _ => context[ALERT_KEY] = problem.key().into(),
         }
         let title = title(problem, self.node.id());
@@ -72,9 +71,12 @@ impl Keeper {
     /// Returns whether the end was published.
     pub(super) fn publish_end(&self, over: &Problem) -> bool {
         let (own, context) = (self.node.id(), self.with_host(over));
-        if over.kind == Kind::ServiceHealthFailure {
-            let words = format!("{} no longer fails on {own}", over.subject);
-            return self.publish_recovery(SERVICE_RECOVERED, own.as_str(), &words, context);
+        if over.kind.has_parts() {
+            let words = match over.kind {
+                Kind::ServiceDegraded => format!("{} is no longer degraded on {own}", over.subject),
+                _ => format!("{} no longer fails on {own}", over.subject),
+            };
+            return self.publish_recovery(recovery_type(over.kind), own.as_str(), &words, context);
         }
         let (alert_type, context) = (self.type_of(over).name(), mark_as_end(context, &over.key()));
         self.send(
@@ -133,6 +135,14 @@ impl Keeper {
             apply_own(&self.node, id.seq);
         }
         true
+    }
+}
+
+/// Type and topic of the alert that ends one [part](Kind::has_parts) of an alert.
+pub(super) fn recovery_type(kind: Kind) -> &'static str {
+    match kind {
+        Kind::ServiceDegraded => "service_degradation_recovered",
+        _ => "service_health_recovered",
     }
 }
 

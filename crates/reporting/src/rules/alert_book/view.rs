@@ -124,7 +124,7 @@ impl Ongoing<'_> {
     pub fn kind(&self) -> Option<Kind> {
         let kind = Kind::of_alert(self.key, self.reporter.as_str(), self.context)?;
         // Nodes choose the keys of their alerts, which then have no former key. Only that of a service comes from its subject.
-        (self.former_key.is_none() || kind == Kind::ServiceHealthFailure).then_some(kind)
+        (self.former_key.is_none() || kind.has_parts()).then_some(kind)
     }
 
     /// The member that the alert reports as failed.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_message::views::{Service, Tags};
-use bellwether_message::{Epoch, NodeId};
+use bellwether_message::{Epoch, NodeId, Severity};
 use serde::{Deserialize, Serialize};
 
 /// Interval at which a node sends its card again, although it has not changed.
@@ -26,6 +26,9 @@ pub struct Card {
     pub tags: Tags,
     /// Name, originating node and topic of each service.
     pub services: Vec<(String, String, String)>,
+    /// The severities that its checks have set, by service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub severities: BTreeMap<String, Severity>,
 }
 
 /// The cards that a node keeps for others.
@@ -68,10 +71,11 @@ impl Cards {
         self.version += (before - self.kept.len()) as u64;
     }
 
-    /// Removes a service from all cards, on one host or on all. Returns the hosts on which it was listed.
-    pub fn remove(&mut self, name: &str, node: Option<&str>) -> Vec<String> {
+    /// Removes a service from the cards, on one host or on all. Returns the hosts on which it was listed. A node that `runs`
+    /// decides by itself, and sends a new card.
+    pub fn remove(&mut self, name: &str, node: Option<&str>, runs: impl Fn(&NodeId) -> bool) -> Vec<String> {
         let mut nodes = Vec::new();
-        for (card, _) in self.kept.values_mut() {
+        for (card, _) in self.kept.values_mut().filter(|(card, _)| !runs(&card.node)) {
             let gone = card.services.extract_if(.., |(service, host, _)| {
                 Service::is_named(service, name) && node.is_none_or(|node| node == host)
             });

@@ -11,7 +11,7 @@ use bellwether_message::views::ServiceStatus;
 use bellwether_message::{Draft, NodeId};
 use bellwether_text::quantity::Unit;
 use bellwether_text::shortened;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -31,8 +31,8 @@ pub struct Report {
     pub node: String,
     /// Topic of the message.
     pub topic: String,
-    /// Its health.
-    pub status: ServiceStatus,
+    /// Its health; `None` if the word is not understood.
+    pub status: Option<ServiceStatus>,
     /// The interval of its reports, if its details name one.
     pub interval_ms: Option<u64>,
     /// Its details.
@@ -42,7 +42,7 @@ pub struct Report {
 #[derive(Deserialize)]
 struct Fields<'a> {
     #[serde(borrow, alias = "check_name")]
-    component: Cow<'a, str>,
+    component: &'a RawValue,
     #[serde(borrow, alias = "result")]
     status: Cow<'a, str>,
     #[serde(borrow)]
@@ -61,9 +61,15 @@ struct Details<'a> {
     interval_ms: Option<&'a RawValue>,
 }
 
-/// A name that is given as a string, and not empty.
+/// A name that is given as a string or a number, and not empty.
 fn name_in(json: Option<&RawValue>) -> Option<String> {
-    let text: String = serde_json::from_str(json?.get()).ok()?;
+    let json = json?.get();
+    let is_number = json.starts_with(|first: char| first.is_ascii_digit() || first == '-');
+    let text: String = if is_number {
+        json.to_owned()
+    } else {
+        serde_json::from_str(json).ok()?
+    };
     (!text.is_empty()).then(|| shortened(&text, MAX_NAME_BYTES).to_owned())
 }
 
@@ -74,6 +80,16 @@ fn milliseconds(json: &RawValue) -> Option<u64> {
     number.or_else(|| Unit::Milliseconds.parse_setting(text))
 }
 
+fn status(word: &str) -> Option<ServiceStatus> {
+    Some(match word.trim().to_ascii_lowercase().as_str() {
+        "healthy" | "pass" | "passing" | "ok" | "up" => ServiceStatus::Healthy,
+        "degraded" | "warn" | "warning" => ServiceStatus::Degraded,
+        "unhealthy" | "fail" | "failed" | "timeout" | "down" | "critical" => ServiceStatus::Unhealthy,
+        "unknown" => ServiceStatus::Unknown,
+        _ => return None,
+    })
+}
+
 impl Report {
     /// Reads a message that the node `own` has published on `health`. `None` if it is not about a service.
     pub fn read(draft: &Draft, own: &NodeId) -> Option<Self> {
@@ -81,12 +97,6 @@ impl Report {
             return None;
         }
         let fields: Fields<'_> = serde_json::from_slice(&draft.payload).ok()?;
-        let status = match fields.status.to_ascii_lowercase().as_str() {
-            "healthy" | "pass" => ServiceStatus::Healthy,
-            "degraded" => ServiceStatus::Degraded,
-            "unhealthy" | "fail" | "timeout" => ServiceStatus::Unhealthy,
-            _ => ServiceStatus::Unknown,
-        };
         let json = fields.details.map_or("{}", RawValue::get);
         let named: Details<'_> = serde_json::from_str(json).unwrap_or_default();
         let mut details: Map<String, Value> = match json.len() {
@@ -94,17 +104,17 @@ impl Report {
             _ => tree::parse(json.as_bytes()).unwrap_or_default(),
         };
         details.extend(name_in(fields.error).map(|error| ("error".to_owned(), error.into())));
-        let component = Some(shortened(&fields.component, MAX_NAME_BYTES)).filter(|name| !name.is_empty())?;
+        let component = name_in(Some(fields.component))?;
         let store = name_in(named.store_id);
         let interval_ms = named.interval_ms.and_then(milliseconds);
         Some(Self {
             service: store
                 .as_ref()
-                .map_or_else(|| component.to_owned(), |store| format!("{component}:{store}")),
+                .map_or_else(|| component.clone(), |store| format!("{component}:{store}")),
             store,
             node: name_in(fields.node).unwrap_or_else(|| draft.originating_node.as_ref().unwrap_or(own).to_string()),
             topic: draft.topic.as_str().to_owned(),
-            status,
+            status: status(&fields.status),
             interval_ms: interval_ms.filter(|ms| *ms > 0),
             details,
         })
@@ -121,13 +131,35 @@ struct Lifecycle<'a> {
     node: Option<&'a RawValue>,
 }
 
-/// The service that has stopped in order by this message, and its host if that is not the node `own`.
-pub fn stopped_service(draft: &Draft, own: &NodeId) -> Option<(String, Option<String>)> {
-    if draft.event != SystemLifecycle::TYPE.tag && draft.event != ProcessLifecycle::TYPE.tag {
-        return None;
+/// A program has stopped in order. Nodes send it as this JSON: a new field needs a default.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// Name of its service.
+    pub service: String,
+    /// Its host; `None` for all hosts that report through this node.
+    pub node: Option<String>,
+    /// Topic of the message.
+    pub topic: String,
+}
+
+impl Stop {
+    /// Whether it may remove its service, on whichever topic that service reports.
+    pub fn is_for_any_topic(&self) -> bool {
+        super::ownership::may_remove(&self.topic, &self.service, "")
     }
-    let fields: Lifecycle<'_> = serde_json::from_slice(&draft.payload).ok()?;
-    let name = name_in(fields.name).filter(|_| fields.event.eq_ignore_ascii_case("stopped"))?;
-    let node = name_in(fields.node).or_else(|| draft.originating_node.as_ref().map(NodeId::to_string));
-    Some((name, node.filter(|node| node != own.as_str())))
+
+    /// Reads a message that the node `own` has published. `None` if it is not about such a stop.
+    pub fn read(draft: &Draft, own: &NodeId) -> Option<Self> {
+        if draft.event != SystemLifecycle::TYPE.tag && draft.event != ProcessLifecycle::TYPE.tag {
+            return None;
+        }
+        let fields: Lifecycle<'_> = serde_json::from_slice(&draft.payload).ok()?;
+        let name = name_in(fields.name).filter(|_| fields.event.eq_ignore_ascii_case("stopped"))?;
+        let node = name_in(fields.node).or_else(|| draft.originating_node.as_ref().map(NodeId::to_string));
+        Some(Self {
+            service: name,
+            node: node.filter(|node| node != own.as_str()),
+            topic: draft.topic.as_str().to_owned(),
+        })
+    }
 }

@@ -11,6 +11,12 @@ const MAX_CALM: Duration = Duration::from_secs(15 * 60);
 /// Earlier alerts of a service that has worked for this long no longer count.
 const FORGET_AFTER: Duration = Duration::from_secs(60 * 60);
 
+/// The time within which a service that has been unwell for `unwell_for` is looked at again, so that no alert rests on an old
+/// result. `None` once the grace period is over.
+pub(super) fn look_again_within(unwell_for: Duration, grace: Duration) -> Option<Duration> {
+    (unwell_for < grace).then(|| grace / 3)
+}
+
 /// The recent failures of one service at one node.
 #[derive(Debug, Clone, Default)]
 pub struct Trouble {
@@ -18,6 +24,8 @@ pub struct Trouble {
     /// The last check that found it failing, and whether that was the previous check.
     failed_at: Duration,
     was_failing: bool,
+    /// The separate failures that `failed_for` adds up.
+    failures: u32,
     is_due: bool,
     alerts: u32,
 }
@@ -39,14 +47,20 @@ impl Trouble {
         if is_failing {
             self.failed_for += if self.was_failing { passed } else { Duration::ZERO };
             self.failed_at = now;
+            self.failures = self.failures.saturating_add((!self.was_failing).into());
             if !self.is_due && self.failed_for >= grace {
                 (self.is_due, self.alerts) = (true, self.alerts.saturating_add(1));
             }
         } else if passed >= if self.is_due { self.calm(grace) } else { grace } {
-            (self.is_due, self.failed_for) = (false, Duration::ZERO);
+            (self.is_due, self.failed_for, self.failures) = (false, Duration::ZERO, 0);
         }
         self.was_failing = is_failing;
         self.is_due
+    }
+
+    /// Whether the service has failed again before it had worked for long enough.
+    pub fn has_relapsed(&self) -> bool {
+        self.failures > 1
     }
 
     fn calm(&self, grace: Duration) -> Duration {
