@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod processes {
     mod alerts;
+    mod checks;
     mod client_threads;
     mod config_reload;
     mod copies;

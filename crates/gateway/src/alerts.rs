@@ -11,6 +11,7 @@ use axum::response::Response;
 use bellwether::alerts::Paging;
 use bellwether::catalogue::Reason as Violation;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
+use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ use crate::body::{parse_json, read_within};
 use crate::request::{Call, InPath, path_parameters};
 use crate::response::json;
 use crate::routes::list_routes;
+use crate::services::hide_output;
 
 /// The topic of acknowledgements.
 const ACKNOWLEDGEMENTS: &str = "acknowledgements";
@@ -93,7 +95,8 @@ impl StateFilter {
 /// Lists the alerts in one state, or all that the node remembers.
 pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Result<Response, Refusal> {
     client.may_look()?;
-    Ok(json(&rows(&api.node.alerts(), query.state.select(&api.node.alerts()))))
+    let alerts = api.node.alerts();
+    Ok(json(&rows(&alerts, query.state.select(&alerts), client.caller())))
 }
 
 /// Returns one alert by its id, or by the id of a repetition.
@@ -101,7 +104,11 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     client.may_look()?;
     let alert_id = path_parameters(path)?;
     match api.node.alerts().one(&alert_id) {
-        Some(alert) => Ok(json(&AlertRow::new(alert, &api.node.alerts().paging()))),
+        Some(alert) => Ok(json(&AlertRow::new(
+            alert,
+            &api.node.alerts().paging(),
+            client.caller(),
+        ))),
         None => {
             let words = format!(
                 "this node knows no alert `{}`; GET /v1/alerts?state=all lists those it knows",
@@ -133,7 +140,7 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     Ok(match alerts.one(&alert_id).or_else(resolved) {
         Some(alert) => json(&Acknowledged {
             hint: alert.resolution.as_ref().and_then(|_| alert.after_resolution()),
-            alert: AlertRow::new(alert, &alerts.paging()),
+            alert: AlertRow::new(alert, &alerts.paging(), client.caller()),
         }),
         None => {
             let mut response = json(&json!({
@@ -156,7 +163,8 @@ pub(crate) struct AlertRow {
 }
 
 impl AlertRow {
-    fn new(alert: AlertView, paging: &Paging) -> Self {
+    fn new(mut alert: AlertView, paging: &Paging, caller: &Caller) -> Self {
+        hide_output(caller, &mut alert);
         Self {
             silenced: paging.silenced(&alert),
             alert,
@@ -164,9 +172,12 @@ impl AlertRow {
     }
 }
 
-pub(crate) fn rows(alerts: &Alerts, views: Vec<AlertView>) -> Vec<AlertRow> {
+pub(crate) fn rows(alerts: &Alerts, views: Vec<AlertView>, caller: &Caller) -> Vec<AlertRow> {
     let paging = alerts.paging();
-    views.into_iter().map(|alert| AlertRow::new(alert, &paging)).collect()
+    views
+        .into_iter()
+        .map(|alert| AlertRow::new(alert, &paging, caller))
+        .collect()
 }
 
 /// The answer to an acknowledgement.

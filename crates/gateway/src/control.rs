@@ -10,6 +10,7 @@ use bellwether::NodeId;
 use bellwether::audit::Change;
 use bellwether::members::{Fate, ForgetError, Kept, RetireError};
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_message::views::CheckRun;
 use bellwether_text::{quantity, with_causes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -90,6 +91,12 @@ pub enum ControlRequest {
     },
     /// Stop the node.
     Stop(Stop),
+    /// Run the checks with these names once, or all checks. The reply has the results, or a name that no check has.
+    #[doc(hidden)]
+    RunChecks {
+        names: Vec<String>,
+        reply: oneshot::Sender<Result<Vec<CheckRun>, String>>,
+    },
 }
 
 /// How to stop a node.
@@ -155,7 +162,7 @@ impl Control {
     }
 
     /// Takes a place for a request, so that it cannot be refused after its first step.
-    fn reserve(&self) -> Result<mpsc::OwnedPermit<ControlRequest>, Refusal> {
+    pub(crate) fn reserve(&self) -> Result<mpsc::OwnedPermit<ControlRequest>, Refusal> {
         self.requests.clone().try_reserve_owned().map_err(|err| match err {
             mpsc::error::TrySendError::Full(_) => {
                 let words = format!("{MAX_WAITING_REQUESTS} requests are already waiting; try again later");
@@ -370,13 +377,13 @@ async fn answer(api: &Api, still_running: Vec<NodeId>) -> Result<Response, Refus
     }))
 }
 
-fn control(api: &Api) -> Result<&Control, Refusal> {
+pub(crate) fn control(api: &Api) -> Result<&Control, Refusal> {
     api.control.as_ref().ok_or_else(|| {
         let words = "this node is part of another program, which alone decides when it stops and how it is configured";
         Refusal::new(Reason::NotControlled, words)
     })
 }
 
-fn stopping() -> Refusal {
+pub(crate) fn stopping() -> Refusal {
     Refusal::new(Reason::Stopping, "the node is stopping")
 }

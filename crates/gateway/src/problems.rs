@@ -116,7 +116,7 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
         .into_iter()
         .filter(|alert| alert.state != AlertState::Cleared);
     let (seen, hidden): (Vec<_>, Vec<_>) = ongoing.partition(|alert| may_see(caller, alert));
-    lists.alerts = lists.or_unread(Check::Alerts, as_read(alerts::rows(&node.alerts(), seen)));
+    lists.alerts = lists.or_unread(Check::Alerts, as_read(alerts::rows(&node.alerts(), seen, caller)));
     for (check, is_partial) in [
         (Check::Alerts, !hidden.is_empty()),
         (Check::Services, hides_services.into_inner()),
@@ -131,7 +131,7 @@ fn may_see(caller: &Caller, alert: &AlertView) -> bool {
     let is_denied = |topic: &str| caller.is_denied(Instance::Alerts, topic);
     match Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) {
         // It names the service, with its hosts and details.
-        Some(Kind::ServiceHealthFailure) if caller.has_denials(Instance::Health) => false,
+        Some(kind) if kind.row().check == Check::Services && caller.has_denials(Instance::Health) => false,
         _ if !caller.has_denials(Instance::Alerts) => true,
         None => false,
         Some(kind) => {

@@ -1,15 +1,21 @@
 //! `GET /v1/services` and `GET /v1/hosts`: the health of the services on all nodes, and the tags of their hosts.
+//! `POST /v1/checks/run`: runs the checks of this node.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
 use bellwether::audit::Change;
 use bellwether::services::{ServiceHost, Tags};
-use bellwether::{Instance, Pattern};
+use bellwether::{AlertView, Instance, Pattern};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_problems::Kind;
 use bellwether_text::excerpt;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::oneshot;
 
+use crate::control::{ControlRequest, control, stopping};
 use crate::request::{Call, InPath, path_parameters, query_flag};
 use crate::response::{json, large_json};
 use crate::routes::list_routes;
@@ -18,6 +24,8 @@ use crate::routes::list_routes;
 const MAX_ITEMS: usize = 256;
 /// Hosts in an answer from which it is written on another thread.
 const MANY_HOSTS: usize = 2_000;
+/// The topic on `health` with the results of checks.
+const RESULTS: &str = "component_health";
 
 list_routes! {
     /// The health of the services on all nodes
@@ -25,18 +33,27 @@ list_routes! {
     /// ?names text (web,db) - only these services, separated by commas
     /// ?tags text (role=web) - only hosts with all of these tags, separated by commas
     /// ?brief boolean - count the healthy hosts, and do not list them
-    /// 200 {services: Service[], missing: text[]} - the services by name, and the nodes that have not answered
+    /// 200 {services: Service[], missing: text[], withheld?: boolean} - the services by name, the nodes that have not
+    ///   answered, and whether services that the client may not see were left out
     /// Service = {service: text, status: ServiceStatus, healthy degraded unhealthy silent unknown: count,
     ///   hosts: {node reporting_node topic: text, status: ServiceStatus, since last_report: time|null, details?: object,
-    ///   tags?: {*: text}}[]}
+    ///   tags?: {*: text}, severity?: text}[]}
     /// ServiceStatus = 'healthy'|'degraded'|'unhealthy'|'silent'|'unknown'
     GET "/v1/services" services = list, errors BadQuery;
 
     /// Forget a service at all nodes, until it reports again
+    /// The result of a check stays while its node runs.
     /// {service} text<257> (web) - name of the service
     /// ?node text (web-7) - only on this host
     /// 200 {forgotten missing: text[]} - the hosts on which it was known, and the nodes that have not answered
     DELETE "/v1/services/{service}" forget_service = forget, errors UnknownService;
+
+    /// Run the configured checks of this node once
+    /// Waits for all results, which count like those of any other run. The output needs the right to receive
+    /// `health:component_health`.
+    /// ?names text (web,db) - only these checks, separated by commas
+    /// 200 {check: text, status: ServiceStatus, duration_ms: count, output: text|null}[] - the results, by name
+    POST "/v1/checks/run" run_checks = run_checks, errors BadQuery UnknownService NotControlled Stopping;
 
     /// The tags of all hosts, and their use of processors and memory
     /// Asks all nodes, and takes less than a second.
@@ -66,6 +83,33 @@ pub(crate) struct ForgetQuery {
     node: Option<String>,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ChecksQuery {
+    names: Option<String>,
+}
+
+/// Removes the output of checks from an alert, unless the client may receive that alert or the results of checks.
+pub(crate) fn hide_output(caller: &Caller, alert: &mut AlertView) {
+    let kind = alert.key.split(':').next().and_then(Kind::from_name);
+    let Some(kind) = kind.filter(|kind| kind.has_parts()) else {
+        return;
+    };
+    let topics = [kind.name(), &format!("system_alerts:{}", alert.severity)];
+    let may_receive_alert = topics.iter().any(|topic| caller.may_receive(Instance::Alerts, topic))
+        && !topics.iter().any(|topic| caller.is_denied(Instance::Alerts, topic));
+    if !may_receive_alert && !caller.may_receive(Instance::Health, RESULTS) {
+        for context in alert
+            .nodes
+            .iter_mut()
+            .map(|node| &mut node.context)
+            .chain([&mut alert.context])
+        {
+            context.remove("output");
+        }
+    }
+}
+
 /// Whether a client may know of a service. Its details are only for clients that may receive its messages.
 pub(crate) fn may_see(caller: &Caller, host: &ServiceHost) -> bool {
     let may_look = caller.has_look_permission() && !caller.is_denied(Instance::Health, &host.topic);
@@ -82,13 +126,17 @@ async fn list(Call { api, client, query }: Call<ServicesQuery>) -> Result<Respon
         wanted_tags(query.tags.as_deref())?,
         query_flag("brief", query.brief.as_deref())?,
     );
+    let has_withheld = AtomicBool::new(false);
     let select = |host: &mut ServiceHost| {
         if !client.may_receive(Instance::Health, &host.topic) {
             host.details.clear();
         }
-        has_all(&host.tags, &tags) && may_see(client.caller(), host)
+        let (is_wanted, is_seen) = (has_all(&host.tags, &tags), may_see(client.caller(), host));
+        has_withheld.fetch_or(is_wanted && !is_seen, Ordering::Relaxed);
+        is_wanted && is_seen
     };
-    let list = api.node.services().list_where(&names, is_brief, select).await;
+    let mut list = api.node.services().list_where(&names, is_brief, select).await;
+    list.has_withheld = has_withheld.into_inner();
     Ok(match list.services.iter().map(|service| service.hosts.len()).sum() {
         ..MANY_HOSTS => json(&list),
         _ => large_json(move || list).await,
@@ -113,13 +161,33 @@ async fn forget(Call { api, client, query }: Call<ForgetQuery>, path: InPath) ->
             .map(|node| format!(" on {}", excerpt(&node)))
             .unwrap_or_default();
         let words = format!(
-            "no node that answers knows a service `{}`{on}; `bellwether services` lists them",
+            "no node that answers knows a service `{}`{on} that can be forgotten; `bellwether services` lists them, and \
+             a check ends when it is removed from the configuration",
             excerpt(&service)
         );
         return Err(Refusal::new(Reason::UnknownService, words));
     }
     client.audit(Change::new("service", &service, "forget").fields(json!({"nodes": done.forgotten})));
     Ok(json(&done))
+}
+
+async fn run_checks(Call { api, client, query }: Call<ChecksQuery>) -> Result<Response, Refusal> {
+    client.may_administer()?;
+    let (names, (reply, results)) = (items("names", query.names.as_deref(), "web,db")?, oneshot::channel());
+    control(&api)?
+        .reserve()?
+        .send(ControlRequest::RunChecks { names, reply });
+    let mut results = results.await.map_err(|_| stopping())?.map_err(|name| {
+        let words = format!(
+            "this node has no check `{}`; add it to the configuration, and run `bellwether reload`",
+            excerpt(&name)
+        );
+        Refusal::new(Reason::UnknownService, words)
+    })?;
+    if !client.may_receive(Instance::Health, RESULTS) {
+        results.iter_mut().for_each(|result| result.output = None);
+    }
+    Ok(json(&results))
 }
 
 /// The items of a parameter with commas. An empty variable in a script must not select everything.

@@ -153,7 +153,7 @@ async fn status_server(lab: &Lab) -> SocketAddr {
                     let status = String::from_utf8_lossy(&request[5..8]);
                     if status != "han" {
                         let _ = socket
-                            .write_all(format!("HTTP/1.1 {status} X\r\n\r\n").as_bytes())
+                            .write_all(format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n").as_bytes())
                             .await;
                     }
                 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bellwether_client::{Client, Path, Service, ServiceHost, ServiceList, ServiceStatus};
+use bellwether_message::views::CheckRun;
 use bellwether_message::views::roster::span;
 use bellwether_message::{NodeId, Timestamp};
 use clap::Args;
@@ -19,6 +20,10 @@ use crate::table::Columns;
 
 const SERVICES: Columns = Columns("SERVICE STATUS HOSTS WHERE");
 const HOSTS: Columns = Columns("SERVICE NODE STATUS SINCE LAST_REPORT TAGS DETAILS");
+const RUNS: Columns = Columns("CHECK STATUS DURATION_MS OUTPUT");
+/// Longest wait for the results of checks: a run that is under way, and the next run, may each take an hour.
+const RUNS_WITHIN: Duration = Duration::from_mins(121);
+const WITHHELD: &str = "some services are not shown, since this client may not see them; select others by name";
 /// Pause between two requests of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
@@ -39,6 +44,9 @@ pub(crate) struct Services {
     /// With --forget: only on this host
     #[arg(long, value_name = "HOST", requires = "forget")]
     on: Option<String>,
+    /// Have the node run its configured checks once, or the named checks, and print their results
+    #[arg(long, conflicts_with_all = ["watch", "tags", "forget"])]
+    run_checks: bool,
     #[command(flatten)]
     node: NodeOptions,
 }
@@ -51,6 +59,9 @@ struct Forgotten {
 
 impl Services {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if self.run_checks {
+            return self.run_checks();
+        }
         block_on(async {
             let client = self.node.connect().await?;
             if self.forget {
@@ -70,12 +81,30 @@ impl Services {
         })
     }
 
+    fn run_checks(&self) -> Result<(), Failure> {
+        let mut query = Path::new("/v1/checks/run").query();
+        query.add_given("names", self.names_parameter().as_deref());
+        let answer = self.node.post_with_timeout(&query, RUNS_WITHIN)?;
+        let runs: Vec<CheckRun> = answer.parse()?;
+        if runs.is_empty() {
+            return Err(Failure::new(
+                "the node has no checks; put `[checks.NAME]` into its configuration, and run `bellwether reload`",
+            ));
+        }
+        answer.print_list(RUNS)?;
+        let failed = runs.iter().filter(|run| run.status != ServiceStatus::Healthy);
+        fail_with(&Vec::from_iter(
+            failed.map(|run| format!("{} is {}", run.check, run.status)),
+        ))
+    }
+
+    fn names_parameter(&self) -> Option<String> {
+        (!self.names.is_empty()).then(|| self.names.join(","))
+    }
+
     fn path(&self) -> String {
         let mut query = Path::new("/v1/services").query();
-        query.add_given(
-            "names",
-            (!self.names.is_empty()).then(|| self.names.join(",")).as_deref(),
-        );
+        query.add_given("names", self.names_parameter().as_deref());
         query.add_given("tags", self.tags.parameter().as_deref());
         let is_brief = self.names.is_empty() && self.node.format() == Format::Text;
         query.add_given("brief", is_brief.then_some("true"));
@@ -91,6 +120,9 @@ impl Services {
                 print_table(HOSTS, &rows.collect::<Vec<_>>())
             }
         })?;
+        if list.has_withheld && self.watch {
+            print_stderr(WITHHELD);
+        }
         if !list.missing.is_empty() {
             print_stderr(format_args!(
                 "no answer from {}: the services there are unknown",
@@ -100,7 +132,8 @@ impl Services {
         Ok(())
     }
 
-    /// Fails if a service fails on some host, a named service works on no host, or the tags select nothing.
+    /// Fails if a service fails on some host, a named service works on no host, the tags select nothing, or the list
+    /// lacks what the client may not see.
     fn verdict(&self, list: &ServiceList) -> Result<(), Failure> {
         let works = |name: &&String| {
             let mut named = list
@@ -117,10 +150,8 @@ impl Services {
         if tagged.is_some() && self.names.is_empty() && list.services.is_empty() {
             problems.push(format!("no host{with} has a service"));
         }
-        match problems.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::new(printable(&problems.join("; ")))),
-        }
+        problems.extend(list.has_withheld.then(|| WITHHELD.to_owned()));
+        fail_with(&problems)
     }
 
     async fn watch(&self, client: &Client) -> Result<(), Failure> {
@@ -169,6 +200,13 @@ impl Services {
             }
         }
         Ok(())
+    }
+}
+
+fn fail_with(problems: &[String]) -> Result<(), Failure> {
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(printable(&problems.join("; ")))),
     }
 }
 

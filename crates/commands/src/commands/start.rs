@@ -223,6 +223,8 @@ async fn run_epoch(
     let data_dir = config.data_directory();
     tokio::task::spawn_blocking(move || log_misplaced(&data_dir));
     let endpoints = Endpoints::start(&node, endpoint_settings);
+    // Before clients are served, which may not report in the name of a check.
+    let checks = Checks::start(&node, &config.checks);
     let access = listeners.access.clone();
     let mut listeners = match listeners.is_empty() {
         true => None,
@@ -230,7 +232,7 @@ async fn run_epoch(
     };
     let mut reloader = Reloader {
         settings: settings.clone(),
-        checks: Checks::start(&node, &config.checks),
+        checks,
         current: config,
         node: node.clone(),
         endpoints: endpoints.clone(),
@@ -326,6 +328,7 @@ async fn process_requests(
                     // The client may have disconnected.
                     let _ = reply.send(reloaded);
                 }
+                ControlRequest::RunChecks { names, reply } => reloader.checks.run_once(&names, reply),
                 // Requests that a later version of the gateway may add.
                 _ => {}
             },

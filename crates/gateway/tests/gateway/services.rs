@@ -36,6 +36,7 @@ async fn a_client_sees_the_services_and_details_that_its_rights_allow() {
             .map(|row| &row["service"])
             .collect();
         assert_eq!(json!(listed), json!(names));
+        assert_eq!(list["withheld"] == true, names.len() < 2, "{list}");
         assert_eq!(list.to_string().contains("secret"), has_details, "{list}");
     }
     let metrics = server.client_with(&without_pay).await.get("/metrics").await;
@@ -49,6 +50,45 @@ async fn a_client_sees_the_services_and_details_that_its_rights_allow() {
         GET /v1/services?tags=web  | 400 bad_query | write NAME=VALUE
     ";
     reporter.expect_errors(refused).await;
+}
+
+#[tokio::test]
+async fn the_output_in_an_alert_needs_the_right_to_receive_that_alert_or_the_report() {
+    const KEY: &str = "service_health_failure:db";
+    let server = server(Policy::closed()).await;
+    let context = json!({"service": "db", "status": "unhealthy", "output": "hush"});
+    server
+        .node
+        .integration()
+        .broadcast_alert("service_health_failure", "error", "db fails", context)
+        .unwrap();
+    eventually("the alert", async || server.node.alerts().is_raised(KEY)).await;
+    for (allowed, denied, is_shown) in [
+        ("events:*", "events:x", false),
+        ("health:component_health", "alerts:*", true),
+        ("alerts:service_health_failure", "health:*", true),
+        ("alerts:system_alerts:error", "health:*", true),
+        ("alerts:*", "alerts:system_alerts:error", false),
+    ] {
+        let may = Grant {
+            allow_publish: permissions(&["alerts:acknowledgements"]),
+            allow_subscribe: permissions(&[allowed]),
+            deny_subscribe: permissions(&[denied]),
+            ..looking()
+        };
+        let mut client = server.client_with(&may).await;
+        for call in [
+            "GET /v1/alerts?state=all",
+            "GET /v1/alerts/KEY",
+            r#"POST /v1/alerts/KEY/acknowledge {"by":"ann"}"#,
+        ] {
+            let body = client.call(&call.replace("KEY", KEY)).await.body;
+            assert!(
+                body.contains("db fails") && body.contains("hush") == is_shown,
+                "{allowed}, {call}: {body}"
+            );
+        }
+    }
 }
 
 #[tokio::test]

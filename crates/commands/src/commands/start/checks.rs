@@ -1,45 +1,55 @@
 //! Runs the checks of the configuration, and publishes their results as the health of services.
 
+mod blocking;
+mod command;
+mod http;
+mod network;
+mod processes;
+
 use std::collections::BTreeMap;
-use std::os::unix::process::ExitStatusExt;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow};
 use bellwether::Node;
-use bellwether::catalogue::families::health::NodeStatus;
-use bellwether::config::endpoint::Url;
-use bellwether::config::{CheckSettings, Probe};
+use bellwether::config::{CheckOptions, CheckSettings, Probe};
+use bellwether::services::ServiceStatus;
+use bellwether_message::views::CheckRun;
 use bellwether_text::shortened;
-use bellwether_transport::{Dialler, TlsClient, connect_tcp};
-use http_body_util::Full;
-use hyper::Request;
-use hyper::header::{CONNECTION, HOST, USER_AGENT};
+use bellwether_transport::TlsClient;
 use serde_json::{Map, json};
-use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::commands::message_command::Guard;
+use self::blocking::Blocking;
+use self::http::HttpRun;
+use self::processes::Processes;
 
 /// Part of a command's output that is published, in bytes. Even with escapes it fits the details that a node keeps.
 const OUTPUT_BYTES: usize = 400;
-/// A command that writes more than this to standard output or error is killed, and has failed.
-const MAX_WRITTEN_BYTES: u64 = 64 * 1024;
-/// Longest wait for output after the end of a command: a process that it has left behind may hold its pipes.
-const OUTPUT_WITHIN: Duration = Duration::from_millis(100);
 /// The first runs of the checks are spread over this time, or over their interval if that is shorter.
 const SPREAD: Duration = Duration::from_secs(2);
+
+/// A status, and the words that explain it.
+type Finding = (ServiceStatus, String);
+/// The last run of a check, with the time at which it began.
+type LastRun = Option<(Instant, CheckRun)>;
 
 /// The checks that run. Dropping it ends them, and kills their commands.
 pub(super) struct Checks {
     node: Node,
-    running: BTreeMap<String, (CheckSettings, AbortOnDropHandle<()>)>,
+    running: BTreeMap<String, Handle>,
+    /// Trusts the authorities of the system.
     tls: Arc<TlsClient>,
-    /// Started with the first command.
-    guard: Option<Guard>,
+    processes: Arc<Processes>,
+}
+
+struct Handle {
+    settings: CheckSettings,
+    run_now: Arc<Notify>,
+    last_run: watch::Receiver<LastRun>,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Checks {
@@ -48,7 +58,7 @@ impl Checks {
             node: node.clone(),
             running: BTreeMap::new(),
             tls: Arc::new(TlsClient::new(None)),
-            guard: None,
+            processes: Arc::new(Processes::start()),
         };
         this.configure(checks);
         this
@@ -57,35 +67,91 @@ impl Checks {
     /// Ends the checks that were removed or changed, and starts the new ones. The others keep their pace.
     pub(super) fn configure(&mut self, checks: &BTreeMap<String, CheckSettings>) {
         self.running
-            .retain(|name, (settings, _)| checks.get(name) == Some(settings));
-        self.node.services().set_checks(checks.keys().cloned().collect());
+            .retain(|name, handle| checks.get(name) == Some(&handle.settings));
+        self.node.services().set_checks(checks);
         for (index, (name, settings)) in checks.iter().enumerate() {
             let (Ok(probe), false) = (settings.probe(), self.running.contains_key(name)) else {
                 continue;
             };
-            if matches!(probe, Probe::Command(..)) && self.guard.is_none() {
-                // An image without a shell runs commands, too.
-                self.guard = Some(Guard::start().unwrap_or_default());
-            }
             let check = Check {
                 name: name.clone(),
                 probe,
                 settings: settings.clone(),
-                tls: self.tls.clone(),
-                guard: self.guard.clone().unwrap_or_default(),
+                tls: self.tls_for(settings.options()),
+                processes: self.processes.clone(),
+                blocking: Blocking::default(),
+                run_now: Arc::default(),
+                last_run: watch::Sender::default(),
             };
             let delay = settings
                 .interval
                 .min(SPREAD)
                 .mul_f64(index as f64 / checks.len() as f64);
-            let task = AbortOnDropHandle::new(tokio::spawn(check.run(self.node.clone(), delay)));
-            self.running.insert(name.clone(), (settings.clone(), task));
+            let handle = Handle {
+                settings: settings.clone(),
+                run_now: check.run_now.clone(),
+                last_run: check.last_run.subscribe(),
+                _task: AbortOnDropHandle::new(tokio::spawn(check.run(self.node.clone(), delay))),
+            };
+            self.running.insert(name.clone(), handle);
         }
     }
 
     /// Ends all checks. Their services keep their last status.
     pub(super) fn stop(&mut self) {
         self.running.clear();
+    }
+
+    /// Runs the named checks, or all, as soon as their present runs are over. Replies with the results, or with a name that no
+    /// check has.
+    pub(super) fn run_once(&self, names: &[String], mut reply: oneshot::Sender<Result<Vec<CheckRun>, String>>) {
+        if let Some(unknown) = names.iter().find(|name| !self.running.contains_key(*name)) {
+            let _ = reply.send(Err(unknown.clone()));
+            return;
+        }
+        let (asked_at, mut awaited) = (Instant::now(), Vec::new());
+        for (name, handle) in self
+            .running
+            .iter()
+            .filter(|(name, _)| names.is_empty() || names.contains(name))
+        {
+            handle.run_now.notify_one();
+            awaited.push(run_after(asked_at, name.clone(), handle.last_run.clone()));
+        }
+        tokio::spawn(async move {
+            let mut results = Vec::new();
+            for result in awaited {
+                tokio::select! {
+                    result = result => results.push(result),
+                    () = reply.closed() => return,
+                }
+            }
+            let _ = reply.send(Ok(results));
+        });
+    }
+
+    fn tls_for(&self, options: &CheckOptions) -> Arc<TlsClient> {
+        match &options.tls_ca_file {
+            Some(file) => Arc::new(TlsClient::new(Some(file.clone()))),
+            None if options.tls_skip_verify => Arc::new(TlsClient::dangerous_unverified()),
+            None => self.tls.clone(),
+        }
+    }
+}
+
+/// Waits for the result of a run that begins after `time`.
+async fn run_after(time: Instant, check: String, mut last_run: watch::Receiver<LastRun>) -> CheckRun {
+    let fresh = last_run
+        .wait_for(|last| last.as_ref().is_some_and(|(began, _)| *began >= time))
+        .await;
+    match fresh.as_deref() {
+        Ok(Some((_, run))) => run.clone(),
+        _ => CheckRun {
+            check,
+            status: ServiceStatus::Unknown,
+            duration_ms: 0,
+            output: Some("a reload or a stop has ended the run".to_owned()),
+        },
     }
 }
 
@@ -94,134 +160,92 @@ struct Check {
     probe: Probe,
     settings: CheckSettings,
     tls: Arc<TlsClient>,
-    guard: Guard,
+    processes: Arc<Processes>,
+    blocking: Blocking,
+    run_now: Arc<Notify>,
+    last_run: watch::Sender<LastRun>,
+}
+
+/// How far a run has come, in case it fails.
+#[derive(Default)]
+struct Progress {
+    waits_for: Option<&'static str>,
+    /// Whether the service has answered with a redirect, and the check only looks behind it. A failure there is degraded.
+    is_behind_redirect: bool,
 }
 
 impl Check {
-    async fn run(self, node: Node, delay: Duration) {
+    async fn run(mut self, node: Node, delay: Duration) {
         let (interval, limit) = (self.settings.interval, self.settings.timeout);
-        sleep(delay).await;
-        let mut was = NodeStatus::Healthy;
+        let (mut was, mut due_at) = (ServiceStatus::Healthy, Instant::now() + delay);
         loop {
+            let _ = timeout_at(due_at, self.run_now.notified()).await;
             let began = Instant::now();
-            let (status, output) = match timeout(limit, self.probe()).await {
-                Ok(Ok(result)) => result,
-                Ok(Err(err)) => (NodeStatus::Unhealthy, format!("{err:#}")),
-                Err(_) => (
-                    NodeStatus::Unhealthy,
-                    format!("no result within {} ms", limit.as_millis()),
-                ),
-            };
+            let (status, output) = self.find().await;
             let output = output.replace(char::is_control, " ");
             let output = shortened(output.trim(), OUTPUT_BYTES);
-            if status != was {
+            if status != std::mem::replace(&mut was, status) {
                 tracing::info!(check = self.name, %status, output, "a check has another result");
-                was = status.clone();
             }
             // A run that takes all its time delays the next result.
             let reports_every = interval.max(limit).as_millis();
             let details = [("interval_ms", json!(reports_every)), ("output", json!(output))];
             let details = Map::from_iter(details.map(|(name, value)| (name.to_owned(), value)));
-            node.services().report_check(&self.name, status, details);
-            sleep(interval.saturating_sub(began.elapsed())).await;
+            let again_within = node.services().report_check(&self.name, status.name().into(), details);
+            due_at = began + again_within.unwrap_or(interval).min(interval);
+            let run = CheckRun {
+                check: self.name.clone(),
+                status,
+                duration_ms: began.elapsed().as_millis() as u64,
+                output: Some(output.to_owned()),
+            };
+            self.last_run.send_replace(Some((began, run)));
         }
     }
 
-    async fn probe(&self) -> anyhow::Result<(NodeStatus, String)> {
+    async fn find(&mut self) -> Finding {
+        let (limit, mut progress) = (self.settings.timeout, Progress::default());
+        let found = timeout(limit, self.probe(&mut progress)).await;
+        let found = found.unwrap_or_else(|_| {
+            let waiting = progress.waits_for.map(|what| format!(": still waiting for {what}"));
+            Err(anyhow!(
+                "no result within {} ms{}",
+                limit.as_millis(),
+                waiting.unwrap_or_default()
+            ))
+        });
+        let (status, words) = found.unwrap_or_else(|err| match progress.is_behind_redirect {
+            true => (ServiceStatus::Degraded, format!("behind a redirect: {err:#}")),
+            false => (ServiceStatus::Unhealthy, format!("{err:#}")),
+        });
+        match status {
+            ServiceStatus::Degraded if self.settings.options().degraded_is_unhealthy => {
+                (ServiceStatus::Unhealthy, words)
+            }
+            _ => (status, words),
+        }
+    }
+
+    async fn probe(&mut self, progress: &mut Progress) -> anyhow::Result<Finding> {
+        let (options, tls, blocking) = (self.settings.options(), &*self.tls, &mut self.blocking);
         match &self.probe {
-            Probe::Http(url) => self.request(url).await,
+            Probe::Http(url) => {
+                HttpRun {
+                    url,
+                    options,
+                    tls,
+                    blocking,
+                    progress,
+                }
+                .run()
+                .await
+            }
             Probe::Tcp(address) => {
-                connect_tcp(address)
-                    .await
-                    .with_context(|| format!("no connection with {address}"))?;
-                Ok((NodeStatus::Healthy, format!("connected to {address}")))
+                let connected = network::connect(address, blocking, progress).await;
+                connected.with_context(|| format!("no connection with {address}"))?;
+                Ok((ServiceStatus::Healthy, format!("connected to {address}")))
             }
-            Probe::Command(program, arguments) => self.execute(program, arguments).await,
+            Probe::Command(program, arguments) => command::execute(&self.processes, program, arguments).await,
         }
     }
-
-    /// Does not follow redirects, and does not read the body.
-    async fn request(&self, url: &Url) -> anyhow::Result<(NodeStatus, String)> {
-        let origin = url.origin();
-        let socket = connect_tcp((url.host(), url.port())).await;
-        let socket = socket.with_context(|| format!("no connection with {origin}"))?;
-        let dialler = match url.is_tls() {
-            true => Dialler::default().with_tls(&self.tls, url.host()),
-            false => Dialler::default(),
-        };
-        let mut connection = dialler
-            .open(socket)
-            .await
-            .with_context(|| format!("no connection with {origin}"))?;
-        let request = Request::get(url.path())
-            .header(HOST, url.authority())
-            .header(CONNECTION, "close");
-        let request = request.header(USER_AGENT, "Bellwether check").body(Full::default())?;
-        connection.ready().await?;
-        let response = connection.send(request).await.map_err(|err| err.into_error());
-        let code = response.with_context(|| format!("no answer from {origin}"))?.status();
-        let status = match code.as_u16() {
-            200..400 => NodeStatus::Healthy,
-            429 => NodeStatus::Degraded,
-            _ => NodeStatus::Unhealthy,
-        };
-        Ok((status, format!("{origin} answers {code}")))
-    }
-
-    async fn execute(&self, program: &str, arguments: &[String]) -> anyhow::Result<(NodeStatus, String)> {
-        let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        // The secret, and what lets a process speak to the service manager in the name of the node.
-        for name in [
-            "SECRET_KEY_BASE",
-            "SECRET_KEY_BASE_FILE",
-            "NOTIFY_SOCKET",
-            "WATCHDOG_USEC",
-            "WATCHDOG_PID",
-        ] {
-            command.env_remove(name);
-        }
-        let mut running = self.guard.run(&mut command).with_context(|| format!("`{program}`"))?;
-        let pipes = (running.child.stdout.take(), running.child.stderr.take());
-        let (mut out, mut err) = (Vec::new(), Vec::new());
-        let exit = {
-            let mut reading =
-                std::pin::pin!(async { tokio::try_join!(read(pipes.0, &mut out), read(pipes.1, &mut err)) });
-            tokio::select! {
-                read = &mut reading => {
-                    read?;
-                    running.child.wait().await?
-                }
-                exit = running.child.wait() => {
-                    timeout(OUTPUT_WITHIN, reading).await.ok().transpose()?;
-                    exit?
-                }
-            }
-        };
-        running.kill_rest();
-        let (status, ending) = match (exit.code(), exit.signal()) {
-            (Some(0), _) => (NodeStatus::Healthy, "exit code 0".to_owned()),
-            (Some(1), _) => (NodeStatus::Degraded, "exit code 1".to_owned()),
-            (Some(code), _) => (NodeStatus::Unhealthy, format!("exit code {code}")),
-            (None, signal) => (
-                NodeStatus::Unhealthy,
-                format!("ended by signal {}", signal.unwrap_or_default()),
-            ),
-        };
-        let written = String::from_utf8_lossy(if out.trim_ascii().is_empty() { &err } else { &out });
-        Ok((status, written.trim().lines().next().map_or(ending, str::to_owned)))
-    }
-}
-
-async fn read(pipe: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>) -> anyhow::Result<()> {
-    if let Some(pipe) = pipe
-        && pipe.take(MAX_WRITTEN_BYTES + 1).read_to_end(into).await? as u64 > MAX_WRITTEN_BYTES
-    {
-        bail!("the command has written more than {MAX_WRITTEN_BYTES} bytes");
-    }
-    Ok(())
 }

@@ -10,7 +10,7 @@ use bellwether::Config;
 use bellwether::config::EndpointSettings;
 use bellwether_access::{Revoked, TokenKeys};
 use bellwether_message::KeyRing;
-use bellwether_transport::CertifiedKey;
+use bellwether_transport::{CertifiedKey, TlsClient};
 use rustls::ServerConfig;
 
 use super::revoked_file::RevokedFile;
@@ -61,6 +61,20 @@ pub(crate) fn check_files(config: &Config) -> anyhow::Result<()> {
     let mut secrets = config.endpoints.iter().filter_map(EndpointSettings::secret_file);
     if secrets.all(Path::exists) {
         config.read_endpoints()?;
+    }
+    for (name, check) in &config.checks {
+        let (options, context) = (check.options(), || format!("the check `{name}` cannot run"));
+        if options.headers_file.as_deref().is_some_and(Path::exists) {
+            options
+                .read_headers()
+                .map_err(anyhow::Error::msg)
+                .with_context(context)?;
+        }
+        if options.tls_ca_file.as_deref().is_some_and(Path::exists) {
+            TlsClient::new(options.tls_ca_file.clone())
+                .check()
+                .with_context(context)?;
+        }
     }
     Ok(())
 }
