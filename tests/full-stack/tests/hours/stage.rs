@@ -1,5 +1,7 @@
 //! Plays a story with whole nodes, their services, a Prometheus and an on-call service.
 
+mod services;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
