@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use bellwether_catalogue::alert::Level;
+use bellwether_catalogue::alert::{Level, PROMETHEUS};
 use bellwether_message::{Digest, Envelope, Epoch, NodeId, Severity, Timestamp, named};
 use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,8 @@ pub const MAX_TEXT_BYTES: usize = 512;
 /// Maximum size of a context in bytes, as JSON. Beyond it, the largest fields are left out; the published message has
 /// them.
 pub const MAX_CONTEXT_BYTES: usize = 1_024;
+/// Maximum size of the context of an alert of Prometheus, whose link alone has the whole expression of its rule.
+const MAX_PROMETHEUS_BYTES: usize = 16 * 1_024;
 
 /// When a message was published: by the clock of its node, then by its number.
 ///
@@ -139,6 +141,10 @@ impl Alert {
         self.affected_node.as_deref().unwrap_or(self.node.as_str())
     }
 
+    pub(super) fn is_of_prometheus(&self) -> bool {
+        self.source == PROMETHEUS && self.key.split(':').next() == Some(PROMETHEUS)
+    }
+
     /// Truncates the texts to the limits of a book.
     pub(super) fn trimmed(mut self) -> Self {
         trim(&mut self.key, MAX_KEY_BYTES);
@@ -148,7 +154,10 @@ impl Alert {
         if let Some(node) = &mut self.affected_node {
             trim(node, MAX_KEY_BYTES);
         }
-        trim_context(&mut self.context);
+        match self.is_of_prometheus() {
+            true => trim_of_prometheus(&mut self.context),
+            false => _ = trim_fields(&mut self.context, MAX_CONTEXT_BYTES),
+        }
         trim(&mut self.title, MAX_TEXT_BYTES);
         trim(&mut self.source, MAX_TEXT_BYTES);
         self
@@ -181,18 +190,31 @@ pub(super) fn compared_key(key: &str) -> &str {
     shortened(key, MAX_KEY_BYTES)
 }
 
-/// Removes the largest fields, until the rest has up to [`MAX_CONTEXT_BYTES`].
-fn trim_context(context: &mut Map<String, Value>) {
-    let size = |(name, value): (&String, &Value)| (name.len() + value.to_string().len(), name.clone());
-    let mut sizes: Vec<(usize, String)> = context.iter().map(size).collect();
-    sizes.sort_unstable();
-    let mut bytes = 0;
-    for (size, name) in sizes {
-        bytes += size;
-        if bytes > MAX_CONTEXT_BYTES {
-            context.remove(&name);
+/// Keeps the labels first, by which alerts are routed, then the annotations. A huge annotation takes no other with it.
+fn trim_of_prometheus(context: &mut Map<String, Value>) {
+    let (mut free, mut kept) = (MAX_PROMETHEUS_BYTES, Map::new());
+    for name in ["labels", "annotations"] {
+        if let Some(Value::Object(mut fields)) = context.remove(name) {
+            free = trim_fields(&mut fields, free);
+            kept.insert(name.to_owned(), fields.into());
         }
     }
+    trim_fields(context, free);
+    context.append(&mut kept);
+}
+
+/// Removes the largest fields, until the rest has up to `free` bytes. Returns the bytes that are still free.
+fn trim_fields(fields: &mut Map<String, Value>, mut free: usize) -> usize {
+    let size = |(name, value): (&String, &Value)| (name.len() + value.to_string().len(), name.clone());
+    let mut sizes: Vec<(usize, String)> = fields.iter().map(size).collect();
+    sizes.sort_unstable();
+    for (size, name) in sizes {
+        match free.checked_sub(size) {
+            Some(left) => free = left,
+            None => _ = fields.remove(&name),
+        }
+    }
+    free
 }
 
 fn trim(text: &mut String, bytes: usize) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bellwether_message::Severity;
 
-use bellwether_catalogue::alert::{Level, PROMETHEUS, is_one_for_all_nodes};
+use bellwether_catalogue::alert::{Level, is_one_for_all_nodes};
 
 use super::alert::{Acknowledgement, AlertState, Moment};
 use super::record::{End, Raised};
@@ -54,9 +54,7 @@ impl<'a> Entry<'a> {
 
     /// Whether it stays listed until it is over: it comes from a node or from Prometheus. A program may never report an end.
     pub(super) fn lasts(&self) -> bool {
-        let alert = &self.latest.alert;
-        let is_of_prometheus = alert.source == PROMETHEUS && alert.key.split(':').next() == Some(PROMETHEUS);
-        self.is_own() || (is_of_prometheus && !self.is_over())
+        self.is_own() || (self.latest.alert.is_of_prometheus() && !self.is_over())
     }
 
     pub(super) fn fails_at(&self, node: &str) -> bool {

@@ -342,7 +342,8 @@ impl Raised {
         self.last_ack = self.last_ack.max(other.last_ack);
         // Nodes of earlier versions pass an alert on without them.
         self.alert.affected_node = self.alert.affected_node.take().or(other.alert.affected_node);
-        if self.alert.context.is_empty() {
+        let is_cut = self.alert.is_of_prometheus() && self.alert.context.len() < other.alert.context.len();
+        if self.alert.context.is_empty() || is_cut {
             self.alert.context = other.alert.context;
         }
         self.count = self.count.max(other.count);
