@@ -42,6 +42,7 @@ impl Config {
         self.check_tags()?;
         self.check_checks()?;
         self.networks_of_endpoints()?;
+        self.check_proxy()?;
         self.check_cluster()?;
         self.check_zone()?;
         self.check_domain()?;
@@ -198,6 +199,17 @@ impl Config {
             warning,
             critical,
         })
+    }
+
+    fn check_proxy(&self) -> Result<(), ConfigError> {
+        self.integration
+            .proxy
+            .proxy()
+            .map(drop)
+            .map_err(|err| ConfigError::Invalid {
+                setting: self.origins.setting("proxy.url"),
+                problem: err.to_string(),
+            })
     }
 
     fn check_cluster(&self) -> Result<(), ConfigError> {

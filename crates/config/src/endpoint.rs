@@ -5,6 +5,7 @@
 
 pub mod address;
 mod name;
+mod proxy;
 mod reading;
 mod route;
 mod secret;
@@ -24,6 +25,7 @@ use bellwether_text::value::trim;
 use serde::{Deserialize, Serialize};
 
 pub use self::name::{EndpointName, EndpointNameError, MAX_NAME_BYTES, endpoint_of};
+pub use self::proxy::{Proxy, ProxyError, ProxySettings};
 #[doc(hidden)]
 pub use self::route::Routed;
 pub(crate) use self::route::{ROUTE_KEYS, check_route};

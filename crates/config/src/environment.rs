@@ -35,7 +35,7 @@ impl Layer {
     /// | --- | --- |
     /// | `BELLWETHER_LISTEN` | the key `listen`, and in the same way every other key above the tables |
     /// | `BELLWETHER_EVENTS_QUEUE_MESSAGES` | a setting of an instance |
-    /// | `BELLWETHER_REPORTERS_HEALTH` | a setting of `integration`, `reporters`, `health_monitoring` or `alerting` |
+    /// | `BELLWETHER_REPORTERS_HEALTH` | a setting of `integration`, `reporters`, `health_monitoring`, `alerting` or `proxy` |
     /// | `BELLWETHER_LIMITS_CONNECTIONS` | a limit |
     /// | `SECRET_KEY_BASE`, `SECRET_KEY_BASE_FILE` | the cluster secret, or the file that contains it |
     ///

@@ -14,6 +14,7 @@ pub use self::health_monitoring::HealthMonitoring;
 pub use self::store_monitoring::StoreMonitoring;
 pub use self::subscription_health::{BreakerSettings, HealthSettings};
 use super::definition::{Bounds, Definition, tables, within};
+use crate::endpoint::ProxySettings;
 use crate::thresholds::ThresholdRule;
 
 /// Range of the reporting intervals: a shorter one costs without a benefit, a longer one reports too late.
@@ -28,7 +29,7 @@ const DAY_MS: u64 = 86_400_000;
 tables! {
     INTEGRATION, INTEGRATION_EXAMPLE, IntegrationSettings;
 
-    /// Messages that this node publishes about itself. The environment variables of this table and the next three
+    /// Messages that this node publishes about itself. The environment variables of this table and the next four
     /// consist of the table and the key: BELLWETHER_INTEGRATION_ENABLED,
     /// BELLWETHER_HEALTH_MONITORING_CHECK_INTERVAL_MS.
     [integration] {
@@ -134,6 +135,16 @@ tables! {
         /// Messages per second below which a rate is never unusual, 0 to 1000000000.
         volume_floor = 1000 => alerting.volume_floor { range: within(0, 1_000_000_000, "messages"), };
     }
+
+    /// The HTTP proxy through which this node sends to webhooks and on-call services.
+    [proxy] {
+        /// "http://HOST:PORT", or "http://USER:PASSWORD@HOST:PORT". Empty: the node connects directly, and only if that
+        /// fails through the proxy in the variable https_proxy or http_proxy.
+        url = "" => proxy.url {};
+
+        /// Endpoints that are always reached directly: domains such as "example.com", IP addresses, or "10.0.0.0/8".
+        except = [] => proxy.except {};
+    }
 }
 
 /// The tables in the order of the file, each once.
@@ -188,6 +199,8 @@ pub struct IntegrationSettings {
     pub tags: BTreeMap<String, String>,
     /// The `services` and `tags` of the on-call services in the configuration, by the name of the endpoint. Default none.
     pub routes: BTreeMap<String, Selector>,
+    /// The proxy for webhooks and on-call services. Default none.
+    pub proxy: ProxySettings,
 }
 
 impl Default for IntegrationSettings {
@@ -210,6 +223,7 @@ impl Default for IntegrationSettings {
             thresholds: Vec::new(),
             tags: BTreeMap::new(),
             routes: BTreeMap::new(),
+            proxy: ProxySettings::default(),
         }
     }
 }

@@ -35,7 +35,7 @@ layer! {
     pub struct Layer(NODE, NODE_EXAMPLE, Config) {
         /// Settings of individual instances. The others keep their defaults.
         pub instances: BTreeMap<Instance, InstanceLayer>,
-        /// The tables `integration`, `reporters`, `health_monitoring` and `alerting`.
+        /// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy`.
         pub integration: TableLayer,
         /// The tables in `health_monitoring.stores`, by the name of the store. Only a file can contain them.
         pub stores: BTreeMap<String, StoreMonitoring>,

@@ -83,7 +83,7 @@ pub use self::origin::{Origin, Origins, Setting};
 pub use self::secrets::{SecretSource, Secrets, read_secret_lines, refused_secret_mode};
 pub use self::thresholds::{ThresholdLayer, ThresholdProblem};
 
-/// The tables `integration`, `reporters`, `health_monitoring` and `alerting` as one layer gave them.
+/// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy` as one layer gave them.
 pub type IntegrationLayer = TableLayer;
 /// The table `limits` as one layer gave it.
 pub type LimitsLayer = TableLayer;

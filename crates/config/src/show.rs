@@ -10,7 +10,7 @@ use super::Config;
 use super::checks::{CHECK, check_key};
 use super::definition::Given;
 use super::definition::{Definition, Value};
-use super::endpoint::ROUTE_KEYS;
+use super::endpoint::{ROUTE_KEYS, Secret};
 use super::endpoints::{ENDPOINT, endpoint_key};
 use super::instance::{INSTANCE, instance_key};
 use super::integration::store_monitoring::{STORE, STORES, store_key};
@@ -43,10 +43,14 @@ impl Config {
             lines.push(&format!("\n[instances.{instance}]"));
             lines.settings(INSTANCE, settings, |key| instance_key(instance, key));
         }
+        let mut integration = self.integration.clone();
+        if let Some((_login, address)) = self.integration.proxy.url.expose().rsplit_once('@') {
+            integration.proxy.url = Secret::new(&format!("http://…@{address}"));
+        }
         for table in tables() {
             lines.push(&format!("\n[{table}]"));
             let of_table = INTEGRATION.iter().filter(|definition| definition.table() == table);
-            lines.settings(of_table, &self.integration, str::to_owned);
+            lines.settings(of_table, &integration, str::to_owned);
         }
         lines.stores();
         lines.tags();

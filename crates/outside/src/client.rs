@@ -1,31 +1,31 @@
-//! HTTP requests to one endpoint. The name is resolved, the addresses are checked, and the connection is made to an
-//! address that has passed. Redirects are not followed.
+//! HTTP requests to one endpoint. Redirects are not followed.
+
+mod connecting;
+mod tunnel;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::{Node, Timestamp};
 use bellwether_lock::Mutex;
-use bellwether_transport::{DialError, Dialler, HttpConnection, TlsClient};
+use bellwether_transport::TlsClient;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{HOST, HeaderMap, HeaderValue, RETRY_AFTER, USER_AGENT};
-use hyper::{Method, Request};
+use hyper::Request;
+use hyper::header::{HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION, RETRY_AFTER, USER_AGENT};
 use tokio::time::{Instant, timeout};
 
+use self::connecting::{CONNECT_TIMEOUT, Connected, Connector};
 use crate::network::Network;
-use crate::rules::address::{self, AddressError, Reach};
+use crate::rules::address::{AddressError, Reach};
+use crate::rules::endpoint::{Proxy, ProxyError};
 use crate::rules::{Endpoint, SecretError, Url};
 
 /// Longest time of a request, from the look-up of the name to the end of the answer. The Standard Webhooks
 /// specification recommends 15 to 30 s.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Longest time to connect to one address, before the next one is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of addresses of a name that are tried.
-const MAX_ADDRESSES: usize = 4;
 /// Longest wait for the body of an answer. The result is known before: by the status.
 const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection without requests is kept open for this long.
@@ -39,7 +39,7 @@ const AGENT: HeaderValue = HeaderValue::from_static(concat!("Bellwether/", env!(
 /// The network, and the trusted authorities, which take some milliseconds to read.
 #[derive(Debug)]
 pub(crate) struct Transport {
-    /// For its clock.
+    /// For its clock and its proxy.
     pub(crate) node: Node,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tls: TlsClient,
@@ -48,11 +48,9 @@ pub(crate) struct Transport {
 /// Sends requests to one endpoint, over connections that it keeps open between them.
 #[derive(Debug)]
 pub(crate) struct Client {
-    transport: Arc<Transport>,
-    url: Url,
-    reach: Reach,
+    connector: Connector,
     /// Connections without a request, each with the time of its last response.
-    idle: Mutex<Vec<(HttpConnection, Instant)>>,
+    idle: Mutex<Vec<(Connected, Instant)>>,
 }
 
 /// An HTTP answer.
@@ -67,54 +65,75 @@ pub(crate) struct HttpAnswer {
 impl Client {
     pub(crate) fn new(transport: Arc<Transport>, url: Url, reach: Reach) -> Self {
         Self {
-            transport,
-            url,
-            reach,
+            connector: Connector::new(transport, url, reach),
             idle: Mutex::default(),
         }
     }
 
-    /// Sends a request, and waits for the answer.
-    pub(crate) async fn post(&self, headers: HeaderMap, body: Bytes) -> Result<HttpAnswer, PostError> {
-        match timeout(REQUEST_TIMEOUT, self.exchange(headers, body)).await {
-            Ok(answered) => answered,
-            Err(_) => Err(PostError::TimedOut),
-        }
+    /// Whether a connection can be opened. No request is sent.
+    pub(crate) async fn can_connect(&self) -> bool {
+        matches!(timeout(REQUEST_TIMEOUT, self.connector.connect()).await, Ok(Ok(_)))
     }
 
-    async fn exchange(&self, headers: HeaderMap, body: Bytes) -> Result<HttpAnswer, PostError> {
-        // The endpoint may have closed an idle connection in the meantime. If it has received the request all the same,
-        // it gets it twice, with the same id.
-        if let Some(connection) = self.take_idle()
-            && let Ok(answer) = self.send(connection, self.request(&headers, &body)?).await
-        {
-            return Ok(answer);
+    /// Sends a request, and waits for the answer. `request` makes the headers and the body, once there is a connection.
+    pub(crate) async fn post(
+        &self,
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
+    ) -> Result<HttpAnswer, PostError> {
+        let answered = timeout(REQUEST_TIMEOUT, self.exchange(request))
+            .await
+            .unwrap_or(Err(PostError::TimedOut));
+        // The proxy may not reach an endpoint that was only down for a moment.
+        if !answered.as_ref().is_ok_and(|answer| answer.status < 300) && self.connector.end_detour() {
+            self.idle.lock().clear();
         }
-        let connection = self.connect().await?;
-        self.send(connection, self.request(&headers, &body)?).await
+        answered
+    }
+
+    async fn exchange(
+        &self,
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
+    ) -> Result<HttpAnswer, PostError> {
+        let (connection, was_idle) = match self.take_idle() {
+            Some(connection) => (connection, true),
+            None => (self.connector.connect().await?, false),
+        };
+        let (headers, body) = request()?;
+        match self.send(connection, &headers, &body).await {
+            // The endpoint may have closed an idle connection in the meantime. If it has received the request all the
+            // same, it gets it twice, with the same id.
+            Err(_) if was_idle => self.send(self.connector.connect().await?, &headers, &body).await,
+            answered => answered,
+        }
     }
 
     /// Sends a request over a connection, and keeps that for the next one, unless it is closed.
     async fn send(
         &self,
-        mut connection: HttpConnection,
-        request: Request<Full<Bytes>>,
+        mut connection: Connected,
+        headers: &HeaderMap,
+        body: &Bytes,
     ) -> Result<HttpAnswer, PostError> {
-        connection.ready().await.map_err(PostError::lost)?;
-        let sent = connection.send(request).await;
+        let request = self.request(&connection, headers, body).ok_or(PostError::Invalid)?;
+        connection.http.ready().await.map_err(PostError::lost)?;
+        let sent = connection.http.send(request).await;
         let response = sent.map_err(|err| PostError::lost(err.into_error()))?;
         let status = response.status().as_u16();
+        // What a proxy denies is no fault of the message, which must not be given up for that.
+        if let (Some((proxy, _)), 403 | 407) = (&connection.forwarder, status) {
+            return Err(PostError::Denied(status).at(proxy));
+        }
         let header = response
             .headers()
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok());
-        let retry_after = header.and_then(|text| retry_after(text, self.transport.node.timestamp()));
+        let retry_after = header.and_then(|text| retry_after(text, self.connector.transport.node.timestamp()));
         let body = Limited::new(response.into_body(), ANSWER_BYTES).collect();
         let body = match timeout(BODY_TIMEOUT, body).await {
             Ok(Ok(body)) => Some(body.to_bytes()),
             _ => None,
         };
-        if body.is_some() && !connection.is_closed() {
+        if body.is_some() && !connection.http.is_closed() {
             self.idle.lock().push((connection, Instant::now()));
         }
         Ok(HttpAnswer {
@@ -124,77 +143,26 @@ impl Client {
         })
     }
 
-    fn request(&self, headers: &HeaderMap, body: &Bytes) -> Result<Request<Full<Bytes>>, PostError> {
-        let request = Request::builder().method(Method::POST).uri(self.url.path());
-        let mut request = request.body(Full::new(body.clone())).map_err(|_| PostError::Invalid)?;
-        *request.headers_mut() = headers.clone();
-        let host = HeaderValue::from_str(&self.url.authority()).map_err(|_| PostError::Invalid)?;
-        request.headers_mut().insert(HOST, host);
-        request.headers_mut().insert(USER_AGENT, AGENT);
-        Ok(request)
+    fn request(&self, connection: &Connected, headers: &HeaderMap, body: &Bytes) -> Option<Request<Full<Bytes>>> {
+        let (url, mut headers) = (&self.connector.url, headers.clone());
+        headers.insert(HOST, HeaderValue::from_str(&url.authority()).ok()?);
+        headers.insert(USER_AGENT, AGENT);
+        let mut uri = url.path().to_owned();
+        if let Some((proxy, target)) = &connection.forwarder {
+            uri = format!("http://{target}{uri}");
+            if let Some(login) = &proxy.authorization {
+                headers.insert(PROXY_AUTHORIZATION, HeaderValue::from_str(login.expose()).ok()?);
+            }
+        }
+        let mut request = Request::post(uri).body(Full::new(body.clone())).ok()?;
+        *request.headers_mut() = headers;
+        Some(request)
     }
 
-    fn take_idle(&self) -> Option<HttpConnection> {
+    fn take_idle(&self) -> Option<Connected> {
         let mut idle = self.idle.lock();
-        idle.retain(|(connection, used_at)| used_at.elapsed() < IDLE_FOR && !connection.is_closed());
+        idle.retain(|(connection, used_at)| used_at.elapsed() < IDLE_FOR && !connection.http.is_closed());
         idle.pop().map(|(connection, _)| connection)
-    }
-
-    async fn connect(&self) -> Result<HttpConnection, PostError> {
-        let mut last = PostError::NoAddress;
-        for address in self.addresses().await?.into_iter().take(MAX_ADDRESSES) {
-            match timeout(CONNECT_TIMEOUT, self.connect_to(address)).await {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(err)) => last = err,
-                Err(_) => last = PostError::Silent { address },
-            }
-        }
-        Err(last)
-    }
-
-    /// The addresses of the endpoint to which a connection is allowed.
-    async fn addresses(&self) -> Result<Vec<SocketAddr>, PostError> {
-        let (host, port) = (self.url.host(), self.url.port());
-        let resolved = match host.parse::<IpAddr>() {
-            Ok(address) => vec![SocketAddr::new(address, port)],
-            Err(_) => {
-                let resolving = self.transport.network.resolve(host, port);
-                resolving.await.map_err(|source| PostError::Unresolved {
-                    host: host.to_owned(),
-                    source,
-                })?
-            }
-        };
-        let (mut allowed, mut refused) = (Vec::new(), None);
-        for address in resolved {
-            match address::check(address.ip(), self.url.is_tls(), &self.reach) {
-                Ok(()) => allowed.push(address),
-                Err(err) => refused = Some(err),
-            }
-        }
-        match refused {
-            Some(err) if allowed.is_empty() => Err(err.into()),
-            _ => Ok(allowed),
-        }
-    }
-
-    async fn connect_to(&self, address: SocketAddr) -> Result<HttpConnection, PostError> {
-        let connecting = self.transport.network.connect(address);
-        let stream = connecting
-            .await
-            .map_err(|source| PostError::Unreachable { address, source })?;
-        let host = self.url.host();
-        let dialler = match self.url.is_tls() {
-            true => Dialler::default().with_tls(&self.transport.tls, host),
-            false => Dialler::default(),
-        };
-        dialler.open(stream).await.map_err(|err| match err {
-            DialError::Authorities(source) | DialError::Tls(source) => PostError::Tls {
-                host: host.to_owned(),
-                source,
-            },
-            DialError::Http(source) => PostError::Lost { source },
-        })
     }
 }
 
@@ -230,9 +198,28 @@ pub(crate) enum PostError {
     Invalid,
     #[error("the request cannot be signed: {0}")]
     Secret(#[from] SecretError),
+    #[error("status {0}")]
+    Denied(u16),
+    #[error("through the proxy {proxy}: {failure}")]
+    Proxy { proxy: String, failure: Box<Self> },
+    #[error("the proxy of the environment cannot be used: {0}")]
+    ProxyVariable(ProxyError),
+    #[error("{0}; {1}")]
+    Both(Box<Self>, Box<Self>),
 }
 
 impl PostError {
+    fn at(self, proxy: &Proxy) -> Self {
+        Self::Proxy {
+            proxy: proxy.url.authority(),
+            failure: Box::new(self),
+        }
+    }
+
+    fn and(self, next: Self) -> Self {
+        Self::Both(Box::new(self), Box::new(next))
+    }
+
     fn lost(source: hyper::Error) -> Self {
         Self::Lost { source }
     }

@@ -26,6 +26,11 @@ pub trait Network: fmt::Debug + Send + Sync + 'static {
 
     /// Connects to an address. Whether that is allowed was checked before.
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>>;
+
+    /// The value of a variable that names a proxy, such as `https_proxy`. By default, none is set.
+    fn variable(&self, _name: &str) -> Option<String> {
+        None
+    }
 }
 
 /// The network of the host.
@@ -40,5 +45,9 @@ impl Network for HostNetwork {
 
     fn connect(&self, address: SocketAddr) -> Pending<io::Result<Connection>> {
         Box::pin(async move { Ok(Box::new(connect_tcp(address).await?) as Connection) })
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
     }
 }

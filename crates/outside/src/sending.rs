@@ -154,10 +154,7 @@ impl Sending {
             Err(pause) => return Next::Retry(pause),
         };
         let began = self.elapsed();
-        let result = match request() {
-            Ok((headers, body)) => self.client.post(headers, body).await,
-            Err(err) => Err(err.into()),
-        };
+        let result = self.client.post(request).await;
         let (outcome, reason) = match result {
             Ok(answer) => {
                 let outcome = Outcome::Answered {

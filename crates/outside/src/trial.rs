@@ -42,8 +42,8 @@ pub(crate) async fn run(
         let url = endpoint.target().ok_or(PostError::Invalid)?;
         let client = Client::new(transport.clone(), url, reach);
         let mut last = None;
-        for (headers, body) in requests(node, name, &endpoint)? {
-            let answer = client.post(headers, body).await?;
+        for request in requests(node, name, &endpoint)? {
+            let answer = client.post(|| Ok(request)).await?;
             let is_refused = !(200..300).contains(&answer.status);
             last = Some(answer);
             if is_refused {

@@ -149,6 +149,12 @@ impl Integration {
         self.state().settings.borrow().metrics_interval.as_millis() as u64
     }
 
+    /// The proxy for endpoints in the present configuration.
+    #[doc(hidden)]
+    pub fn proxy(&self) -> bellwether_config::endpoint::ProxySettings {
+        self.state().settings.borrow().proxy.clone()
+    }
+
     /// Status, intervals and totals of the integration.
     pub fn status(&self) -> IntegrationStatus {
         IntegrationStatus {

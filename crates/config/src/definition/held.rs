@@ -10,6 +10,7 @@ use bellwether_message::NodeId;
 use bellwether_text::quantity::Unit;
 
 use super::{Form, Value, unit_of};
+use crate::endpoint::Secret;
 use crate::thresholds::ThresholdKind;
 
 /// A type that holds the value of a key, in a layer or in force.
@@ -77,6 +78,16 @@ macro_rules! held_as_number {
     )+ };
 }
 held_as_number!(u32, usize);
+
+impl Held for Secret {
+    fn value(&self, _: &str) -> Option<Value> {
+        Some(Value::Text(self.expose().to_owned()))
+    }
+
+    fn of(value: Value, key: &str) -> Option<Self> {
+        String::of(value, key).map(|text| Self::new(&text))
+    }
+}
 
 impl Held for NonZeroU32 {
     const FORM: Form = Form::Number;

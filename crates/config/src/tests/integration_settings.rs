@@ -17,6 +17,8 @@ fn every_setting_is_read_from_a_file_and_the_environment() {
             Value::Flag(on) => ((!on).to_string(), Value::Flag(!on)),
             Value::Number(number) => ((number + 1).to_string(), Value::Number(number + 1)),
             Value::Decimal(number) => ((number + 1.5).to_string(), Value::Decimal(number + 1.5)),
+            // The test of the proxy reads these.
+            Value::Text(_) | Value::Texts(_) if definition.table() == "proxy" => continue,
             other => panic!("{other:?}"),
         };
         let value = Some(value);
@@ -120,4 +122,25 @@ fn a_store_has_its_own_health_settings_and_otherwise_those_of_all_stores() {
         let err = resolve(text).unwrap_err().to_string();
         assert!(err.contains(expected), "{err}");
     }
+}
+
+#[test]
+fn the_proxy_is_read_from_a_file_and_the_environment_and_its_password_is_never_shown() {
+    let url = "http://ann:hunter2@proxy.test:3128";
+    let config = resolve(&format!("[proxy]\nurl = '{url}'\nexcept = ['a', 'b']")).unwrap();
+    let variables = environment(&[("BELLWETHER_PROXY_URL", url), ("BELLWETHER_PROXY_EXCEPT", "a,b")]).unwrap();
+    assert_eq!(config.integration.proxy.url.expose(), url);
+    assert_eq!(
+        Config::resolve(variables).unwrap().integration.proxy,
+        config.integration.proxy
+    );
+    let refused = resolve("[proxy]\nurl = 'socks5://ann:hunter2@proxy.test'")
+        .unwrap_err()
+        .to_string();
+    assert!(refused.starts_with("bellwether.toml:2: `proxy.url`"), "{refused}");
+    let shown = format!("{} {config:?} {refused}", config.to_toml());
+    assert!(
+        shown.contains("@proxy.test:3128") && !shown.contains("hunter2"),
+        "{shown}"
+    );
 }
