@@ -24,6 +24,7 @@ words! {
     DeliveryMethod { Email "email", Sms "sms", Webhook "webhook", Push "push" }
     /// What became of a notification.
     DeliveryStatus { Sent "sent", Delivered "delivered", Failed "failed", Bounced "bounced" }
+    + ["silenced"]
 }
 
 impl AlertCategory {
@@ -128,7 +129,7 @@ messages! {
         }
     }
 
-    /// A notification about an alert was sent, or has failed.
+    /// A notification about an alert was sent, has failed, or is held back by a silence.
     NotificationStatus "notification_status" in Alerts on "notifications" {
         required {
             /// Id of the alert.
