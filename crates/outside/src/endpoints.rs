@@ -11,6 +11,7 @@ use std::time::Duration;
 use bellwether::{Node, PublishTypedError, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_transport::TlsClient;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,7 @@ use crate::rules::address::Reach;
 use crate::rules::endpoint::Routed;
 use crate::rules::health::{Health, Switch};
 use crate::rules::received::ReceivedAlert;
+use crate::rules::told::Notification;
 use crate::sending::Assignment;
 use crate::settings::Settings;
 use crate::shared::{Served, Shared};
@@ -149,6 +151,19 @@ impl Endpoints {
         Ok(trial::run(&inner.node, &inner.transport, name, assignment).await)
     }
 
+    /// What the on-call services were told about an alert, and which notices have failed or were silenced, oldest first.
+    pub fn notifications(&self, alert_id: &str) -> Vec<Notification> {
+        let shared = &self.inner.shared;
+        let of = |name: &str| shared.get::<Vec<Notification>>(&keys::told(&name.parse().ok()?, alert_id));
+        let mut names = BTreeSet::from_iter(shared.configured().iter().map(EndpointName::to_string));
+        for prefix in [keys::DEFINITIONS, keys::HEALTH] {
+            names.extend(shared.all::<IgnoredAny>(prefix).into_iter().map(|(name, _)| name));
+        }
+        let mut all = Vec::from_iter(names.iter().filter_map(|name| of(name)).flatten());
+        all.sort_by_key(|notification| notification.timestamp);
+        all
+    }
+
     /// Publishes alerts that Prometheus has sent, as far as the mesh does not know them. Returns how many.
     ///
     /// # Errors
@@ -197,6 +212,7 @@ impl Inner {
                 true => BTreeSet::new(),
                 false => self.defined().into_keys().collect(),
             },
+            ..Served::default()
         }
     }
 

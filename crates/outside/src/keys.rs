@@ -51,3 +51,11 @@ pub(crate) const FIRING: &str = "firing/";
 pub(crate) fn firing(alert_key: &str) -> String {
     format!("{FIRING}{alert_key}")
 }
+
+/// First part of the keys of notifications.
+pub(crate) const TOLD: &str = "told/";
+
+/// Key of the [notifications](crate::Notification) of an endpoint about an alert.
+pub(crate) fn told(name: &EndpointName, alert_id: &str) -> String {
+    format!("{TOLD}{name}/{alert_id}")
+}

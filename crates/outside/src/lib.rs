@@ -28,6 +28,7 @@ mod webhook;
 
 pub use self::endpoints::{ChangeError, Endpoints};
 pub use self::network::{Connection, HostNetwork, Network, Pending, Stream};
+pub use self::rules::told::Notification;
 pub use self::settings::Settings;
 pub use self::trial::Tested;
 pub use self::view::EndpointView;

@@ -17,6 +17,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::panic, clippy::string_slice))]
 
 pub mod agenda;
+pub(crate) mod doubt;
 pub mod health;
 pub mod incident;
 pub mod notice;
@@ -24,7 +25,9 @@ pub mod pace;
 pub mod received;
 pub(crate) mod remembered;
 pub mod signature;
+pub(crate) mod told;
 pub mod turn;
+pub(crate) mod updates;
 
 pub use bellwether_config::endpoint::{
     self, Endpoint, EndpointName, EndpointNameError, Kind, MAX_NAME_BYTES, Secret, SecretError, Url, UrlError, address,

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::endpoints::Inner;
+use crate::on_call::Standby;
 use crate::rules::health::{Health, Switch};
 use crate::rules::{EndpointName, turn};
 use crate::sending::{Assignment, Sending};
@@ -34,10 +35,11 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
     let mut running: BTreeMap<EndpointName, Running> = BTreeMap::new();
     // Webhooks whose work groups cannot be set, with the reason that was logged.
     let mut refused: BTreeMap<EndpointName, GroupError> = BTreeMap::new();
+    let mut standby = Standby::default();
     let mut changes = inner.shared.changes();
     let mut checks = inner.node.interval(CHECK_EVERY);
     while !stop.is_cancelled() {
-        let assigned = assigned(&inner);
+        let assigned = assigned(&inner, &mut standby);
         problems::report(&inner.node, &inner.shared);
         running.retain(|name, running| {
             // If a task has ended by itself, all are started again. New ones begin once the old ones have ended: both
@@ -72,9 +74,11 @@ pub(crate) async fn run(inner: Arc<Inner>, stop: CancellationToken) {
 }
 
 /// The endpoints to which this node sends now.
-fn assigned(inner: &Inner) -> BTreeMap<EndpointName, Assignment> {
+fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assignment> {
     let known = inner.assignments();
-    inner.shared.serve(inner.served());
+    let mut served = inner.served();
+    standby.check(inner, &known, &mut served);
+    inner.shared.serve(served);
     let servers = inner.shared.servers();
     let has_settled = !inner.node.is_signed() || (inner.node.readiness().ready && inner.node.uptime() >= SETTLE_TIME);
     let is_own = |name: &EndpointName| {

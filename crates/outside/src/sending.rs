@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether::alerts::Selector;
-use bellwether::{Node, Timestamp};
+use bellwether::{Node, NodeId, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_problems::Kind;
 use bytes::Bytes;
 use hyper::HeaderMap;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{Client, Transport};
@@ -18,8 +18,8 @@ use crate::reports::change_of_switch;
 use crate::rules::address::Reach;
 use crate::rules::health::{ALERT_AFTER, FAILS_FOR_DAYS, Failure, Health, IS_GONE, Switch};
 use crate::rules::pace::{Attempt, Next, Outcome, Pace};
-use crate::rules::{Endpoint, EndpointName, SecretError};
-use crate::shared::Shared;
+use crate::rules::{Endpoint, EndpointName, SecretError, turn};
+use crate::shared::{Served, Shared};
 use crate::{keys, problems};
 
 /// Shortest time between two records of a success, which all nodes store.
@@ -66,6 +66,15 @@ pub(crate) struct Subject<'a> {
     pub(crate) tries: u32,
 }
 
+/// The result of a request.
+#[derive(Debug)]
+pub(crate) struct Sent {
+    pub(crate) next: Next,
+    pub(crate) outcome: Outcome,
+    /// The status or the error, for people.
+    pub(crate) reason: String,
+}
+
 #[derive(Debug)]
 struct State {
     pace: Pace,
@@ -87,6 +96,7 @@ impl Sending {
         stop: CancellationToken,
     ) -> Option<Self> {
         let health = shared.get(&keys::health(&name)).unwrap_or_default();
+        let is_on_call = endpoint.kind.is_on_call();
         Some(Self {
             client: Client::new(transport.clone(), endpoint.target()?, reach),
             requests: Semaphore::new(endpoint.max_requests as usize),
@@ -98,7 +108,7 @@ impl Sending {
             stop,
             began: Instant::now(),
             state: Mutex::new(State {
-                pace: Pace::default(),
+                pace: Pace::new(is_on_call),
                 health,
                 shared_at: None,
                 failing_here_since: None,
@@ -131,17 +141,6 @@ impl Sending {
         (until > Instant::now()).then_some(until)
     }
 
-    /// Waits until a request may begin. False if this node has to stop sending.
-    pub(crate) async fn ready(&self) -> bool {
-        while let Some(until) = self.paused_until() {
-            tokio::select! {
-                () = sleep_until(until) => {}
-                () = self.stop.cancelled() => return false,
-            }
-        }
-        !self.stop.is_cancelled()
-    }
-
     /// Sends a request, records its result, and returns the next step for the subject. `request` makes the headers and
     /// the body right before they are sent.
     pub(crate) async fn send(
@@ -153,6 +152,16 @@ impl Sending {
             Ok(permit) => permit,
             Err(pause) => return Next::Retry(pause),
         };
+        self.send_now(subject, request).await.next
+    }
+
+    /// Sends a request and records its result, for a caller that keeps the pauses, and sends one request at a time. Nothing is
+    /// recorded if the future is dropped.
+    pub(crate) async fn send_now(
+        &self,
+        subject: Subject<'_>,
+        request: impl FnOnce() -> Result<(HeaderMap, Bytes), SecretError>,
+    ) -> Sent {
         let began = self.elapsed();
         let result = self.client.post(request).await;
         let (outcome, reason) = match result {
@@ -194,7 +203,26 @@ impl Sending {
             }
         }
         self.changed.send_replace(());
-        next
+        Sent { next, outcome, reason }
+    }
+
+    /// How long the endpoint has failed without a success, at any node.
+    pub(crate) fn failing_for(&self) -> Duration {
+        let since = self.state.lock().health.failing_since;
+        since.map_or(Duration::ZERO, |since| self.node.timestamp().since(since))
+    }
+
+    /// Makes the next node the sender whose announcement `is_able` accepts. Returns whether there is such a node.
+    pub(crate) fn hand_over(&self, is_able: impl Fn(&Served) -> bool) -> bool {
+        let nodes = self.shared.servers().remove(&self.name).unwrap_or_default();
+        let mut health = self.state.lock().health.clone();
+        let is_able = |node: &NodeId| node != self.node.id() && self.shared.announces(node, &is_able);
+        let Some(turn) = turn::next(self.name.as_str(), &nodes, health.turn, is_able) else {
+            return false;
+        };
+        health.turn = turn;
+        self.shared.set(&keys::health(&self.name), &health);
+        true
     }
 
     /// Waits for a permit. If nothing may be sent any more when it is there, returns after which time to try again.
@@ -234,6 +262,15 @@ impl Sending {
         let now = self.node.timestamp();
         let (is_over, health) = {
             let mut state = self.state.lock();
+            // A page is tried every few seconds, so a failure long ago was about an alert that has ended since.
+            let is_unrelated = state
+                .health
+                .failures
+                .first()
+                .is_some_and(|last| last.at.after(ALERT_AFTER) <= now);
+            if self.endpoint.kind.is_on_call() && is_unrelated && subject.tries == 1 && !state.health.is_reported {
+                (state.health.failing_since, state.failing_here_since) = (None, None);
+            }
             let is_first = state.health.failing_since.is_none();
             state
                 .health
@@ -246,6 +283,9 @@ impl Sending {
                 state.health.is_reported = true;
                 state.failing_here_since = None;
             }
+            // The senders of an on-call service change sooner, so their failures add up.
+            state.health.is_reported |=
+                self.endpoint.kind.is_on_call() && state.health.has_failed_for(ALERT_AFTER, now);
             let is_over = state.health.must_be_disabled(self.endpoint.kind, now);
             (is_over, state.due(is_first || is_long, FAILURE_EVERY))
         };

@@ -55,6 +55,12 @@ pub(crate) struct Served {
     pub(crate) defined: BTreeSet<EndpointName>,
     /// What the on-call services of its configuration take. `None` from release 0.4.0 or earlier.
     pub(crate) filters: Option<BTreeMap<EndpointName, AlertFilter>>,
+    /// On-call services that fail, and to which the node has just had a connection.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) reached: BTreeSet<EndpointName>,
+    /// On-call services to which the node would send nothing, since it does not collect alerts.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) without_alerts: BTreeSet<EndpointName>,
 }
 
 impl Shared {
@@ -184,6 +190,15 @@ impl Shared {
             .find_map(|(_, served)| served.filters.as_ref()?.get(name).cloned())
     }
 
+    /// Whether `holds` accepts what a node, which may be this node, has announced last.
+    pub(crate) fn announces(&self, node: &NodeId, holds: impl Fn(&Served) -> bool) -> bool {
+        let state = self.state.read();
+        match node == self.node.id() {
+            true => holds(&state.own),
+            false => state.others.get(node).is_some_and(|(_, served)| holds(served)),
+        }
+    }
+
     /// The endpoints that a member of the mesh has in its configuration.
     pub(crate) fn configured(&self) -> BTreeSet<EndpointName> {
         let state = self.state.read();
@@ -299,7 +314,9 @@ impl RegisterState for State {
     }
 
     fn learn(&mut self, records: Vec<Record>) -> bool {
-        let is_of_endpoints = records.iter().any(|record| !record.key.starts_with(keys::FIRING));
+        let is_of_endpoints = records
+            .iter()
+            .any(|record| !record.key.starts_with(keys::FIRING) && !record.key.starts_with(keys::TOLD));
         let is_new = self.register.learn_all(records);
         self.learned += u64::from(is_new && is_of_endpoints);
         is_new

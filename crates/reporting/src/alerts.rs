@@ -31,7 +31,8 @@ pub use self::keeper::{Keeper, OpenAlert};
 pub use self::silences::Silences;
 use self::silences::{MergedHosts, Records};
 use crate::integration::PublishTypedError;
-pub(crate) use crate::rules::alert_book::named;
+#[doc(hidden)]
+pub use crate::rules::alert_book::named;
 use crate::rules::budget::Budget;
 #[doc(hidden)]
 pub use crate::rules::paging::{Paging, Verdict};

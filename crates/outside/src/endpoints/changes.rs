@@ -155,7 +155,7 @@ impl Inner {
     fn forget(&self, name: &EndpointName) {
         self.shared.remove(&keys::switch(name));
         self.shared.remove(&keys::health(name));
-        for prefix in [keys::incidents(name), keys::all_remembered(name)] {
+        for prefix in [keys::incidents(name), keys::all_remembered(name), keys::told(name, "")] {
             let incidents = self.shared.all::<Value>(&prefix).into_iter();
             self.shared
                 .change(incidents.map(|(id, _)| (format!("{prefix}{id}"), None)));

@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether::alerts::{AlertView, Alerts};
+use bellwether::catalogue::alert::NODE_FAILURE;
 
+use super::notifications;
 use crate::keys;
 use crate::rules::Kind;
-use crate::rules::incident::{self, Event, Incident, Notice, Rule};
+use crate::rules::doubt::{COMPLETE_AFTER, doubt};
+use crate::rules::incident::{Difference, Event, Incident, Notice, Recipient, Rule, is_about_lost_nodes};
 use crate::rules::remembered::{self, Fate, Remembered};
+use crate::rules::told::SILENCED;
+use crate::rules::updates::Updates;
 use crate::sending::Sending;
 
 /// How often all alerts are compared, and not only those that have changed. That finds the alerts which have waited
 /// because the service had too many incidents.
 const COMPARE_ALL_EVERY: Duration = Duration::from_secs(30);
-/// Time until a node that has started, or was cut off, knows all alerts of its mesh.
-const COMPLETE_AFTER: Duration = Duration::from_secs(30);
 
 /// Finds the notices for a service, without reading all alerts for each change.
 #[derive(Debug, Default)]
@@ -23,15 +26,16 @@ pub(super) struct Comparison {
     /// The incidents at the service whose alerts are listed, as the nodes share them.
     pub(super) known: Vec<Incident>,
     remembered: Vec<Remembered>,
-    /// Since when each [doubted](Self::delay_doubted) trigger is due, by the id of its incident.
+    updates: Updates,
+    /// Since when each [doubted](doubt) trigger is due, by the id of its incident.
     doubted: BTreeMap<String, Duration>,
     /// The version of the alerts that was compared last.
     version: u64,
     /// The keys of the notices that were due then.
     unsettled: BTreeSet<String>,
-    /// When all alerts were last compared, how often other nodes had changed records until then, and whether the alerts
-    /// were complete.
-    of_all: Option<(Duration, u64, bool)>,
+    /// When all alerts were last compared, and on what basis: how often other nodes had changed records, the version of
+    /// the silences and tags, and whether the alerts were complete.
+    of_all: Option<(Duration, (u64, u64, bool))>,
 }
 
 impl Comparison {
@@ -47,9 +51,11 @@ impl Comparison {
             level: sending.endpoint.alert_level(),
             is_complete: !sending.node.is_signed() || sending.node.uptime() >= COMPLETE_AFTER,
         };
-        let is_valid = self.of_all.is_some_and(|(at, known, was_complete)| {
-            now < at + COMPARE_ALL_EVERY && known == learned && was_complete == rule.is_complete
-        });
+        let paging = alerts.paging();
+        let basis = (learned, paging.version, rule.is_complete);
+        let is_valid = self
+            .of_all
+            .is_some_and(|(at, before)| now < at + COMPARE_ALL_EVERY && before == basis);
         let mut keys = alerts.changed_since(&mut self.version).filter(|_| is_valid);
         let listed = match &mut keys {
             Some(keys) => {
@@ -58,43 +64,128 @@ impl Comparison {
             }
             None => {
                 self.read(sending);
-                self.of_all = Some((now, learned, rule.is_complete));
+                self.of_all = Some((now, basis));
+                if rule.is_complete {
+                    notifications::forget_unlisted(sending);
+                }
                 alerts.all()
             }
         };
         let is_meant = |key: &str| keys.as_ref().is_none_or(|keys| keys.contains(key));
         self.recall(sending, is_meant);
-        let mut due = incident::due_for(&listed, &self.known, is_meant, rule);
+        let recipient = Recipient {
+            rule,
+            is_per_host: sending.endpoint.kind == Kind::Alertmanager,
+            verdict: &|alert, node| paging.verdict(alert, node, &sending.route),
+            tags: &|alert, node| paging.tags(alert, node),
+            lost: &|| alerts.with_prefix(NODE_FAILURE),
+        };
+        let mut difference = Difference::of(&listed, &self.known, is_meant, &recipient);
+        self.follow_unconfirmed(&mut difference, |known| {
+            Difference::of(&listed, known, is_meant, &recipient)
+        });
+        let silenced = difference
+            .silenced
+            .into_iter()
+            .map(|one| Notice::new(Event::Trigger, one));
+        notifications::report(sending, &Vec::from_iter(silenced), &SILENCED.into(), None);
         // Alertmanager mirrors the list: it ends by itself what is not repeated.
-        if sending.endpoint.kind != Kind::Alertmanager {
-            due = self.sift(sending, due, is_meant);
-        }
-        self.unsettled = due.iter().map(|notice| notice.incident.key.clone()).collect();
+        let mut due = match recipient.is_per_host {
+            true => difference.notices,
+            false => self.sift(sending, difference.notices, is_meant),
+        };
+        due.extend(
+            difference
+                .recovered
+                .into_values()
+                .map(|one| Notice::new(Event::Resolve, one)),
+        );
+        // The page about lost nodes changes with alerts that have other keys.
+        let of_lost = self.known.iter().filter(|incident| is_about_lost_nodes(&incident.key));
+        let unsettled = due
+            .iter()
+            .map(|notice| &notice.incident)
+            .chain(difference.updates.values())
+            .chain(of_lost);
+        self.unsettled = unsettled.map(|incident| incident.key.clone()).collect();
         self.delay_doubted(sending, &mut due);
+        let updates = self.updates.ready(difference.updates, now);
+        due.extend(updates.into_iter().map(|one| Notice::new(Event::Trigger, one)));
         due
+    }
+
+    /// The notices that tell the service something new.
+    pub(super) fn without_repetitions(&self, notices: &[Notice]) -> Vec<Notice> {
+        let is_new = |notice: &&Notice| notice.event != Event::Trigger || !self.known.contains(&notice.incident);
+        notices.iter().filter(is_new).cloned().collect()
+    }
+
+    /// Records for all nodes that new incidents may reach the service. Returns the ids of those that were not sent before.
+    pub(super) fn record_unconfirmed(&mut self, sending: &Sending, notices: &[Notice]) -> Vec<String> {
+        let mut ids = Vec::new();
+        for Notice { event, incident } in notices {
+            let is_new = *event == Event::Trigger && !self.is_known(&incident.id) && !self.is_remembered(&incident.id);
+            if is_new && sending.shared.has_endpoint(&sending.name) {
+                self.remember(
+                    sending,
+                    Remembered::unconfirmed(incident.clone(), sending.node.timestamp()),
+                );
+                ids.push(incident.id.clone());
+            }
+        }
+        ids
     }
 
     /// Records the incidents at the service for all nodes.
     pub(super) fn record(&mut self, sending: &Sending, notices: &[Notice]) {
         for Notice { event, incident } in notices {
             self.set_known(sending, incident, *event != Event::Resolve);
-            self.remembered.retain(|one| one.incident.id != incident.id);
-            sending.shared.remove(&keys::remembered(&sending.name, &incident.id));
+            self.forget(sending, &incident.id);
+            self.updates.on_sent(&incident.id, sending.elapsed());
         }
     }
 
-    /// Delays the triggers of incidents that another node has resolved. A node that was away may learn of that before it
-    /// learns of the end of the alert.
+    /// Removes a remembered incident.
+    pub(super) fn forget(&mut self, sending: &Sending, id: &str) {
+        self.remembered.retain(|one| one.incident.id != id);
+        sending.shared.remove(&keys::remembered(&sending.name, id));
+    }
+
+    /// Adds the acknowledgements and ends of the unconfirmed incidents whose triggers are no longer due.
+    fn follow_unconfirmed(&self, difference: &mut Difference, compare: impl Fn(&[Incident]) -> Difference) {
+        let due = BTreeSet::from_iter(difference.notices.iter().map(|notice| &notice.incident.id));
+        let unconfirmed = self
+            .remembered
+            .iter()
+            .filter(|one| one.is_unconfirmed)
+            .map(|one| one.incident.clone());
+        let left = Vec::from_iter(unconfirmed.filter(|one| !due.contains(&one.id) && !self.is_known(&one.id)));
+        if !left.is_empty() {
+            let Difference { notices, recovered, .. } = compare(&left);
+            difference
+                .notices
+                .extend(notices.into_iter().filter(|notice| notice.event != Event::Trigger));
+            difference.recovered.extend(recovered);
+        }
+    }
+
     fn delay_doubted(&mut self, sending: &Sending, due: &mut Vec<Notice>) {
         let (before, now) = (std::mem::take(&mut self.doubted), sending.elapsed());
+        let is_of_other_node = |id: &str| {
+            let writer = sending.shared.changed_by(&keys::incident(&sending.name, id));
+            writer.is_some_and(|writer| writer != *sending.node.id())
+        };
         due.retain(|Notice { event, incident }| {
-            let writer = || sending.shared.changed_by(&keys::incident(&sending.name, &incident.id));
-            if *event != Event::Trigger || writer().is_none_or(|writer| writer == *sending.node.id()) {
+            let is_first_try = *event == Event::Trigger && !self.is_remembered(&incident.id);
+            let Some(delay) = is_first_try
+                .then(|| doubt(incident, &self.known, is_of_other_node))
+                .flatten()
+            else {
                 return true;
-            }
+            };
             let since = before.get(&incident.id).copied().unwrap_or(now);
             self.doubted.insert(incident.id.clone(), since);
-            now >= since + COMPLETE_AFTER
+            now >= since + delay
         });
     }
 
@@ -110,8 +201,9 @@ impl Comparison {
     /// Takes back the remembered incidents whose alerts have reached this node.
     fn recall(&mut self, sending: &Sending, is_meant: impl Fn(&str) -> bool) {
         let alerts = sending.node.alerts();
-        let is_back =
-            |one: &mut Remembered| is_meant(&one.incident.key) && fate(&alerts, &one.incident) == Fate::Listed;
+        let is_back = |one: &mut Remembered| {
+            !one.is_unconfirmed && is_meant(&one.incident.key) && fate(&alerts, &one.incident) == Fate::Listed
+        };
         for Remembered { incident, .. } in Vec::from_iter(self.remembered.extract_if(.., is_back)) {
             self.set_known(sending, &incident, true);
             sending.shared.remove(&keys::remembered(&sending.name, &incident.id));
@@ -124,18 +216,33 @@ impl Comparison {
         let meant = self
             .remembered
             .iter()
+            .filter(|one| !one.is_unconfirmed)
             .map(|one| &one.incident)
             .filter(|incident| is_meant(&incident.key));
         let (notices, unlisted) = remembered::sift(due, &self.known, meant, |incident| fate(&alerts, incident));
         for incident in unlisted {
-            let one = Remembered::new(incident, sending.node.timestamp());
-            sending
-                .shared
-                .set(&keys::remembered(&sending.name, &one.incident.id), &one);
-            self.set_known(sending, &one.incident, false);
-            self.remembered.push(one);
+            // An unconfirmed incident is remembered already.
+            if self.is_known(&incident.id) {
+                self.remember(sending, Remembered::new(incident.clone(), sending.node.timestamp()));
+                self.set_known(sending, &incident, false);
+            }
         }
         notices
+    }
+
+    fn remember(&mut self, sending: &Sending, one: Remembered) {
+        sending
+            .shared
+            .set(&keys::remembered(&sending.name, &one.incident.id), &one);
+        self.remembered.push(one);
+    }
+
+    fn is_known(&self, id: &str) -> bool {
+        self.known.iter().any(|known| known.id == id)
+    }
+
+    fn is_remembered(&self, id: &str) -> bool {
+        self.remembered.iter().any(|one| one.incident.id == id)
     }
 
     fn set_known(&mut self, sending: &Sending, incident: &Incident, is_known: bool) {

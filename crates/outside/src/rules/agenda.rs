@@ -25,6 +25,7 @@ pub struct Agenda {
 
 #[derive(Debug, Clone, Copy)]
 struct Failed {
+    event: Event,
     tries: u32,
     next_at: Duration,
 }
@@ -46,11 +47,21 @@ impl Agenda {
         if self.kind == Kind::Alertmanager {
             self.repeat(&mut due, known, now);
         }
-        let ids: HashSet<&str> = due.iter().map(|notice| notice.incident.id.as_str()).collect();
-        self.failed.retain(|id, _| ids.contains(id.as_str()));
+        // The end of an incident does not wait because its trigger was refused.
+        let events: HashMap<&str, Event> = due
+            .iter()
+            .map(|notice| (notice.incident.id.as_str(), notice.event))
+            .collect();
+        self.failed
+            .retain(|id, failed| events.get(id.as_str()) == Some(&failed.event));
         due.retain(|notice| {
             let failed = self.failed.get(&notice.incident.id);
             failed.is_none_or(|failed| failed.next_at <= now)
+        });
+        // Notices that fail again and again take turns after all others, since they may be what makes the service fail.
+        due.sort_by_cached_key(|notice| {
+            let failed = self.failed.get(&notice.incident.id);
+            failed.filter(|failed| failed.tries > 1).map(|failed| failed.next_at)
         });
         let Some(first) = due.first() else {
             return (due, 0);
@@ -71,7 +82,7 @@ impl Agenda {
 
     /// Records the result of a request with these notices.
     pub fn on_result(&mut self, notices: &[Notice], next: Next, now: Duration) {
-        for Notice { incident, .. } in notices {
+        for Notice { event, incident } in notices {
             let pause = match next {
                 Next::Done => {
                     self.failed.remove(&incident.id);
@@ -84,7 +95,10 @@ impl Agenda {
                 Next::GiveUp | Next::Gone => AFTER_GIVING_UP,
             };
             let tries = self.failed.get(&incident.id).map_or(0, |failed| failed.tries);
+            // The request may have ended the alert at Alertmanager.
+            self.sent_at.remove(&incident.id);
             let failed = Failed {
+                event: *event,
                 tries: tries.saturating_add(1),
                 next_at: now.saturating_add(pause),
             };
@@ -201,5 +215,17 @@ mod tests {
                 .0
                 .is_empty()
         );
+    }
+
+    #[test]
+    fn a_notice_that_keeps_failing_delays_neither_another_notice_nor_its_own_end() {
+        let (mut agenda, mut first) = (Agenda::new(Kind::PagerDuty), triggers(&["1"]));
+        for _ in 0..2 {
+            agenda.on_result(&first, Next::Retry(SECOND), Duration::ZERO);
+        }
+        assert_eq!(ids(&agenda.next(triggers(&["1", "2"]), &[], SECOND).0), ["2"]);
+        agenda.on_result(&first, Next::GiveUp, SECOND);
+        first[0].event = Event::Resolve;
+        assert_eq!(agenda.next(first.clone(), &[], SECOND), (first, 1));
     }
 }

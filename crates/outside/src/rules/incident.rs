@@ -9,21 +9,27 @@
 //! | open, with the severity and escalation level of the endpoint | none | trigger |
 //! | with `paged_as` in its context | none | nothing: another alert about the same cause is sent |
 //! | about a further node | none for that node | trigger with a new id: services call nobody for a known id |
-//! | of a service, about a further node | triggered | nothing: one call is enough |
+//! | of a service, about a further node | triggered | an update, which is a trigger with the same id; a further incident for Alertmanager |
+//! | over at some of its nodes | triggered | an update; for Alertmanager, the incidents of these nodes are resolved |
+//! | about a node that is silenced, or not routed to the service | none for that node | nothing |
+//! | over, except at such nodes | any | resolve |
 //! | acknowledged | triggered | acknowledge |
 //! | over | any | resolve |
 //! | no longer listed | any | resolve; PagerDuty and Slack are sent that only once the end of the alert is known |
 //! | more severe than before, or raised again after an acknowledgement | any | trigger with a new id, and resolve |
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+mod difference;
+mod spread;
 
-use bellwether::alerts::{AffectedNode, AlertState, AlertView, Level};
-use bellwether::catalogue::alert::{PAGED_AS, is_one_for_all_nodes};
+use bellwether::alerts::{AffectedNode, AlertState, AlertView, Level, Verdict};
+use bellwether_message::views::Tags;
 use bellwether_message::{Digest, Severity, Timestamp};
 use bellwether_text::shortened;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+pub(crate) use self::difference::{Difference, Recipient};
+pub(crate) use self::spread::is_about_lost_nodes;
 
 /// Maximum number of unacknowledged incidents of one endpoint whose alerts are listed. Further alerts wait.
 pub const MAX_INCIDENTS: usize = 1_000;
@@ -74,6 +80,22 @@ pub struct Notice {
     pub incident: Incident,
 }
 
+impl Notice {
+    pub(crate) fn new(event: Event, incident: Incident) -> Self {
+        Self { event, incident }
+    }
+
+    /// The word for the notice in a [`Notification`](crate::Notification).
+    pub(crate) fn name(&self) -> &'static str {
+        match self.event {
+            Event::Trigger if self.incident.is_updated() => "update",
+            Event::Trigger => "trigger",
+            Event::Acknowledge => "acknowledge",
+            Event::Resolve => "resolve",
+        }
+    }
+}
+
 /// An event of an incident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
@@ -96,70 +118,32 @@ pub struct Rule {
     pub is_complete: bool,
 }
 
-/// Returns the notices for the service: new problems first, beginning with the most severe.
+/// Returns the notices for the service: new problems first, beginning with the most severe. Updates are left out,
+/// and no host counts as silenced.
 pub fn due(alerts: &[AlertView], known: &[Incident], rule: Rule) -> Vec<Notice> {
     due_for(alerts, known, |_| true, rule)
 }
 
 /// Returns the [due] notices about the keys that `is_meant` accepts. `alerts` are those with these keys.
 pub fn due_for(alerts: &[AlertView], known: &[Incident], is_meant: impl Fn(&str) -> bool, rule: Rule) -> Vec<Notice> {
-    let calling = known.iter().filter(|incident| incident.acknowledged_by.is_none());
-    let mut free = MAX_INCIDENTS.saturating_sub(calling.count());
-    let known: Vec<&Incident> = known.iter().filter(|incident| is_meant(&incident.key)).collect();
-    let mut by_key: BTreeMap<&str, Vec<&Incident>> = BTreeMap::new();
-    for incident in &known {
-        by_key.entry(&incident.key).or_default().push(incident);
-    }
-    let (mut notices, mut current, mut known_keys) = (Vec::new(), HashSet::new(), HashSet::new());
-    for alert in alerts {
-        let incidents = by_key.get(alert.key.as_str()).map(Vec::as_slice).unwrap_or_default();
-        known_keys.insert(alert.key.as_str());
-        if alert.state == AlertState::Cleared || alert.severity < rule.severity || alert.context.contains_key(PAGED_AS)
-        {
-            continue;
-        }
-        let is_one = is_one_for_all_nodes(&alert.key);
-        let mut of_nodes = alert
-            .nodes
-            .iter()
-            .filter_map(|node| incident_of(alert, node, incidents));
-        let mut has_called = is_one && of_nodes.any(|incident| incident.acknowledged_by.is_none());
-        for (index, node) in alert.nodes.iter().enumerate() {
-            match incident_of(alert, node, incidents) {
-                // The incident of a node that has recovered stays until the whole alert is over.
-                Some(incident) => {
-                    current.insert(incident.id.as_str());
-                    if alert.state == AlertState::Acknowledged && incident.acknowledged_by.is_none() {
-                        notices.push(acknowledged(alert, incident));
-                    }
-                }
-                None if node.has_recovered || has_called => {}
-                // An alert that is acknowledged already triggers no incident.
-                None if alert.state == AlertState::Open && alert.level >= rule.level && free > 0 => {
-                    free -= 1;
-                    has_called = is_one;
-                    notices.push(triggered(alert, node, index > 0));
-                }
-                None => {}
-            }
-        }
-    }
-    let over = known
-        .into_iter()
-        .filter(|incident| !current.contains(incident.id.as_str()));
-    // An alert that this node does not know may still reach it.
-    let over = over.filter(|incident| rule.is_complete || known_keys.contains(incident.key.as_str()));
-    notices.extend(over.map(|incident| Notice {
-        event: Event::Resolve,
-        incident: incident.clone(),
-    }));
-    notices.sort_by_key(|notice| (notice.event != Event::Trigger, Reverse(notice.incident.severity)));
-    notices
+    let everybody = Recipient {
+        rule,
+        is_per_host: false,
+        verdict: &|_, _| Verdict::Page,
+        tags: &|_, _| Tags::new(),
+        lost: &Vec::new,
+    };
+    Difference::of(alerts, known, is_meant, &everybody).notices
 }
 
 /// The incident that stands for an alert at one node. None if the service needs a new one: it does not know the alert at
 /// this node, or only as less severe, or the alert was raised again after an acknowledgement.
-fn incident_of<'a>(alert: &AlertView, node: &AffectedNode, incidents: &[&'a Incident]) -> Option<&'a Incident> {
+fn incident_of<'a>(
+    alert: &AlertView,
+    node: &AffectedNode,
+    incidents: &[&'a Incident],
+    is_per_host: bool,
+) -> Option<&'a Incident> {
     let has_other_id = |incident: &Incident| incident.alert_id() != alert.alert_id;
     let is_first = alert.nodes.first() == Some(node);
     let is_about_node = |incident: &Incident| {
@@ -167,7 +151,7 @@ fn incident_of<'a>(alert: &AlertView, node: &AffectedNode, incidents: &[&'a Inci
     };
     let covers = |incident: &&&Incident| {
         let is_acknowledged = incident.acknowledged_by.is_some();
-        let is_new = has_other_id(incident) || node.relapse_ms.is_some();
+        let is_new = has_other_id(incident) || relapse_ms(node, is_per_host).is_some();
         let is_raised_again = is_new && is_acknowledged && alert.state == AlertState::Open;
         is_about_node(incident) && incident.severity >= alert.severity && !is_raised_again
     };
@@ -175,35 +159,34 @@ fn incident_of<'a>(alert: &AlertView, node: &AffectedNode, incidents: &[&'a Inci
     covering.min_by_key(|incident| has_other_id(incident)).copied()
 }
 
-fn triggered(alert: &AlertView, node: &AffectedNode, is_further: bool) -> Notice {
+/// For Alertmanager, a second incident of a host would have the labels of the first, and end with the first.
+fn relapse_ms(node: &AffectedNode, is_per_host: bool) -> Option<i64> {
+    node.relapse_ms.filter(|_| !is_per_host)
+}
+
+fn new_incident(alert: &AlertView, node: &AffectedNode, is_per_host: bool) -> Incident {
+    let (is_further, relapse_ms) = (alert.nodes.first() != Some(node), relapse_ms(node, is_per_host));
     let mut id = alert.alert_id.clone();
-    let has_suffix = is_further || node.relapse_ms.is_some();
+    let has_suffix = is_further || relapse_ms.is_some();
     if has_suffix {
         // Not the name itself: PagerDuty takes ids of up to 255 characters.
         let mut digest = Digest::default();
         digest.text(&node.node);
-        digest.number(node.relapse_ms.unwrap_or_default().unsigned_abs());
+        digest.number(relapse_ms.unwrap_or_default().unsigned_abs());
         id += &format!("-{:016x}", digest.value());
     }
     let text = |text: &str| shortened(text, MAX_TEXT_BYTES).to_owned();
-    Notice {
-        event: Event::Trigger,
-        incident: Incident {
-            id,
-            of_alert: has_suffix.then(|| alert.alert_id.clone()),
-            key: alert.key.clone(),
-            severity: alert.severity,
-            title: text(if is_further && !is_one_for_all_nodes(&alert.key) {
-                &node.title
-            } else {
-                &alert.title
-            }),
-            source: text(&alert.source),
-            node: text(&node.node),
-            context: node.context.clone(),
-            raised_at: alert.raised_at,
-            acknowledged_by: None,
-        },
+    Incident {
+        id,
+        of_alert: has_suffix.then(|| alert.alert_id.clone()),
+        key: alert.key.clone(),
+        severity: alert.severity,
+        title: text(&spread::title_at(alert, node)),
+        source: text(&alert.source),
+        node: text(&node.node),
+        context: spread::context_at(alert, node),
+        raised_at: alert.raised_at,
+        acknowledged_by: None,
     }
 }
 
@@ -224,23 +207,24 @@ fn acknowledged(alert: &AlertView, incident: &Incident) -> Notice {
 
 #[cfg(test)]
 mod tests {
+    use bellwether::catalogue::alert::PAGED_AS;
     use bellwether_message::NodeId;
 
     use super::*;
 
-    const RULE: Rule = Rule {
+    pub(super) const RULE: Rule = Rule {
         severity: Severity::Error,
         level: Level::Level1,
         is_complete: true,
     };
 
-    fn affected(name: &str, has_recovered: bool) -> AffectedNode {
+    pub(super) fn affected(name: &str, has_recovered: bool) -> AffectedNode {
         let mut node = AffectedNode::default();
         (node.node, node.has_recovered) = (name.to_owned(), has_recovered);
         node
     }
 
-    fn alert(id: &str, severity: Severity, state: AlertState) -> AlertView {
+    pub(super) fn alert(id: &str, severity: Severity, state: AlertState) -> AlertView {
         AlertView {
             alert_id: id.to_owned(),
             key: "disk:a".to_owned(),

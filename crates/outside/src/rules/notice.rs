@@ -1,22 +1,26 @@
 //! The bodies of requests to on-call services.
 
-use std::collections::BTreeMap;
+mod alertmanager;
+mod chat;
+
 use std::time::Duration;
 
-use bellwether_message::{Severity, Timestamp};
+use bellwether_message::Timestamp;
 use bellwether_text::shortened;
 use serde_json::{Map, Value, json};
 
 use bellwether_config::endpoint::Secret;
-use bellwether_config::endpoint::{Endpoint, Kind};
+use bellwether_config::endpoint::{Endpoint, Kind, Url};
 
-use crate::rules::incident::{Event, Incident, Notice};
+pub(crate) use self::alertmanager::add_labels;
+use crate::rules::incident::{Event, Notice};
 use crate::rules::received::name_in;
 
 /// How often Alertmanager is sent an alert that is not over.
 pub const REPEATED_EVERY: Duration = Duration::from_mins(1);
-/// Alertmanager ends an alert that was not repeated for this long.
-const ENDS_AFTER: Duration = Duration::from_mins(5);
+/// Fields in the context of an alert of Prometheus.
+const ANNOTATIONS: &str = "annotations";
+const GENERATOR_URL: &str = "generator_url";
 /// Longest summary that PagerDuty takes, in characters.
 const SUMMARY_CHARS: usize = 1024;
 
@@ -41,10 +45,10 @@ pub fn body(endpoint: &Endpoint, cluster: &str, notices: &[Notice], now: Timesta
     match (endpoint.kind, notices) {
         (Kind::Alertmanager, notices) => notices
             .iter()
-            .map(|notice| alertmanager(notice, cluster, now))
+            .map(|notice| alertmanager::alert(notice, cluster, now))
             .collect(),
         (Kind::PagerDuty, [notice, ..]) => pagerduty(notice, cluster, endpoint.secrets.first()),
-        (_, notices) => json!({"text": notices.iter().map(slack).collect::<Vec<_>>().join("\n")}),
+        (_, notices) => chat::message(endpoint, notices),
     }
 }
 
@@ -55,11 +59,15 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
     let action = match event {
         Event::Trigger => {
             let summary: String = incident.title.chars().take(SUMMARY_CHARS).collect();
+            let runbook = incident.context.get(ANNOTATIONS).and_then(|all| all.get("runbook_url"));
+            let links = [("Runbook", runbook), ("Source", incident.context.get(GENERATOR_URL))].into_iter();
+            let links = links.filter_map(|(text, url)| Some(json!({"text": text, "href": link(url)?})));
             return json!({
                 "routing_key": routing_key,
                 "event_action": "trigger",
                 "dedup_key": dedup_key,
                 "client": "Bellwether",
+                "links": Vec::from_iter(links),
                 "payload": {
                     "summary": summary,
                     "source": incident.node,
@@ -68,7 +76,8 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
                     "component": incident.source,
                     "class": alert_type(&incident.key),
                     "custom_details": {
-                        "alert_id": incident.alert_id(), "key": incident.key, "cluster": cluster, "context": incident.context,
+                        "alert_id": incident.alert_id(), "key": incident.key, "cluster": cluster,
+                        "nodes": incident.failing_nodes(), "context": incident.details(),
                     },
                 },
             });
@@ -79,42 +88,13 @@ fn pagerduty(Notice { event, incident }: &Notice, cluster: &str, routing_key: Op
     json!({"routing_key": routing_key, "event_action": action, "dedup_key": dedup_key})
 }
 
-fn slack(Notice { event, incident }: &Notice) -> String {
-    let title = plain(&incident.title);
-    match event {
-        Event::Trigger => {
-            let symbol = match incident.severity {
-                Severity::Critical | Severity::Error => "🔴",
-                Severity::Warning | Severity::Info => "🟡",
-            };
-            // People copy the command into a shell, and publishers may choose the id.
-            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
-            let command = match incident.alert_id().bytes().all(is_plain) {
-                true => format!(" To acknowledge: bellwether ack {}", incident.alert_id()),
-                false => String::new(),
-            };
-            let severity = incident.severity.name().to_uppercase();
-            let (source, node) = (plain(&incident.source), plain(&incident.node));
-            let mut context = plain(&listed(&incident.context));
-            if !context.is_empty() {
-                context.insert(0, '\n');
-            }
-            format!("{symbol} {severity}: {title}{context}\nAffected: {node}. Reported by {source}.{command}")
-        }
-        Event::Acknowledge => {
-            let by = incident.acknowledged_by.as_deref().unwrap_or("an unknown person");
-            format!("👀 {title}{}\nAcknowledged by {}", further_node(incident), plain(by))
-        }
-        Event::Resolve => format!("🟢 {title}{}\nThe problem is over.", further_node(incident)),
-    }
-}
-
-/// Tells the incidents of one alert apart, which may have the same title.
-fn further_node(incident: &Incident) -> String {
-    match incident.of_alert {
-        Some(_) => format!(" ({})", plain(&incident.node)),
-        None => String::new(),
-    }
+/// A link that the services accept. They refuse the whole alert for an invalid link.
+fn link(value: Option<&Value>) -> Option<&str> {
+    let text = value?.as_str()?;
+    let page = text.split('?').next()?;
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let is_valid = text.bytes().all(|byte| byte.is_ascii_graphic()) && page.split('%').skip(1).all(is_escape);
+    (is_valid && page.parse::<Url>().is_ok()).then_some(text)
 }
 
 /// The context of an alert for people: `mount: /var, store_id: main`.
@@ -127,60 +107,6 @@ fn listed(context: &Map<String, Value>) -> String {
     fields.collect::<Vec<_>>().join(", ")
 }
 
-/// Escapes text for a chat, so that it has no markup and no mentions.
-fn plain(text: &str) -> String {
-    let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    // Services compatible with Slack treat these words as mentions even without markup.
-    let calls = ["@channel", "@here", "@all", "@everyone"];
-    calls.iter().fold(escaped, |text, call| {
-        text.replace(call, &call.replace('@', "@\u{200B}"))
-    })
-}
-
-fn alertmanager(Notice { event, incident }: &Notice, cluster: &str, now: Timestamp) -> Value {
-    let ends_at = match event {
-        Event::Resolve => now,
-        _ => now.after(ENDS_AFTER),
-    };
-    let context = listed(&incident.context);
-    let mut annotations = BTreeMap::from([("summary", &incident.title), ("source", &incident.source)]);
-    if !context.is_empty() {
-        annotations.insert("context", &context);
-    }
-    if let Some(by) = &incident.acknowledged_by {
-        annotations.insert("acknowledged_by", by);
-    }
-    let mut labels = BTreeMap::from([
-        ("alertname", alert_type(&incident.key)),
-        ("alert_id", incident.alert_id()),
-        ("alert_key", incident.key.as_str()),
-        ("cluster", cluster),
-        ("node", incident.node.as_str()),
-        ("severity", incident.severity.name()),
-    ]);
-    // Alerts from Prometheus keep their own labels, such as `instance`.
-    if let Some(Value::Object(given)) = incident.context.get("labels") {
-        for (name, value) in given.iter().filter(|(name, _)| is_label(name)) {
-            labels
-                .entry(name.as_str())
-                .or_insert(value.as_str().unwrap_or_default());
-        }
-    }
-    json!({
-        "labels": labels,
-        "annotations": annotations,
-        // An alert that begins after its end is refused: the clock of the node that raised it may be ahead.
-        "startsAt": incident.raised_at.min(now),
-        "endsAt": ends_at,
-    })
-}
-
-/// Whether every version of Alertmanager takes a label with this name.
-fn is_label(name: &str) -> bool {
-    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    name.bytes().all(is_valid) && name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
-}
-
 /// The type of an alert, which its key begins with, or its name in Prometheus.
 fn alert_type(key: &str) -> &str {
     let name = name_in(key).or(key.split(':').next()).unwrap_or(key);
@@ -189,6 +115,8 @@ fn alert_type(key: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use bellwether_message::Severity;
+
     use super::*;
     use crate::rules::incident::Incident;
 
@@ -246,7 +174,7 @@ mod tests {
         );
         let mut chosen = notice(Event::Trigger);
         chosen.incident.id = "9f86; reboot".to_owned();
-        let text = slack(&chosen);
+        let text = chat::text(&chosen);
         assert!(text.contains("full") && !text.contains("reboot"), "{text}");
     }
 
@@ -267,10 +195,49 @@ mod tests {
         received.incident.context.insert("labels".to_owned(), labels);
         let sent = body(&endpoint, "lab", &[received], Timestamp::from_millis(1000));
         let named = ["alertname", "instance", "severity", "a-b"].map(|name| sent[0]["labels"][name].as_str());
-        assert_eq!(named, [Some("Slow"), Some("api-1:80"), Some("critical"), None]);
+        assert_eq!(named, [Some("Slow"), Some("api-1:80"), Some("page"), None]);
         let mut early = notice(Event::Resolve);
         early.incident.raised_at = Timestamp::from_millis(60_000);
         let body = body(&endpoint, "lab", &[early], Timestamp::from_millis(1000));
         assert_eq!(body[0]["startsAt"], body[0]["endsAt"], "its node's clock is ahead");
+    }
+
+    #[test]
+    fn markup_stays_text_in_slack_and_in_mattermost() {
+        let mut notice = notice(Event::Resolve);
+        notice.incident.title = "*.log _a_b_ [x](http://y)".to_owned();
+        for (url, expected) in [
+            ("https://chat.test/services/T/B/x", "*.log _a_b_ [x]\u{200B}(http://y)"),
+            ("https://chat.test/hooks/x", "\\*.log \\_a_b_ \\[x]\u{200B}(http://y)"),
+        ] {
+            let endpoint = Endpoint::new(Kind::Slack).with_secrets([url]).unwrap();
+            let body = body(
+                &endpoint,
+                "lab",
+                std::slice::from_ref(&notice),
+                Timestamp::from_millis(0),
+            );
+            assert_eq!(body["text"], format!("🟢 {expected}\nThe problem is over."));
+            assert_eq!((&body["mrkdwn"], &body["parse"]), (&json!(false), &json!("none")));
+        }
+    }
+
+    #[test]
+    fn tags_are_labels_and_replace_no_other() {
+        for key in ["disk:a", "prometheus:Slow:9f86"] {
+            let mut notice = notice(Event::Trigger);
+            notice.incident.key = key.to_owned();
+            notice
+                .incident
+                .context
+                .insert("labels".to_owned(), json!({"team": "shop"}));
+            let tags = ["team", "node", "cluster", "alert-id", "rack.row", "1st"]
+                .map(|name| (name.to_owned(), "tag".to_owned()));
+            add_labels(&mut notice.incident, tags.into());
+            let sent = alertmanager::alert(&notice, "lab", Timestamp::from_millis(0));
+            let labels =
+                ["team", "node", "cluster", "alert_id", "rack_row", "_1st"].map(|name| sent["labels"][name].clone());
+            assert_eq!(labels, ["shop", "db-1", "lab", "9f86", "tag", "tag"]);
+        }
     }
 }

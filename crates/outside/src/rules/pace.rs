@@ -7,6 +7,9 @@
 //!   endpoint that comes back gets the waiting messages within minutes, and is not flooded.
 //! - **A message:** the endpoint refuses it, but accepts others. It is tried again by the schedule of the Standard
 //!   Webhooks specification, [`RETRIES`], which takes three days. Then it is given up.
+//!
+//! A page cannot wait for minutes. So the pauses of an on-call service are 2 to 8 s, and every failure counts as a failure of
+//! the service, unless the status says that the notice is invalid. Alertmanager and PagerDuty, too, take any 5xx as passing.
 
 use std::time::Duration;
 
@@ -28,6 +31,10 @@ pub const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 pub const LONGEST_RETRY_AFTER: Duration = Duration::from_hours(1);
 /// First pause after a failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
+/// First and longest pause after a failure of an on-call service. The notice that has failed waits twice as long.
+const ON_CALL_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
+/// The statuses by which an on-call service calls a notice invalid.
+const INVALID: [u16; 3] = [400, 413, 422];
 /// Number of messages refused without a success in between from which on the endpoint counts as failing.
 const REFUSED_IN_A_ROW: u32 = 5;
 /// Maximum random extension of a pause, as a fraction, so that many endpoints behind one host are not tried at once.
@@ -45,6 +52,23 @@ pub enum Outcome {
     },
     /// No complete answer in time, or no connection.
     NoAnswer,
+}
+
+impl Outcome {
+    /// Whether the same request of another node may succeed. A service that asks for a pause means all nodes.
+    pub(crate) fn may_be_local(self) -> bool {
+        match self {
+            Self::Answered { status, retry_after } => {
+                status >= 300 && status != 429 && !INVALID.contains(&status) && retry_after.is_none()
+            }
+            Self::NoAnswer => true,
+        }
+    }
+
+    /// Whether the endpoint has surely not acted on the request.
+    pub(crate) fn is_refusal(self) -> bool {
+        matches!(self, Self::Answered { status: 300..500, .. })
+    }
 }
 
 /// The next step for the message of a request.
@@ -78,6 +102,7 @@ pub struct Attempt {
 /// The requests that one endpoint may be sent at present.
 #[derive(Debug, Clone, Default)]
 pub struct Pace {
+    is_on_call: bool,
     /// Pauses since the last success.
     pauses: u32,
     /// Messages refused since the last success. Each counts once.
@@ -89,6 +114,13 @@ pub struct Pace {
 }
 
 impl Pace {
+    pub(crate) fn new(is_on_call: bool) -> Self {
+        Self {
+            is_on_call,
+            ..Self::default()
+        }
+    }
+
     /// When the next request may begin; may be in the past.
     pub fn ready_at(&self) -> Duration {
         self.ready_at
@@ -110,12 +142,13 @@ impl Pace {
                 self.refused = 0;
                 // Requests that were under way when the endpoint asked for a pause do not end the pause.
                 if attempt.began >= self.paused_at {
-                    *self = Self::default();
+                    *self = Self::new(self.is_on_call);
                 }
                 Next::Done
             }
             410 => Next::Gone,
             408 | 425 | 429 | 502..=504 => self.pause(attempt, retry_after),
+            _ if self.is_on_call && !INVALID.contains(&status) => self.pause(attempt, retry_after),
             _ => {
                 self.refused = self.refused.saturating_add(u32::from(attempt.tries <= 1));
                 if retry_after.is_some() || self.refused >= REFUSED_IN_A_ROW {
@@ -134,7 +167,9 @@ impl Pace {
         if self.pauses == 0 || attempt.began >= self.paused_at {
             self.pauses = self.pauses.saturating_add(1);
             self.paused_at = attempt.now;
-            self.ready_at = attempt.now.saturating_add(pause_after(self.pauses, attempt.random));
+            self.ready_at = attempt
+                .now
+                .saturating_add(self.pause_after(self.pauses, attempt.random));
         }
         if let Some(asked) = retry_after {
             let until = attempt.now.saturating_add(asked.min(LONGEST_RETRY_AFTER));
@@ -142,8 +177,19 @@ impl Pace {
         }
         // No message is given up while the endpoint fails. If it is this message that makes the endpoint fail, longer
         // pauses let others through.
-        let own_pause = pause_after(attempt.tries, attempt.random);
+        let own_pause = self.pause_after(attempt.tries, attempt.random) * if self.is_on_call { 2 } else { 1 };
         Next::Retry(self.ready_at.saturating_sub(attempt.now).max(own_pause))
+    }
+
+    /// The pause after this number of failures in a row.
+    fn pause_after(&self, failures: u32, random: f64) -> Duration {
+        let (first, longest) = if self.is_on_call {
+            ON_CALL_PAUSES
+        } else {
+            (FIRST_PAUSE, LONGEST_PAUSE)
+        };
+        let doubled = first.saturating_mul(1 << failures.saturating_sub(1).min(16));
+        longer(doubled.min(longest), random)
     }
 }
 
@@ -158,12 +204,6 @@ fn retry_delay(attempt: Attempt) -> Option<Duration> {
     });
     let nth = by_tries.min(by_age.count());
     RETRIES.get(nth).map(|delay| longer(*delay, attempt.random))
-}
-
-/// The pause after this many failures in a row.
-fn pause_after(failures: u32, random: f64) -> Duration {
-    let doubled = FIRST_PAUSE.saturating_mul(1 << failures.saturating_sub(1).min(16));
-    longer(doubled.min(LONGEST_PAUSE), random)
 }
 
 fn longer(pause: Duration, random: f64) -> Duration {
@@ -319,6 +359,20 @@ mod tests {
                 attempt(0, 1),
             );
             assert_eq!(pace.ready_at().as_secs(), ready, "{asked}");
+        }
+    }
+
+    #[test]
+    fn a_page_is_tried_again_within_seconds_unless_it_is_invalid() {
+        let mut pace = Pace::new(true);
+        for (status, expected) in [
+            (500, [4, 8, 16, 16]),
+            (403, [4, 8, 16, 16]),
+            (400, [5, 300, 1800, 7200]),
+        ] {
+            let pauses = [1, 2, 3, 4].map(|tries| pace.on_outcome(answered(status), attempt(0, tries)));
+            assert_eq!(pauses, expected.map(Duration::from_secs).map(Next::Retry));
+            pace.on_outcome(answered(202), attempt(0, 1));
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Incidents whose alerts are no longer listed. The alert has expired, was evicted, or has not reached the sending node:
 //! none of that ends its problem. So the incident stays open at the service, and is remembered apart from the other
 //! incidents, where it keeps back no new one. It is resolved when the end of its alert is known, or a new incident supersedes it.
+//!
+//! An incident is also remembered while its trigger has no answer. The trigger stays due, but may have arrived, and so needs an end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,6 +23,9 @@ const MAX_REMEMBERED: usize = 4_096;
 pub(crate) struct Remembered {
     pub(crate) incident: Incident,
     pub(crate) since: Timestamp,
+    /// Whether the trigger was sent, and not accepted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unconfirmed: bool,
 }
 
 /// What a node knows about the alert of an incident.
@@ -40,7 +45,20 @@ impl Remembered {
     pub(crate) fn new(mut incident: Incident, since: Timestamp) -> Self {
         // Only a trigger has the context.
         incident.context.clear();
-        Self { incident, since }
+        Self {
+            incident,
+            since,
+            is_unconfirmed: false,
+        }
+    }
+
+    /// Keeps the context, which has the labels by which Alertmanager recognises the end.
+    pub(crate) fn unconfirmed(incident: Incident, since: Timestamp) -> Self {
+        Self {
+            incident,
+            since,
+            is_unconfirmed: true,
+        }
     }
 }
 

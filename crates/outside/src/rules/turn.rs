@@ -1,17 +1,45 @@
 //! Selects the node that sends to an endpoint.
 
+use std::time::Duration;
+
 use bellwether_message::NodeId;
 use sha2::{Digest, Sha256};
 
 /// The node that sends to an endpoint, of those that can: another one after each `turn`. All nodes choose the same, and
 /// the endpoints are spread over them.
 pub fn sender<'a>(endpoint: &str, nodes: impl IntoIterator<Item = &'a NodeId>, turn: u32) -> Option<&'a NodeId> {
+    let nodes = in_turn(endpoint, nodes);
+    let place = (turn as usize).checked_rem(nodes.len())?;
+    nodes.get(place).copied()
+}
+
+/// The next turn of another node for which `is_able` holds.
+pub(crate) fn next(endpoint: &str, nodes: &[NodeId], turn: u32, is_able: impl Fn(&NodeId) -> bool) -> Option<u32> {
+    let nodes = in_turn(endpoint, nodes);
+    let mut turns = (1..nodes.len() as u32).map(|step| turn.wrapping_add(step));
+    turns.find(|turn| {
+        nodes
+            .get(*turn as usize % nodes.len())
+            .is_some_and(|node| is_able(node))
+    })
+}
+
+/// How long a node fails to send to an on-call service before another node takes over. A service that takes connections, and has
+/// failed for a minute, probably fails for all nodes: then the sender changes less often.
+pub(crate) fn patience(has_connected: bool, failing_for: Duration) -> Duration {
+    Duration::from_secs(if has_connected && failing_for >= Duration::from_mins(1) {
+        20
+    } else {
+        5
+    })
+}
+
+fn in_turn<'a>(endpoint: &str, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<&'a NodeId> {
     let rank = |node: &NodeId| Sha256::digest(format!("{endpoint}/{node}"));
     let mut nodes: Vec<&NodeId> = nodes.into_iter().collect();
     nodes.sort_by_cached_key(|node| (rank(node), (*node).clone()));
     nodes.dedup();
-    let place = (turn as usize).checked_rem(nodes.len())?;
-    nodes.get(place).copied()
+    nodes
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ use self::entry::Entry;
 use self::index::{Index, Summary};
 use self::record::{Raised, Record};
 pub use self::sharing::SharedRecord;
-pub(crate) use self::view::named;
+pub use self::view::named;
 pub use self::view::{AffectedNode, AlertView, Ongoing};
 use crate::rules::resources;
 

@@ -136,7 +136,8 @@ impl Ongoing<'_> {
 }
 
 /// Names for the text of an alert: `a, b, c, d, e and 7 more`.
-pub(crate) fn named(names: &[impl std::fmt::Display]) -> String {
+#[doc(hidden)]
+pub fn named(names: &[impl std::fmt::Display]) -> String {
     let first: Vec<String> = names.iter().take(MAX_NAMED).map(ToString::to_string).collect();
     match names.len() - first.len() {
         0 => first.join(", "),

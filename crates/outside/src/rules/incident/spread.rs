@@ -1,0 +1,176 @@
+//! Which hosts an incident names, and its update when a failure spreads or shrinks.
+//!
+//! [`Incident`] cannot get further fields, so two reserved fields of its context hold that state.
+
+use std::collections::BTreeSet;
+
+use bellwether::alerts::{AffectedNode, AlertState, AlertView, Verdict, named};
+use bellwether::catalogue::alert::{PAGED_AS, is_one_for_all_nodes};
+use bellwether_problems::Kind;
+use bellwether_text::shortened;
+use serde_json::{Map, Value};
+
+use super::{Incident, MAX_TEXT_BYTES, Recipient};
+
+/// The failing hosts that the service knows. Without it, that is the node of the incident.
+const FAILING: &str = "$bw:failing";
+/// Present from the first update on.
+const UPDATED: &str = "$bw:updated";
+
+impl Incident {
+    pub(crate) fn failing_nodes(&self) -> Vec<&str> {
+        match self.context.get(FAILING) {
+            Some(Value::Array(nodes)) => nodes.iter().filter_map(Value::as_str).collect(),
+            _ => vec![&self.node],
+        }
+    }
+
+    pub(crate) fn is_updated(&self) -> bool {
+        self.context.contains_key(UPDATED)
+    }
+
+    /// The context without the reserved fields.
+    pub(crate) fn details(&self) -> Map<String, Value> {
+        without_reserved(&self.context)
+    }
+
+    fn set_failing(&mut self, nodes: Vec<&str>, title: &str) {
+        self.context.insert(FAILING.to_owned(), nodes.into());
+        shortened(title, MAX_TEXT_BYTES).clone_into(&mut self.title);
+    }
+
+    /// `None` if the service knows these nodes already.
+    fn updated(&self, nodes: Vec<&str>, title: &str) -> Option<Self> {
+        if BTreeSet::from_iter(&nodes) == BTreeSet::from_iter(&self.failing_nodes()) {
+            return None;
+        }
+        let mut update = self.clone();
+        update.set_failing(nodes, title);
+        update.context.insert(UPDATED.to_owned(), true.into());
+        Some(update)
+    }
+}
+
+/// Whether the alert with this key stands for the alerts about members that were lost together.
+pub(crate) fn is_about_lost_nodes(key: &str) -> bool {
+    key.split(':').next() == Some(Kind::NodesLost.name())
+}
+
+/// The context of a new incident.
+pub(super) fn context_at(alert: &AlertView, node: &AffectedNode) -> Map<String, Value> {
+    let mut context = without_reserved(&node.context);
+    if let Some(lost) = alert.context.get("nodes").filter(|_| is_about_lost_nodes(&alert.key)) {
+        context.insert(FAILING.to_owned(), lost.clone());
+    }
+    context
+}
+
+/// The title of an alert at one node. It names no other host, which may be silenced or have recovered.
+pub(super) fn title_at(alert: &AlertView, node: &AffectedNode) -> String {
+    match alert.key.split_once(':') {
+        // The book has the texts of 16 hosts, and gives the first title to all further hosts.
+        Some((_, service)) if is_one_for_all_nodes(&alert.key) && node.context.is_empty() => {
+            format!("{service} fails on {}", node.node)
+        }
+        _ if node.title.is_empty() => alert.title.clone(),
+        _ => node.title.clone(),
+    }
+}
+
+/// Makes a new incident stand for all these hosts of a service.
+pub(super) fn name_hosts(incident: &mut Incident, alert: &AlertView, failing: &[&AffectedNode]) {
+    incident.set_failing(names(failing), &title(alert, incident, failing));
+}
+
+/// The update of an incident that stands for several hosts of a service. `is_named`: whether any incident names a host.
+pub(super) fn of_service(
+    alert: &AlertView,
+    incident: &Incident,
+    failing: &[&AffectedNode],
+    is_named: impl Fn(&AffectedNode) -> bool,
+) -> Option<Incident> {
+    let own = BTreeSet::from_iter(incident.failing_nodes());
+    // A host of which only the previous sender has heard has not recovered.
+    let is_behind = !own.is_subset(&alert.nodes.iter().map(|node| node.node.as_str()).collect());
+    if is_behind && incident.alert_id() == alert.alert_id && failing.iter().all(|node| is_named(node)) {
+        return None;
+    }
+    let mut failing = failing.to_vec();
+    // A host that fails after an acknowledgement has to call somebody, which takes a new incident.
+    if incident.acknowledged_by.is_some() {
+        failing.retain(|node| {
+            own.contains(node.node.as_str()) || (alert.state == AlertState::Acknowledged && !is_named(node))
+        });
+    }
+    let mut update = incident.updated(names(&failing), &title(alert, incident, &failing))?;
+    // The details, such as the output of a check, are those of the host in the title.
+    if let Some(first) = failing.first() {
+        update.context.retain(|name, _| is_reserved(name));
+        update.context.extend(without_reserved(&first.context));
+    }
+    Some(update)
+}
+
+/// The update of an incident about one node, or about members that were lost together.
+pub(super) fn of_other(
+    alert: &AlertView,
+    node: &AffectedNode,
+    incident: &Incident,
+    to: &Recipient<'_>,
+) -> Option<Incident> {
+    if is_about_lost_nodes(&alert.key) {
+        return of_lost_nodes(incident, to);
+    }
+    if node.has_recovered {
+        return incident.updated(Vec::new(), &title(alert, incident, &[]));
+    }
+    let relapse = incident.updated(vec![&incident.node], &title_at(alert, node));
+    relapse.filter(|_| (to.verdict)(alert, node) == Verdict::Page)
+}
+
+fn of_lost_nodes(incident: &Incident, to: &Recipient<'_>) -> Option<Incident> {
+    let (failures, known) = ((to.lost)(), BTreeSet::from_iter(incident.failing_nodes()));
+    let mut lost = BTreeSet::new();
+    for failure in &failures {
+        let is_part = failure.context.get(PAGED_AS).is_some_and(|key| *key == incident.key);
+        for node in failure.nodes.iter().filter(|node| is_part && !node.has_recovered) {
+            if known.contains(node.node.as_str()) || (to.verdict)(failure, node) == Verdict::Page {
+                lost.insert(node.node.as_str());
+            }
+        }
+    }
+    // Without any, the alert is about to end.
+    let lost = Some(Vec::from_iter(lost)).filter(|lost| !lost.is_empty())?;
+    let title = format!("Nodes were lost together, {} missing now: {}", lost.len(), named(&lost));
+    incident.updated(lost, &title)
+}
+
+fn title(alert: &AlertView, incident: &Incident, failing: &[&AffectedNode]) -> String {
+    match failing {
+        [] => format!(
+            "Over on {}, but not on other hosts: {}",
+            named(&incident.failing_nodes()),
+            incident.title
+        ),
+        [only] => title_at(alert, only),
+        [first, further @ ..] => format!(
+            "{}, and also fails on {}",
+            title_at(alert, first),
+            named(&names(further))
+        ),
+    }
+}
+
+fn names<'a>(nodes: &[&'a AffectedNode]) -> Vec<&'a str> {
+    nodes.iter().map(|node| node.node.as_str()).collect()
+}
+
+fn is_reserved(name: &str) -> bool {
+    [FAILING, UPDATED].contains(&name)
+}
+
+fn without_reserved(context: &Map<String, Value>) -> Map<String, Value> {
+    let mut context = context.clone();
+    context.retain(|name, _| !is_reserved(name));
+    context
+}
