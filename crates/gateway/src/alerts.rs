@@ -13,10 +13,12 @@ use bellwether::catalogue::Reason as Violation;
 use bellwether::{AlertState, AlertView, Alerts, Instance, MAX_ALERT_ID_BYTES};
 use bellwether_access::Caller;
 use bellwether_delivery::{Reason, Refusal};
+use bellwether_outside::Notification;
 use bellwether_text::excerpt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::api::Api;
 use crate::body::{parse_json, read_within};
 use crate::request::{Call, InPath, path_parameters};
 use crate::response::json;
@@ -33,7 +35,9 @@ list_routes! {
     /// Alert = {alert_id key severity title source node reporter: text, context: object, raised_at last_seen: time,
     ///   nodes: {node title: text, recovered: boolean, context: object}[],
     ///   count: count, state: 'open'|'acknowledged'|'cleared', level: 'level1'|'level2'|'level3',
-    ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean, silenced?: {*: text}, hint?: text}
+    ///   acknowledged_by ack_note resolution: text|null, requires_ack: boolean, silenced?: {*: text}, hint?: text,
+    ///   notifications?: {recipient notice status: text, nodes: text[], attempts: count, error_reason: text|null,
+    ///   timestamp: time}[]}
     GET "/v1/alerts" alerts = list;
 
     /// One alert
@@ -95,8 +99,13 @@ impl StateFilter {
 /// Lists the alerts in one state, or all that the node remembers.
 pub(crate) async fn list(Call { api, client, query }: Call<AlertsQuery>) -> Result<Response, Refusal> {
     client.may_look()?;
-    let alerts = api.node.alerts();
-    Ok(json(&rows(&alerts, query.state.select(&alerts), client.caller())))
+    let rows = rows(
+        &api.node.alerts(),
+        query.state.select(&api.node.alerts()),
+        client.caller(),
+    )
+    .into_iter();
+    Ok(json(&Vec::from_iter(rows.map(|row| row.with_notifications(&api)))))
 }
 
 /// Returns one alert by its id, or by the id of a repetition.
@@ -104,11 +113,9 @@ pub(crate) async fn one(Call { api, client, .. }: Call, path: InPath) -> Result<
     client.may_look()?;
     let alert_id = path_parameters(path)?;
     match api.node.alerts().one(&alert_id) {
-        Some(alert) => Ok(json(&AlertRow::new(
-            alert,
-            &api.node.alerts().paging(),
-            client.caller(),
-        ))),
+        Some(alert) => Ok(json(
+            &AlertRow::new(alert, &api.node.alerts().paging(), client.caller()).with_notifications(&api),
+        )),
         None => {
             let words = format!(
                 "this node knows no alert `{}`; GET /v1/alerts?state=all lists those it knows",
@@ -140,7 +147,7 @@ pub(crate) async fn acknowledge(Call { api, client, .. }: Call, path: InPath, bo
     Ok(match alerts.one(&alert_id).or_else(resolved) {
         Some(alert) => json(&Acknowledged {
             hint: alert.resolution.as_ref().and_then(|_| alert.after_resolution()),
-            alert: AlertRow::new(alert, &alerts.paging(), client.caller()),
+            alert: AlertRow::new(alert, &alerts.paging(), client.caller()).with_notifications(&api),
         }),
         None => {
             let mut response = json(&json!({
@@ -160,6 +167,8 @@ pub(crate) struct AlertRow {
     alert: AlertView,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     silenced: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notifications: Vec<Notification>,
 }
 
 impl AlertRow {
@@ -167,8 +176,16 @@ impl AlertRow {
         hide_output(caller, &mut alert);
         Self {
             silenced: paging.silenced(&alert),
+            notifications: Vec::new(),
             alert,
         }
+    }
+
+    fn with_notifications(mut self, api: &Api) -> Self {
+        if let Some(endpoints) = &api.endpoints {
+            self.notifications = endpoints.notifications(&self.alert.alert_id);
+        }
+        self
     }
 }
 

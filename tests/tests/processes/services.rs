@@ -118,7 +118,14 @@ async fn a_service_that_fails_on_two_hosts_pages_once_and_is_known_after_a_crash
     shows(&a, "shop", &["c silent", "a healthy"]).await;
     report(&c, json!({"component": "shop", "status": "degraded"})).await;
     until("the end of the page", || !calls("resolve").is_empty()).await;
-    assert_eq!(calls("trigger").len(), 1);
+    let incident = calls("resolve").remove(0)["dedup_key"].take();
+    assert!(calls("trigger").iter().all(|call| call["dedup_key"] == incident));
+    let told = "pager: trigger sent for service_health_failure:shop on b";
+    prints(&c, "alerts --since 1h", 0, told).await;
+    patiently("the end is shown as told", async || {
+        c.run("alerts --all").await.stdout.contains("pager: resolve sent at")
+    })
+    .await;
     assert_eq!(calls("trigger")[0]["payload"]["summary"], "shop is unhealthy on b");
 
     let has_stored = |node: &str, text: &str| {

@@ -27,12 +27,13 @@ const FOR_PEOPLE: Columns = Columns(
     "RAISED=raised_at SEVERITY TITLE ALERT=alert_id NODE CONTEXT STATE COUNT ACKNOWLEDGED_BY LEVEL=level=level KEY",
 );
 /// Event tags of the messages about alerts. On a topic that names a severity, an alert needs no tag.
-const EVENTS: [&str; 5] = [
+const EVENTS: [&str; 6] = [
     DEFAULT_EVENT,
     "system_alert",
     "critical_alert",
     "alert_acknowledged",
     "alert_escalated",
+    "notification_status",
 ];
 /// Longest name of an acknowledger, in bytes. Nodes cut off the rest.
 const MAX_ACKNOWLEDGER_BYTES: usize = 512;
@@ -62,6 +63,7 @@ impl Alerts {
             let mut rows: Vec<Value> = alerts.parse()?;
             rows.iter_mut().for_each(show_all_nodes);
             rows.iter_mut().for_each(mark_silenced);
+            rows.iter_mut().for_each(|row| mark_told(row, Timestamp::now()));
             if !self.all {
                 self.note_acknowledged()?;
             }
@@ -160,19 +162,24 @@ impl Acknowledge {
     }
 }
 
-/// Replaces the time of an alert by that on local clocks: the time of day or, if it was not today, date and time.
+/// Replaces the time of an alert by that on local clocks.
 fn show_local_time(row: &mut Value, now: Timestamp) {
     let Some(raised_at) = row.get_mut("raised_at") else {
         return;
     };
     if let Some(Ok(time)) = raised_at.as_str().map(str::parse::<Timestamp>) {
-        let time = local(time);
-        let format = match time.date() == local(now).date() {
-            true => "%H:%M:%S",
-            false => "%Y-%m-%d %H:%M",
-        };
-        *raised_at = time.strftime(format).to_string().into();
+        *raised_at = local_time(time, now).into();
     }
+}
+
+/// The time of day or, if it was not today, date and time.
+fn local_time(time: Timestamp, now: Timestamp) -> String {
+    let time = local(time);
+    let format = match time.date() == local(now).date() {
+        true => "%H:%M:%S",
+        false => "%Y-%m-%d %H:%M",
+    };
+    time.strftime(format).to_string()
 }
 
 /// Replaces the node of an alert by all nodes that still have the problem.
@@ -196,6 +203,24 @@ fn mark_silenced(row: &mut Value) {
             .iter()
             .map(|(id, hosts)| format!(" (silenced on {} by {id})", shortened(hosts, ", "))),
     );
+    if let Some(Value::String(title)) = row.get_mut("title") {
+        title.push_str(&marks);
+    }
+}
+
+/// Adds to the title of an alert what each on-call service was last told, and when.
+fn mark_told(row: &mut Value, now: Timestamp) {
+    let mut last = BTreeMap::new();
+    for notification in row["notifications"].as_array().into_iter().flatten() {
+        let [recipient, notice, status, time] = ["recipient", "notice", "status", "timestamp"]
+            .map(|field| notification[field].as_str().unwrap_or_default());
+        let time = time.parse().map(|time| local_time(time, now)).unwrap_or_default();
+        // A silence for one host must not hide that somebody was called for another host.
+        if status != "silenced" || !last.contains_key(recipient) {
+            last.insert(recipient, format!(" ({recipient}: {notice} {status} at {time})"));
+        }
+    }
+    let marks = String::from_iter(last.into_values());
     if let Some(Value::String(title)) = row.get_mut("title") {
         title.push_str(&marks);
     }

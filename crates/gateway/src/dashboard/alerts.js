@@ -54,6 +54,10 @@ export class Alerts {
   }
 }
 
+function describeNotification({ recipient, notice, status, timestamp, error_reason: reason }) {
+  return `${recipient}: ${notice} ${status} at ${clock(timestamp)}${reason ? ` (${reason})` : ''}`;
+}
+
 function createAlert(reload) {
   const badge = createBadge();
   const title = make('strong');
@@ -61,13 +65,14 @@ function createAlert(reload) {
   const facts = make('p', { class: 'muted' });
   const taken = make('p', { class: 'taken' });
   const silenced = make('p', { class: 'silenced' });
+  const told = make('p', { class: 'muted' });
   const error = make('p', { class: 'error', role: 'alert', hidden: true });
   const by = make('input', { required: true, maxlength: 128, autocomplete: 'username', value: readStorage('localStorage', BY) ?? '' });
   const note = make('input', { maxlength: 500, autocomplete: 'off', placeholder: 'what you are going to do' });
   const form = make('form', { class: 'tools', hidden: true }, make('label', {}, 'As ', by), make('label', { class: 'wide' }, 'Note ', note),
     make('button', { class: 'primary' }, 'Acknowledge'), make('button', { type: 'button', class: 'cancel' }, 'Cancel'));
   const open = make('button', { type: 'button' }, 'Acknowledge…');
-  const element = make('li', {}, make('div', { class: 'line' }, badge.element, title, state, open), facts, silenced, taken, form, error);
+  const element = make('li', {}, make('div', { class: 'line' }, badge.element, title, state, open), facts, silenced, told, taken, form, error);
   let id = null;
   const toggle = (isOpen) => {
     setHidden(form, !isOpen);
@@ -106,6 +111,8 @@ function createAlert(reload) {
       const silences = alert.silenced ?? {};
       setText(silenced, alert.silenced ? `‖ Silenced on ${list(Object.keys(silences))} by ${list([...new Set(Object.values(silences))])}` : '');
       setHidden(silenced, !alert.silenced);
+      setText(told, (alert.notifications ?? []).map(describeNotification).join('; '));
+      setHidden(told, !alert.notifications);
       const did = [alert.ack_note, alert.resolution].filter(Boolean).join('; ');
       setText(taken, alert.acknowledged_by ? `Acknowledged by ${alert.acknowledged_by}${did ? `: ${did}` : ''}` : '');
       setHidden(taken, !alert.acknowledged_by);
