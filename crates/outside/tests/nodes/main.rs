@@ -9,5 +9,7 @@ mod verifier;
 
 mod changes;
 mod on_call;
+mod pages;
+mod proxies;
 mod restarts;
 mod webhooks;

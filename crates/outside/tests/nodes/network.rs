@@ -73,6 +73,7 @@ struct Server {
 pub(crate) struct TestNetwork {
     servers: Arc<Mutex<HashMap<SocketAddr, Server>>>,
     names: Arc<Mutex<HashMap<String, SocketAddr>>>,
+    pub(crate) variables: HashMap<&'static str, &'static str>,
 }
 
 impl TestNetwork {
@@ -177,6 +178,10 @@ impl Body for AnswerBody {
 }
 
 impl Network for TestNetwork {
+    fn variable(&self, name: &str) -> Option<String> {
+        self.variables.get(name).map(|value| (*value).to_owned())
+    }
+
     fn resolve(&self, host: &str, _: u16) -> Pending<io::Result<Vec<SocketAddr>>> {
         let found = self.names.lock().get(host).copied();
         Box::pin(async move { Ok(vec![found.ok_or(ErrorKind::NotFound)?]) })

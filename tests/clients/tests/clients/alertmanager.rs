@@ -1,11 +1,11 @@
-//! Alerts of Prometheus go to a node, and from there to Alertmanager.
+//! Alerts of Prometheus and of services go from a node to Alertmanager.
 
 use std::fs;
 use std::path::Path;
 
 use bellwether_tests::deadline::patiently;
 use bellwether_tests::{Lab, WebhookReceiver};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::program::{deploy_tool, start_server};
@@ -88,10 +88,73 @@ async fn an_alert_of_prometheus_reaches_alertmanager_through_a_node_and_ends_the
     };
     let alert = patiently("Alertmanager has the alert", &mut sent).await;
     assert_eq!(alert["annotations"]["summary"], "the shop fails");
+    assert_eq!(alert["generatorURL"], known["context"]["generator_url"]);
 
     let address = target.url("").replace("http://", "");
     fs::write(file, configured(&format!("'{address}'"))).expect("a file in the test's folder");
     let reloaded = at_prometheus.post("/-/reload", "text/plain", "").await;
     assert_eq!(reloaded.status, 200);
     patiently("Alertmanager has no alert any more", async || sent().await.is_none()).await;
+}
+
+#[tokio::test]
+async fn a_silence_in_alertmanager_for_one_host_does_not_hide_an_outage_of_all() {
+    let Some(installed) = deploy_tool("prometheus-alertmanager") else {
+        return;
+    };
+    let (lab, person) = (Lab::default(), WebhookReceiver::start().await);
+    let address = lab.free_address();
+    let routes = format!(
+        "route: {{receiver: person, group_by: [node], group_wait: 0s}}\n\
+         receivers: [{{name: person, webhook_configs: [{{url: '{}'}}]}}]\n",
+        person.url("/")
+    );
+    let (command, file) = (
+        alertmanager(&installed, lab.folder()),
+        lab.folder().join("alertmanager.yml"),
+    );
+    let (_alertmanager, mut at_alertmanager) = start_server(command, &file, &routes, address).await;
+    let silence = json!({
+        "matchers": [{"name": "node", "value": "a", "isRegex": false}], "createdBy": "ann", "comment": "a new disk",
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2200-01-01T00:00:00Z",
+    });
+    let silenced = at_alertmanager.post("/api/v2/silences", "application/json", silence.to_string());
+    assert_eq!(silenced.await.status, 200);
+    let config = format!(
+        "[tags]\nrole = 'web'\nseverity = 'low'\n[alerting]\nservice_after_ms = 200\n[reporters]\nhealth = false\n\
+         [[endpoints]]\nname = 'on-call'\nkind = 'alertmanager'\nurl = 'http://{address}'\n"
+    );
+    let config = lab.write("bellwether.toml", &config);
+    let nodes = lab.three_with(|node| node.with_integration().config(&config)).await;
+    let mut shows = async |expected: Value| {
+        patiently(&format!("Alertmanager has {expected}"), async || {
+            let (alerts, mut states): (Vec<Value>, _) = (at_alertmanager.list("/api/v2/alerts").await, json!({}));
+            for alert in alerts
+                .iter()
+                .filter(|alert| alert["labels"]["alertname"] == "service_health_failure")
+            {
+                states[alert["labels"]["node"].as_str().expect("a label")] = alert["status"]["state"].clone();
+            }
+            states == expected
+        })
+        .await;
+    };
+    let fails = r#"broadcast health_update {"component":"db","status":"unhealthy"}"#;
+
+    nodes[0].ask(fails).await;
+    shows(json!({"a": "suppressed"})).await;
+    nodes[1].ask(fails).await;
+    nodes[2].ask(fails).await;
+    shows(json!({"a": "suppressed", "b": "active", "c": "active"})).await;
+    let call = patiently("the person is called", async || {
+        let mut calls = person
+            .received()
+            .into_iter()
+            .map(|call| call.body["commonLabels"].clone());
+        calls.find(|labels| labels["node"] == "c")
+    })
+    .await;
+    assert_eq!([&call["role"], &call["severity"]], ["web", "error"]);
+    nodes[1].run("services db --forget --on b").await.expect(0, &[]);
+    shows(json!({"a": "suppressed", "c": "active"})).await;
 }
