@@ -8,7 +8,9 @@ mod checks;
 #[expect(dead_code, reason = "the tests in `fleet` use the rest")]
 #[path = "../fleet/hosts.rs"]
 mod hosts;
+mod outages;
 mod pager;
+mod senders;
 mod stage;
 mod story;
 mod truth;

@@ -1,4 +1,4 @@
-//! An on-call service with the Events API of PagerDuty. Every running host reaches it, also from behind a cut.
+//! An on-call service with the Events API of PagerDuty. Hosts reach it also from behind a cut, unless it has an outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,12 +12,17 @@ use bellwether_outside::{Connection, Network, Pending};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 
+use crate::outages::{Fault, Outage};
+
 #[derive(Debug, Default)]
 pub(crate) struct Pager {
     /// The key of the alert of each open incident, by the id of the incident.
     incidents: BTreeMap<String, String>,
     /// How often a person was called, by the key of the alert.
     pub(crate) pages: BTreeMap<String, usize>,
+    /// The bodies of the requests on which the service has acted.
+    pub(crate) requests: Vec<Value>,
+    pub(crate) outage: Option<Outage>,
 }
 
 impl Pager {
@@ -27,6 +32,7 @@ impl Pager {
     }
 
     fn on_event(&mut self, event: &Value) {
+        self.requests.push(event.clone());
         let text = |pointer| {
             event
                 .pointer(pointer)
@@ -56,11 +62,16 @@ impl Pager {
 #[derive(Debug, Clone)]
 pub(crate) struct Uplink {
     pub(crate) pager: Arc<Mutex<Pager>>,
+    pub(crate) host: usize,
     /// Set when the host loses its power: the tasks of its node run a little longer.
     pub(crate) is_dead: Arc<AtomicBool>,
 }
 
 impl Uplink {
+    fn fault(&self) -> Option<Fault> {
+        self.pager.lock().outage.as_ref()?.at(self.host)
+    }
+
     async fn serve(self, connection: DuplexStream) -> io::Result<()> {
         let (mut connection, mut body) = (BufReader::new(connection), Vec::new());
         loop {
@@ -72,10 +83,17 @@ impl Uplink {
                 body.resize(length.trim().parse().unwrap(), 0);
             } else if line == "\r\n" {
                 connection.read_exact(&mut body).await?;
-                self.pager.lock().on_event(&serde_json::from_slice(&body)?);
-                connection
-                    .write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n")
-                    .await?;
+                if matches!(self.fault(), None | Some(Fault::AnswerLost)) {
+                    self.pager.lock().on_event(&serde_json::from_slice(&body)?);
+                }
+                let status = match self.fault() {
+                    None => 202,
+                    Some(Fault::Status(status)) => status,
+                    Some(Fault::NoWayOut) => continue,
+                    Some(Fault::AnswerLost) => return Ok(()),
+                };
+                let answer = format!("HTTP/1.1 {status} \r\ncontent-length: 0\r\n\r\n");
+                connection.write_all(answer.as_bytes()).await?;
             }
         }
     }
@@ -87,6 +105,9 @@ impl Network for Uplink {
     }
 
     fn connect(&self, _: SocketAddr) -> Pending<io::Result<Connection>> {
+        if self.fault() == Some(Fault::NoWayOut) {
+            return Box::pin(std::future::pending());
+        }
         let (client, server) = duplex(64 * 1024);
         tokio::spawn(self.clone().serve(server));
         Box::pin(async move { Ok(Box::new(client) as Connection) })

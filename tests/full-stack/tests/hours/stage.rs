@@ -22,6 +22,7 @@ use tokio::time::sleep;
 
 use crate::checks::{Violation, check, name_of};
 use crate::hosts::{Fleet, Machine, id};
+use crate::outages::Outage;
 use crate::pager::{Pager, Uplink};
 use crate::story::{SERVICES, Step, Trouble};
 use crate::truth::Truth;
@@ -49,10 +50,12 @@ struct Stage {
 /// Plays a story up to its first violation, and prints what happens.
 pub(crate) async fn play(hosts: usize, story: &[Step]) -> Result<(), Violation> {
     let mut stage = Stage::new(hosts).await;
+    let mut outages = Rng::of(crate::hosts::seed(), "outages");
     for step in story {
         println!("{:>7} s  {step:?}", clock::elapsed_micros() / 1_000_000);
         assert!(stage.truth.allows(*step), "{step:?} is not possible");
         stage.truth.take(*step);
+        stage.pager.lock().outage = Outage::draw(&mut outages, &stage.truth, *step);
         stage.take(*step).await;
         for left in (0..step.minutes()).rev() {
             stage.pass_minute().await;
@@ -220,6 +223,7 @@ impl Stage {
             self.fleet.start(*host).await;
             let uplink = Uplink {
                 pager: self.pager.clone(),
+                host: *host,
                 is_dead: Arc::default(),
             };
             let endpoints = Endpoints::start_on(self.fleet.node(*host), settings.clone(), Arc::new(uplink.clone()));
