@@ -24,6 +24,11 @@ pub(crate) fn switch(name: &EndpointName) -> String {
     format!("{SWITCHES}{name}")
 }
 
+/// Key of the node to which the last sender has handed an endpoint over.
+pub(crate) fn sender(name: &EndpointName) -> String {
+    format!("sender/{name}")
+}
+
 /// First part of the keys of an endpoint's incidents.
 pub(crate) fn incidents(name: &EndpointName) -> String {
     format!("incident/{name}/")

@@ -10,8 +10,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::endpoints::Inner;
 use crate::on_call::Standby;
-use crate::rules::health::{Health, Switch};
-use crate::rules::{EndpointName, turn};
+use crate::rules::EndpointName;
+use crate::rules::health::Switch;
 use crate::sending::{Assignment, Sending};
 use crate::{keys, on_call, problems, webhook};
 
@@ -83,10 +83,9 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     let has_settled = !inner.node.is_signed() || (inner.node.readiness().ready && inner.node.uptime() >= SETTLE_TIME);
     let is_own = |name: &EndpointName| {
         let switch: Option<Switch> = inner.shared.get(&keys::switch(name));
-        let health: Health = inner.shared.get(&keys::health(name)).unwrap_or_default();
-        let servers = servers.get(name).into_iter().flatten();
+        let servers = servers.get(name).map(Vec::as_slice).unwrap_or_default();
         switch.is_none_or(|switch| switch.is_on(inner.node.timestamp()))
-            && turn::sender(name.as_str(), servers, health.turn) == Some(inner.node.id())
+            && inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
     };
     known
         .into_iter()

@@ -9,6 +9,7 @@ use bellwether_lock::Mutex;
 use bellwether_problems::Kind;
 use bytes::Bytes;
 use hyper::HeaderMap;
+use serde_json::json;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -215,13 +216,19 @@ impl Sending {
     /// Makes the next node the sender whose announcement `is_able` accepts. Returns whether there is such a node.
     pub(crate) fn hand_over(&self, is_able: impl Fn(&Served) -> bool) -> bool {
         let nodes = self.shared.servers().remove(&self.name).unwrap_or_default();
-        let mut health = self.state.lock().health.clone();
-        let is_able = |node: &NodeId| node != self.node.id() && self.shared.announces(node, &is_able);
-        let Some(turn) = turn::next(self.name.as_str(), &nodes, health.turn, is_able) else {
+        let is_able = |node: &NodeId| self.shared.announces(node, &is_able);
+        let Some((turn, successor)) = turn::next(self.name.as_str(), &nodes, self.node.id(), is_able) else {
             return false;
         };
-        health.turn = turn;
-        self.shared.set(&keys::health(&self.name), &health);
+        let health = {
+            let mut state = self.state.lock();
+            state.health.turn = turn;
+            json!(state.health)
+        };
+        self.shared.change([
+            (keys::health(&self.name), Some(health)),
+            (keys::sender(&self.name), Some(json!(successor))),
+        ]);
         true
     }
 
@@ -260,7 +267,7 @@ impl Sending {
 
     fn on_failure(&self, reason: &str, subject: Subject<'_>) {
         let now = self.node.timestamp();
-        let (is_over, health) = {
+        let (is_over, is_long, health) = {
             let mut state = self.state.lock();
             // A page is tried every few seconds, so a failure long ago was about an alert that has ended since.
             let is_unrelated = state
@@ -278,8 +285,6 @@ impl Sending {
             let here_since = *state.failing_here_since.get_or_insert_with(Instant::now);
             let is_long = here_since.elapsed() >= ALERT_AFTER;
             if is_long {
-                // Another node may reach it.
-                state.health.turn = state.health.turn.wrapping_add(1);
                 state.health.is_reported = true;
                 state.failing_here_since = None;
             }
@@ -287,10 +292,14 @@ impl Sending {
             state.health.is_reported |=
                 self.endpoint.kind.is_on_call() && state.health.has_failed_for(ALERT_AFTER, now);
             let is_over = state.health.must_be_disabled(self.endpoint.kind, now);
-            (is_over, state.due(is_first || is_long, FAILURE_EVERY))
+            (is_over, is_long, state.due(is_first || is_long, FAILURE_EVERY))
         };
         if let Some(health) = health {
             self.shared.set(&keys::health(&self.name), &health);
+        }
+        if is_long {
+            // Another node may reach it.
+            self.hand_over(|_| true);
         }
         if is_over {
             self.disable(FAILS_FOR_DAYS);

@@ -18,7 +18,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::rules::EndpointName;
+use crate::rules::health::Health;
+use crate::rules::{EndpointName, turn};
 use crate::{keys, seal};
 
 /// Name of the endpoints to which a node can send. Left out if they are as before.
@@ -188,6 +189,20 @@ impl Shared {
             .others
             .values()
             .find_map(|(_, served)| served.filters.as_ref()?.get(name).cloned())
+    }
+
+    /// The node that sends to an endpoint, of its [servers](Self::servers). Nodes up to 0.4.0 only count turns.
+    pub(crate) fn sender(&self, name: &EndpointName, servers: &[NodeId]) -> Option<NodeId> {
+        let named: Option<NodeId> = self.get(&keys::sender(name));
+        let is_earlier =
+            |node: &NodeId| node != self.node.id() && self.announces(node, |served| served.filters.is_none());
+        match named.filter(|_| !servers.iter().any(is_earlier)) {
+            Some(named) => turn::named_or_first(name.as_str(), servers, &named).cloned(),
+            None => {
+                let health: Health = self.get(&keys::health(name)).unwrap_or_default();
+                turn::sender(name.as_str(), servers, health.turn).cloned()
+            }
+        }
     }
 
     /// Whether `holds` accepts what a node, which may be this node, has announced last.

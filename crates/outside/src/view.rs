@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::rules::endpoint::{Routed, Selection};
 use crate::rules::health::{Failure, Health, Switch};
-use crate::rules::{Endpoint, EndpointName, Url, turn};
+use crate::rules::{Endpoint, EndpointName, Url};
 
 /// An endpoint, its state, and its pending messages.
 #[derive(Debug, Clone, Serialize)]
@@ -90,7 +90,7 @@ impl EndpointView {
             state,
             until,
             reason,
-            sender: turn::sender(name.as_str(), &nodes, health.turn).cloned(),
+            sender: None,
             nodes,
             last_success: health.last_success,
             failing_since: health.failing_since,

@@ -155,6 +155,7 @@ impl Inner {
     fn forget(&self, name: &EndpointName) {
         self.shared.remove(&keys::switch(name));
         self.shared.remove(&keys::health(name));
+        self.shared.remove(&keys::sender(name));
         for prefix in [keys::incidents(name), keys::all_remembered(name), keys::told(name, "")] {
             let incidents = self.shared.all::<Value>(&prefix).into_iter();
             self.shared

@@ -60,6 +60,7 @@ impl Endpoints {
             let definition = inner.shared.changed_by(&keys::definition(&name));
             let mut view = EndpointView {
                 earlier_nodes: earlier.remove(&name).unwrap_or_default(),
+                sender: inner.shared.sender(&name, &nodes),
                 changed_by: definition.filter(|_| defined_in == "api"),
                 ..EndpointView::new(
                     name,

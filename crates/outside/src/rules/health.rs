@@ -63,7 +63,7 @@ pub struct Health {
     pub failures: Vec<Failure>,
     /// Whether an alert about these failures was raised, and not ended.
     pub is_reported: bool,
-    /// Raised when the present sender fails, so that another node takes over.
+    /// Changed when the present sender fails, so that another node takes over.
     pub turn: u32,
 }
 

@@ -13,15 +13,26 @@ pub fn sender<'a>(endpoint: &str, nodes: impl IntoIterator<Item = &'a NodeId>, t
     nodes.get(place).copied()
 }
 
-/// The next turn of another node for which `is_able` holds.
-pub(crate) fn next(endpoint: &str, nodes: &[NodeId], turn: u32, is_able: impl Fn(&NodeId) -> bool) -> Option<u32> {
-    let nodes = in_turn(endpoint, nodes);
-    let mut turns = (1..nodes.len() as u32).map(|step| turn.wrapping_add(step));
-    turns.find(|turn| {
-        nodes
-            .get(*turn as usize % nodes.len())
-            .is_some_and(|node| is_able(node))
-    })
+/// The sender after a hand-over to `named`. A turn alone will not do: nodes that lack a link count different nodes, and each
+/// may find that it is the turn of another node.
+pub(crate) fn named_or_first<'a>(endpoint: &str, nodes: &'a [NodeId], named: &NodeId) -> Option<&'a NodeId> {
+    nodes
+        .iter()
+        .find(|node| *node == named)
+        .or_else(|| sender(endpoint, nodes, 0))
+}
+
+/// The next node after `own` for which `is_able` holds, with its turn.
+pub(crate) fn next<'a>(
+    endpoint: &str,
+    nodes: &'a [NodeId],
+    own: &NodeId,
+    is_able: impl Fn(&NodeId) -> bool,
+) -> Option<(u32, &'a NodeId)> {
+    let mut turns = Vec::from_iter((0..).zip(in_turn(endpoint, nodes)));
+    let place = turns.iter().position(|(_, node)| *node == own)?;
+    turns.rotate_left(place);
+    turns.into_iter().skip(1).find(|(_, node)| is_able(node))
 }
 
 /// How long a node fails to send to an on-call service before another node takes over. A service that takes connections, and has
@@ -59,5 +70,17 @@ mod tests {
         let spread: BTreeSet<_> = (0..30).map(|endpoint| choose(&endpoint.to_string(), 0)).collect();
         assert_eq!(spread.len(), 3);
         assert_eq!(sender("x", [], 0), None);
+    }
+
+    #[test]
+    fn a_successor_sends_also_if_it_lacks_a_link_and_older_nodes_find_it_by_its_turn() {
+        let nodes = ["a", "b", "c"].map(|name| NodeId::new(name).unwrap());
+        for own in &nodes {
+            let (turn, named) = next("x", &nodes, own, |_| true).unwrap();
+            assert_eq!((sender("x", &nodes, turn), named == own), (Some(named), false));
+            assert_eq!(named_or_first("x", &[own.clone(), named.clone()], named), Some(named));
+            assert_eq!(named_or_first("x", std::slice::from_ref(own), named), Some(own));
+            assert_eq!(next("x", &nodes, own, |node| node == own), None);
+        }
     }
 }
