@@ -110,7 +110,10 @@ impl OnCall {
                 self.comparison.record(sending, &news);
                 notifications::report(sending, &news, &DeliveryStatus::Sent, None);
             }
-            _ => notifications::report(sending, &news, &DeliveryStatus::Failed, Some(&sent.reason)),
+            _ => {
+                self.comparison.record_failure(sending, &news);
+                notifications::report(sending, &news, &DeliveryStatus::Failed, Some(&sent.reason));
+            }
         }
         Some(sent.next)
     }

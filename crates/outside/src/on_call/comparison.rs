@@ -145,6 +145,19 @@ impl Comparison {
         }
     }
 
+    /// An incident whose end has failed may be closed at the service, so it must not stand for the next alert with its key.
+    pub(super) fn record_failure(&mut self, sending: &Sending, notices: &[Notice]) {
+        for Notice { event, incident } in notices {
+            if *event == Event::Resolve && self.is_known(&incident.id) {
+                self.remember(
+                    sending,
+                    Remembered::unconfirmed(incident.clone(), sending.node.timestamp()),
+                );
+                self.set_known(sending, incident, false);
+            }
+        }
+    }
+
     /// Removes a remembered incident.
     pub(super) fn forget(&mut self, sending: &Sending, id: &str) {
         self.remembered.retain(|one| one.incident.id != id);
@@ -161,11 +174,14 @@ impl Comparison {
             .map(|one| one.incident.clone());
         let left = Vec::from_iter(unconfirmed.filter(|one| !due.contains(&one.id) && !self.is_known(&one.id)));
         if !left.is_empty() {
-            let Difference { notices, recovered, .. } = compare(&left);
-            difference
+            let ids = BTreeSet::from_iter(left.iter().map(|one| one.id.clone()));
+            let mut found = compare(&[self.known.as_slice(), left.as_slice()].concat());
+            found
                 .notices
-                .extend(notices.into_iter().filter(|notice| notice.event != Event::Trigger));
-            difference.recovered.extend(recovered);
+                .retain(|notice| notice.event != Event::Trigger && ids.contains(&notice.incident.id));
+            found.recovered.retain(|id, _| ids.contains(id));
+            difference.notices.extend(found.notices);
+            difference.recovered.extend(found.recovered);
         }
     }
 

@@ -23,7 +23,7 @@ const MAX_REMEMBERED: usize = 4_096;
 pub(crate) struct Remembered {
     pub(crate) incident: Incident,
     pub(crate) since: Timestamp,
-    /// Whether the trigger was sent, and not accepted.
+    /// Whether its trigger or its end was sent, and not accepted: the incident may be open or not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unconfirmed: bool,
 }

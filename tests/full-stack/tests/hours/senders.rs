@@ -177,6 +177,20 @@ fn a_page_gets_its_end_from_the_next_sender_if_it_may_have_arrived() {
 }
 
 #[test]
+fn an_alert_that_is_raised_again_pages_although_the_answer_to_its_end_was_lost() {
+    play(1, "pagerduty", async |scene| {
+        scene.raise("a");
+        scene.within(3).await;
+        scene.pager.lock().outage = Some(Outage::new(Fault::AnswerLost, [], 10));
+        scene.end("a");
+        scene.within(3).await;
+        scene.raise("a");
+        scene.within(45).await;
+        assert_eq!(Vec::from_iter(scene.pager.lock().open()), ["a"]);
+    });
+}
+
+#[test]
 fn a_restarted_sender_does_not_repeat_an_alert_that_has_ended() {
     for kind in ["pagerduty", "alertmanager"] {
         play(3, kind, async |scene| {
