@@ -36,7 +36,7 @@ pub(crate) async fn lists(client: &Client) -> Lists {
     lists.streams = lists.or_unread(Check::Streams, if_known(client, "/v1/streams").await);
     lists.processes = lists.or_unread(Check::Processes, if_known(client, "/v1/processes").await);
     lists.endpoints = lists.or_unread(Check::Endpoints, if_known(client, "/v1/endpoints").await);
-    let services = if lists.needs_all_hosts() {
+    let services = if lists.may_have_unrouted() {
         "/v1/services"
     } else {
         "/v1/services?brief"

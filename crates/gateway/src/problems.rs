@@ -78,15 +78,16 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
         hides_services.fetch_or(!is_seen, Ordering::Relaxed);
         is_seen
     };
-    let endpoints = async {
-        match &api.endpoints {
-            Some(endpoints) => as_read(endpoints.list().await),
-            None => Ok(Vec::new()),
+    let services = async {
+        if let Some(endpoints) = &api.endpoints {
+            let listed = as_read(endpoints.list().await);
+            lists.endpoints = lists.or_unread(Check::Endpoints, listed);
         }
+        node.services()
+            .list_where(&[], !lists.may_have_unrouted(), select)
+            .await
     };
-    let services = async { node.services().list_where(&[], true, select).await };
-    let (streams, processes, endpoints, services) =
-        tokio::join!(streams::all(node), processes::all(node), endpoints, services);
+    let (streams, processes, services) = tokio::join!(streams::all(node), processes::all(node), services);
     let streams = match streams {
         Ok(streams) => as_read(streams),
         Err(refusal) if refusal.reason() == Reason::NotJoined => Ok(None),
@@ -94,11 +95,7 @@ async fn lists(api: &Api, caller: &Caller) -> Lists {
     };
     lists.streams = lists.or_unread(Check::Streams, streams);
     lists.processes = lists.or_unread(Check::Processes, as_read(processes));
-    lists.endpoints = lists.or_unread(Check::Endpoints, endpoints);
-    lists.services = match lists.needs_all_hosts() {
-        true => node.services().list_where(&[], false, select).await,
-        false => services,
-    };
+    lists.services = services;
     let health = node.subscription_health();
     for store in health.stores() {
         let records = Vec::from_iter(

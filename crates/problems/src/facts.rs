@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use bellwether_message::NodeId;
-use bellwether_message::views::report::{ListedAlert, ListedEndpoint, ListedProcess, ListedSubscription, NodeReport};
+use bellwether_message::views::report::{
+    AlertFilter, ListedAlert, ListedEndpoint, ListedProcess, ListedSubscription, NodeReport,
+};
 use bellwether_message::views::roster::{Joining, ListedMember, Liveness, Lives, Seed, own_row};
 use bellwether_message::views::stream::ListedStream;
 use bellwether_message::views::{InstanceInfo, Member, ServiceList, Snapshot};
+use bellwether_message::{NodeId, Severity};
 
 use crate::Check;
 
@@ -50,10 +52,17 @@ pub struct Lists {
 }
 
 impl Lists {
-    /// Whether the list of services must have the healthy hosts, too: an endpoint routes by their tags.
-    pub fn needs_all_hosts(&self) -> bool {
-        let mut filters = self.endpoints.iter().filter_map(|endpoint| endpoint.takes.as_ref());
-        filters.any(|filter| !filter.route.tags.is_empty())
+    /// Whether the mesh has on-call services, and none that takes every failure. The judge then needs the healthy hosts of
+    /// the services, too, for their tags and severities.
+    pub fn may_have_unrouted(&self) -> bool {
+        let takes_all = |filter: &AlertFilter| filter.route.is_empty() && filter.severity <= Severity::Warning;
+        self.alert_filters().next().is_some()
+            && !self.alert_filters().any(takes_all)
+            && !self.endpoints.iter().any(ListedEndpoint::may_take_anything)
+    }
+
+    pub(crate) fn alert_filters(&self) -> impl Iterator<Item = &AlertFilter> {
+        self.endpoints.iter().filter_map(|endpoint| endpoint.takes.as_ref())
     }
 
     /// Returns a list. If it could not be read, notes that and returns an empty list.

@@ -1,52 +1,52 @@
 //! Services whose failure no on-call service would be told of.
 
-use bellwether_message::views::report::ListedEndpoint;
-use bellwether_message::views::{Service, Tags};
+use bellwether_message::Severity;
+use bellwether_message::views::report::AlertFilter;
+use bellwether_message::views::{Service, ServiceHost};
 
 use crate::words::shortened;
 use crate::{Facts, Kind, Problem};
 
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
-    let endpoints = &facts.lists.endpoints;
-    let filters = Vec::from_iter(endpoints.iter().filter_map(|endpoint| endpoint.takes.as_ref()));
-    // A mesh without an on-call service is watched in another way.
-    if filters.is_empty() || endpoints.iter().any(ListedEndpoint::may_take_anything) {
+    let lists = &facts.lists;
+    if !lists.may_have_unrouted() {
         return;
     }
-    let severity = Kind::ServiceHealthFailure.row().severity;
-    let routes = Vec::from_iter(
-        filters
-            .iter()
-            .filter(|filter| filter.severity <= severity)
-            .map(|filter| &filter.route),
-    );
-    let unrouted = |Service { service, hosts, .. }: &Service| {
-        let is_taken = |tags: &Tags| {
-            routes
-                .iter()
-                .any(|route| route.matches_services([service.as_str()]) && route.matches_tags(tags))
+    let usual = Kind::ServiceHealthFailure.row().severity;
+    let severity = |host: &ServiceHost| host.severity.unwrap_or(usual);
+    let (mut names, mut worst) = (Vec::new(), None);
+    for Service { service, hosts, .. } in &lists.services.services {
+        let is_missed = |host: &&ServiceHost| {
+            !lists.alert_filters().any(|AlertFilter { severity: least, route }| {
+                *least <= severity(host) && route.matches_services([service.as_str()]) && route.matches_tags(&host.tags)
+            })
         };
-        let missed = Vec::from_iter(hosts.iter().filter(|host| !is_taken(&host.tags)).map(|host| &host.node));
+        let missed = Vec::from_iter(hosts.iter().filter(is_missed));
+        worst = worst.max(missed.iter().copied().map(severity).max());
         match missed.len() {
-            _ if is_taken(&Tags::new()) => None,
-            count if count == hosts.len() => Some(service.clone()),
-            0 => None,
-            _ => Some(format!("{service} (on {})", shortened(missed, ", "))),
+            0 => {}
+            count if count == hosts.len() => names.push(service.clone()),
+            _ => names.push(format!(
+                "{service} (on {})",
+                shortened(missed.iter().map(|host| &host.node), ", ")
+            )),
         }
-    };
-    let names = shortened(facts.lists.services.services.iter().filter_map(unrouted), ", ");
-    if names.is_empty() {
-        return;
     }
-    let problem = Problem::new(
-        Kind::ServicesUnrouted,
-        "mesh",
-        format!("no on-call service would be told of a failure of {names}"),
+    let Some(worst) = worst else { return };
+    let words = format!(
+        "no on-call service would be told of a failure of {}",
+        shortened(names, ", ")
     );
-    found.push(match routes.is_empty() {
-        true => problem.remedy(format!(
-            "give an on-call service the `severity` \"{severity}\", which these alerts have"
-        )),
-        false => problem,
+    let mut problem = Problem::new(Kind::ServicesUnrouted, "mesh", words);
+    if lists.alert_filters().all(|filter| filter.severity > worst) {
+        problem = problem.remedy(format!(
+            "give an on-call service the `severity` \"{worst}\", or raise that of their checks"
+        ));
+    }
+    // A check with a lower severity may be meant not to page, so the mesh is well in spite of it.
+    found.push(if worst < usual {
+        problem.severity(Severity::Info)
+    } else {
+        problem
     });
 }

@@ -352,3 +352,36 @@ fn a_domain_with_most_voters_is_a_warning() {
         assert_eq!(found(&facts), problems);
     }
 }
+
+#[test]
+fn a_service_is_unrouted_by_the_severity_of_its_check() {
+    let mut facts = mesh();
+    for (name, severity) in [
+        ("db", Some(Severity::Critical)),
+        ("mail", Some(Severity::Warning)),
+        ("shop", None),
+    ] {
+        let mut host = ServiceHost::unknown("a".to_owned(), id("a"), String::new());
+        (host.status, host.severity) = (ServiceStatus::Healthy, severity);
+        facts
+            .lists
+            .services
+            .services
+            .extend(Service::of(name.to_owned(), vec![host]));
+    }
+    assert_eq!(judge(&facts).problems, []);
+    let endpoint = |fields: Value| with(json!({"name": "duty", "state": "active"}), &fields);
+    facts
+        .lists
+        .endpoints
+        .push(endpoint(json!({"takes": {"severity": "critical", "route": {}}})));
+    assert_eq!(
+        judge(&facts).problems[0].words,
+        "no on-call service would be told of a failure of mail, shop"
+    );
+    assert_eq!(judge(&facts).problems[0].severity, Severity::Warning);
+    facts.lists.services.services.pop();
+    assert_eq!(judge(&facts).problems[0].severity, Severity::Info);
+    facts.lists.endpoints.push(endpoint(json!({"earlier_nodes": ["b"]})));
+    assert_eq!(judge(&facts).problems, []);
+}

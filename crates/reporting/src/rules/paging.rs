@@ -6,6 +6,7 @@
 //! | of a service or a program | each host that has the problem | the service that it names |
 //! | about a host, such as its loss or its disk | that host | for a route, all services of the host; for a silence, none |
 //! | about the loss of several hosts, or a cut | the hosts that are missing | likewise |
+//! | of a service that was shut down with its hosts | these hosts | that service |
 //! | about the mesh, such as a stream | none: any node may have reported it | none |
 //!
 //! So the people of a service are called when its host fails, also while the service is silenced.
@@ -180,7 +181,7 @@ impl Scope {
     fn of(alert: &AlertView) -> Self {
         let names_node = alert.context.contains_key("node");
         match Kind::of_alert(&alert.key, alert.node.as_str(), &alert.context) {
-            Some(Kind::NodesLost) => Self::Losses("nodes"),
+            Some(Kind::NodesLost | Kind::ServiceStopped) => Self::Losses("nodes"),
             // A node cannot tell a cut from the failure of all others. A silence for itself must not hide that failure.
             Some(Kind::NodeCutOff) => Self::Losses("missing"),
             Some(Kind::NodeFailure) if alert.affected_node == alert.node.as_str() => Self::Losses("missing"),

@@ -161,3 +161,28 @@ fn a_profile_says_that_it_lacks_services() {
         assert_eq!((profile.services.len(), profile.has_more), (512, has_more));
     }
 }
+
+#[test]
+fn a_service_that_was_shut_down_is_routed_by_its_name_and_its_hosts() {
+    let context = json!({"service": "db", "node": "b", "nodes": ["b"], "stopped_at": NOW, "tags": {"role": "db"}});
+    let stopped = alert("service_stopped:db", "b", &context);
+    let verdict = |route: Selector| Paging::default().verdict(&stopped, &stopped.nodes[0], &route.tag("role", "db"));
+    assert_eq!(verdict(Selector::default().service("db")), Verdict::Page);
+    assert_eq!(verdict(Selector::default().service("shop")), Verdict::NotRouted);
+}
+
+#[test]
+fn a_degraded_service_is_selected_by_name_host_and_tag() {
+    let degraded = alert(
+        "service_degraded:db",
+        "b",
+        &json!({"grace_ms": 1, "tags": {"role": "db"}}),
+    );
+    for (host, expected) in [("b", Verdict::Page), ("a", Verdict::NotRouted)] {
+        let select = Selector::default().service("db").tag("role", "db").host(host);
+        assert_eq!(
+            Paging::default().verdict(&degraded, &degraded.nodes[0], &select),
+            expected
+        );
+    }
+}
