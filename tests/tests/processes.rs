@@ -29,6 +29,7 @@ mod processes {
     mod rolling_upgrade;
     mod service_manager;
     mod services;
+    mod silences;
     mod storage;
     mod streams;
     mod unauthenticated_peers;
