@@ -11,6 +11,7 @@ mod hosts;
 mod outages;
 mod pager;
 mod senders;
+mod silences;
 mod stage;
 mod story;
 mod truth;
