@@ -317,10 +317,12 @@ impl Definition {
     }
 
     /// Marks a deletion that `node` learns of as [`Abandoned`] if the present home cannot have made it. Released versions
-    /// do not mark theirs.
+    /// do not mark theirs, nor does a home that was replaced without its knowledge.
     pub(crate) fn mark_if_abandoned(&mut self, known: &Self, node: &NodeId) {
-        let is_without_home = self.home == *node || self.change <= known.change;
-        if self.settings.is_none() && self.abandoned.is_none() && known.has_elections() && is_without_home {
+        let has_missed_term = known.term >= FIRST_TERM && self.term < known.term.saturating_add(TERMS_OF_DELETION);
+        let is_of_other_node = self.home == *node || self.change <= known.change;
+        let is_without_home = has_missed_term || (known.has_elections() && is_of_other_node);
+        if self.settings.is_none() && self.abandoned.is_none() && is_without_home {
             self.abandoned = known.abandoned_by(None);
         }
     }
@@ -622,7 +624,9 @@ mod tests {
             copy: 1,
         });
         let second = first.elected(b.clone(), FIRST_TERM + 1, 0);
+        let alone = first.moved(b.clone(), Vec::new(), 0).in_term(FIRST_TERM + 1_000);
         for (deleted, known, node, is_saved) in [
+            (&first, &alone, &b, true),
             (&first, &first, &a, true),
             (&first, &first, &b, false),
             (&first, &second, &b, true),

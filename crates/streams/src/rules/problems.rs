@@ -143,6 +143,12 @@ impl Examined<'_> {
 
     fn no_majority(&self, missing: &[NodeId], left: Option<&NodeId>, doubt: Option<&Doubt>) -> StreamProblem {
         let (noun, known_as) = (self.noun(), self.known_as());
+        if missing.is_empty() {
+            // The home runs, and knows of no lost majority.
+            let checking = format!("check the disks and links of {}", listed(self.holders));
+            let words = format!("{noun} cannot be used: too few of its copies answer in time");
+            return critical(ProblemKind::NoMajority, words, advice(doubt, &checking, None));
+        }
         let words = match doubt {
             Some(Doubt::NoLink(node, _) | Doubt::NoWitness(node)) => {
                 format!("{noun} cannot be used at {node}, which has no link with most of its voters")
@@ -485,6 +491,17 @@ mod tests {
             assert!(found[0].words.contains(words), "{found:?}");
             assert!(found[0].remedy.contains(remedy), "{found:?}");
         }
+    }
+
+    #[test]
+    fn a_stream_whose_voters_are_only_slow_is_not_given_up() {
+        let found = problems(
+            "orders",
+            &settings(),
+            &["b", "c"],
+            Err(Outage::NoMajority(Vec::new(), None)),
+        );
+        assert_eq!(found[0].remedy, "check the disks and links of b, c");
     }
 
     #[test]
