@@ -96,6 +96,7 @@ pub const DEFAULT_HTTP: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::
 const DEFAULT_CLUSTER: &str = "bellwether";
 const DEFAULT_GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+const DEFAULT_COPY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The complete configuration of a node: parsed and validated, with defaults filled in.
 ///
@@ -164,6 +165,9 @@ pub struct Config {
     pub gossip_interval: Duration,
     /// How long a stopping node may take to send its remaining messages to its peers, at most 1 h. Default 10 s.
     pub drain_timeout: Duration,
+    /// How much longer a stopping node may take while a stream that needs it is copied to another node, at most 1 h.
+    /// Default 30 s.
+    pub copy_timeout: Duration,
     /// Whether the node takes part in electing the homes of streams with two or more copies. Default true from
     /// [`Config::resolve`], and otherwise false.
     pub stream_votes: bool,
@@ -224,6 +228,7 @@ impl Config {
             secrets: Secrets::default(),
             gossip_interval: DEFAULT_GOSSIP_INTERVAL,
             drain_timeout: DEFAULT_DRAIN_TIMEOUT,
+            copy_timeout: DEFAULT_COPY_TIMEOUT,
             stream_votes: false,
             is_ephemeral: false,
             log: None,
