@@ -12,4 +12,4 @@
 pub mod rules;
 mod tasks;
 
-pub use self::tasks::{Groups, Job, Messages, SendAgainError, Steps, Worker};
+pub use self::tasks::{Groups, Job, Messages, OwnWork, SendAgainError, Steps, Worker};

@@ -82,6 +82,8 @@ struct Journals {
     states: BTreeMap<GroupName, Journal>,
     tally: Tally,
     tallied_at: Instant,
+    /// Once the waiting messages are kept for the next start: the number of those that could not be.
+    lost_at_stop: Option<u64>,
     has_failed: bool,
     /// Whether something was written since the last sync.
     needs_sync: bool,
@@ -138,6 +140,7 @@ impl Disk {
                 states: BTreeMap::new(),
                 tally,
                 tallied_at: Instant::now(),
+                lost_at_stop: None,
                 has_failed: false,
                 needs_sync: false,
             }),
@@ -328,6 +331,9 @@ impl Disk {
         if !(self.has_first_waiting.swap(false, Ordering::AcqRel) || counts || journals.has_failed) {
             return Ok(());
         }
+        if journals.lost_at_stop.is_some() {
+            return Ok(());
+        }
         if counts {
             journals.tallied_at = Instant::now();
         }
@@ -369,13 +375,9 @@ impl Disk {
         let checks_all = self.checks_all.swap(false, Ordering::AcqRel) || journals.has_failed;
         let mut written = tallied.and(self.write_definitions(journals, groups));
         written = written.and(self.write_letters(groups));
-        // Delete the kept messages that no group needs any more, unless the node stops and is about to replace them.
-        for (instance, last) in self
-            .kept
-            .ends()
-            .into_iter()
-            .filter(|_| !self.stops.load(Ordering::Acquire))
-        {
+        // Delete the kept messages that no group needs any more, unless the node stops and replaces them.
+        let are_replaced = self.stops.load(Ordering::Acquire) || journals.lost_at_stop.is_some();
+        for (instance, last) in self.kept.ends().into_iter().filter(|_| !are_replaced) {
             if !groups.of_instance(instance).iter().any(|group| group.needs(last)) {
                 written = written.and(self.delete_kept(instance, groups));
             }

@@ -261,6 +261,7 @@ impl Groups {
         let groups = self.all();
         groups.iter().for_each(|group| group.end_workers());
         let deadline = Instant::now() + within;
+        self.count_jobs().await;
         let is_busy = || {
             let has_answers = self.origins().is_some_and(|origins| origins.has_calls());
             has_answers || groups.iter().any(|group| group.is_draining(deadline))
@@ -268,6 +269,17 @@ impl Groups {
         while is_busy() && Instant::now() < deadline {
             tokio::time::sleep(DRAIN_POLL).await;
         }
+    }
+
+    /// Writes the messages of instances in memory that are not done, ahead of [`close`](Self::close), which returns how many are
+    /// lost. The groups go on. The broker must refuse publishes.
+    pub async fn keep_waiting(&self) {
+        let this = self.clone();
+        let keep = move || this.disk().keep_waiting(&this);
+        match self.disk().may_block() {
+            true => bellwether_mesh::on_thread(keep).await,
+            false => keep(),
+        };
     }
 
     /// Writes the remaining changes to disk. Call it after all tasks have ended. With `keeps_waiting`, also writes the

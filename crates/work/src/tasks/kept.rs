@@ -94,11 +94,13 @@ impl Kept {
                 }
             },
         };
-        journal.rewrite(messages.chunks(RECORD_MESSAGES).map(|messages| {
+        let written = journal.rewrite(messages.chunks(RECORD_MESSAGES).map(|messages| {
             let mut record = Vec::new();
             pack(messages, &mut record);
             record
-        }))
+        }));
+        self.journals.lock().insert(instance, journal);
+        written
     }
 
     /// Deletes the kept messages of an instance. Blocks.

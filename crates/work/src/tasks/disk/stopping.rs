@@ -19,14 +19,21 @@ const BACKLOGS: usize = 4;
 const MIN_LIMIT: usize = 256 * 1024 * 1024;
 
 impl Disk {
-    /// Keeps the waiting messages of all instances in memory. Returns the number of lost ones. Blocks.
-    pub(super) fn keep_waiting(&self, groups: &Groups) -> u64 {
+    /// Keeps the waiting messages of all instances in memory, unless an earlier call has kept them all.
+    /// Returns the number of lost messages. Blocks.
+    pub(in crate::tasks) fn keep_waiting(&self, groups: &Groups) -> u64 {
         let (mut journals, mut lost) = (self.journals.lock(), Counts::new());
+        if journals.lost_at_stop == Some(0) {
+            return 0;
+        }
+        // From here on, the kept messages are no longer deleted as those of an earlier epoch.
+        journals.lost_at_stop = Some(0);
         let in_memory = Instance::ALL.into_iter();
         for instance in in_memory.filter(|instance| groups.broker().store(*instance).is_none()) {
             self.keep_instance(&mut journals, groups, instance, &mut lost);
         }
         let count = lost.values().sum();
+        journals.lost_at_stop = Some(count);
         for (group, messages) in &lost {
             tracing::error!(target: LOG_TARGET, %group, messages, "messages are lost with this node before the group has worked on them");
         }

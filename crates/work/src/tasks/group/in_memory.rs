@@ -76,7 +76,7 @@ impl Group {
         }
     }
 
-    /// All messages that are not done. Only for an instance in memory, and after the group's task has ended.
+    /// All messages that are not done. Only for an instance in memory, and once the broker refuses publishes.
     pub(crate) fn waiting_messages(&self) -> Vec<Envelope> {
         let mut state = self.lock();
         let mut waiting: Vec<Envelope> = state.dispatcher.open_jobs().cloned().collect();

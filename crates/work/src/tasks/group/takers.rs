@@ -122,10 +122,14 @@ impl Group {
 
     /// Whether other nodes can still work, before this time, on messages that are only in the memory of this node.
     pub(crate) fn is_draining(&self, until: Instant) -> bool {
+        let has_workers = self.lock().takers.iter().any(|taker| taker.has_workers);
+        self.is_in_memory() && has_workers && self.has_work_before(until)
+    }
+
+    /// Whether workers could work on messages of this node before this time.
+    pub(crate) fn has_work_before(&self, until: Instant) -> bool {
         let until = until.saturating_duration_since(self.started);
-        let state = self.lock();
-        let has_workers = state.takers.iter().any(|taker| taker.has_workers);
-        self.is_in_memory() && has_workers && state.dispatcher.has_work_before(until)
+        self.lock().dispatcher.has_work_before(until)
     }
 }
 
