@@ -123,6 +123,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets how much longer [`Node::shutdown`] may take while a stream that needs the node is copied to another node.
+    /// Default 30 s.
+    pub fn copy_timeout(mut self, timeout: Duration) -> Self {
+        self.config.copy_timeout = timeout;
+        self
+    }
+
     /// Changes the limits of one instance.
     #[expect(clippy::indexing_slicing, reason = "one place per instance, indexed by the instance")]
     pub fn instance(mut self, instance: Instance, change: impl FnOnce(&mut InstanceSettings)) -> Self {

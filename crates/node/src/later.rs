@@ -301,6 +301,14 @@ impl LaterMessages {
         (Self { schedule, requests }, keeper)
     }
 
+    /// The number of the waiting messages, and of those among them that are only in memory.
+    pub(crate) fn count(&self) -> (u64, u64) {
+        let schedule = self.schedule.lock();
+        schedule.all_waiting().fold((0, 0), |(all, in_memory), message| {
+            (all + 1, in_memory + u64::from(!message.is_on_disk))
+        })
+    }
+
     /// The message that waits with this idempotency key on a topic.
     pub(crate) fn with_key(&self, instance: Instance, topic: &str, key: &str) -> Option<AcceptedLater> {
         let schedule = self.schedule.lock();

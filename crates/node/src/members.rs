@@ -12,9 +12,11 @@
 //! # }
 //! ```
 
+mod inventory;
 mod kept;
 mod retiring;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[doc(inline)]
@@ -22,6 +24,7 @@ pub use bellwether_mesh::{ForgetError, Life, MemberLife};
 use bellwether_mesh::{Mesh, Parting};
 use bellwether_message::NodeId;
 
+pub(crate) use self::inventory::{Inventories, Inventory, Item, follow_inventories};
 pub use self::kept::{Fate, Kept, KeptKind};
 pub use self::retiring::RetireError;
 use crate::node::Node;
@@ -36,24 +39,41 @@ impl Node {
     }
 
     /// Gives up a member that has stopped or is down, at all nodes: its copies of streams are replaced at once, nobody dials
-    /// it, and the alerts about it end. If it returns, it is a new member.
+    /// it, and the alerts about it end. If it returns, it is a new member. Work that only the member had raises the alert
+    /// `work_lost`.
     ///
     /// # Errors
     /// [`ForgetError`]; nothing has changed.
     pub async fn forget(&self, member: &NodeId) -> Result<(), ForgetError> {
-        match self.mesh() {
-            Some(mesh) => mesh.forget(member).await,
-            None => Err(ForgetError::Unknown { node: member.clone() }),
-        }
+        self.forget_and_list(member).await.map(drop)
+    }
+
+    /// Like [`forget`](Self::forget), and returns the work that only the member had.
+    #[doc(hidden)]
+    pub async fn forget_and_list(&self, member: &NodeId) -> Result<Vec<Kept>, ForgetError> {
+        let mesh = self
+            .mesh()
+            .ok_or_else(|| ForgetError::Unknown { node: member.clone() })?;
+        mesh.forget(member).await?;
+        Ok(self.report_forgotten(member))
     }
 
     /// [Forgets](Self::forget) all lasting members of this node's zone that are down, and returns their names. Members that
     /// have stopped cleanly stay. To a node that is cut off, all others are down.
     pub async fn forget_down(&self) -> Vec<NodeId> {
-        match self.mesh() {
-            Some(mesh) => mesh.forget_down().await,
-            None => Vec::new(),
-        }
+        self.forget_down_and_list().await.into_keys().collect()
+    }
+
+    /// Like [`forget_down`](Self::forget_down), and returns the work that only each member had.
+    #[doc(hidden)]
+    pub async fn forget_down_and_list(&self) -> BTreeMap<NodeId, Vec<Kept>> {
+        let Some(mesh) = self.mesh() else {
+            return BTreeMap::new();
+        };
+        let forgotten = mesh.forget_down().await.into_iter();
+        forgotten
+            .map(|member| (member.clone(), self.report_forgotten(&member)))
+            .collect()
     }
 
     /// Tells the members that this node is about to [stop](Self::shutdown), and will be back within this time. Until then,

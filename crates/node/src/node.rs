@@ -18,7 +18,7 @@ use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
 use bellwether_store::DiskHealth;
-use bellwether_streams::NodeStreams;
+use bellwether_streams::{NodeStreams, StreamName};
 use bellwether_work::Groups;
 use tokio::sync::Semaphore;
 
@@ -30,7 +30,7 @@ use crate::directory_lock::DirectoryLock;
 use crate::event_types::EventTypes;
 use crate::known_members::MembersFile;
 use crate::later::LaterMessages;
-use crate::members::Kept;
+use crate::members::{Inventories, Kept};
 use crate::processes::Processes;
 use crate::publishing::Elsewhere;
 use crate::spans::Spans;
@@ -61,12 +61,16 @@ struct Inner {
     /// `None` if the node remembers no members.
     members_file: Option<Arc<MembersFile>>,
     clean_stops: CleanStops,
-    /// In milliseconds; changes when a new configuration is [applied](Node::take_over).
+    /// Both in milliseconds; they change when a new configuration is [applied](Node::take_over).
     drain_timeout: AtomicU64,
+    copy_timeout: AtomicU64,
     /// See [`Node::lost_at_stop`].
     lost_at_stop: AtomicU64,
     /// See [`Node::left_behind`].
     left_behind: Mutex<Vec<Kept>>,
+    /// See [`Node::copies_cut_short`].
+    copies_cut_short: Mutex<Vec<StreamName>>,
+    inventories: Arc<Inventories>,
     /// Has one permit, for whoever has the node retire.
     retiring_turn: Semaphore,
     reporting: ReportingNode,
@@ -147,7 +151,7 @@ impl Node {
     }
 
     /// Applies the differences between two configurations that need no restart, as listed by [`Config::changes`]:
-    /// instance limits, the drain timeout, the integration with its reporters, alerts and thresholds. Settings that are
+    /// instance limits, the timeouts of a stop, the integration with its reporters, alerts and thresholds. Settings that are
     /// equal in both keep their current value, even if it was changed at run time.
     ///
     /// Listeners, permissions and logging are not part of the node; the program applies those itself. `newer` must have
@@ -156,6 +160,9 @@ impl Node {
         self.inner
             .drain_timeout
             .store(newer.drain_timeout.as_millis() as u64, Ordering::Relaxed);
+        self.inner
+            .copy_timeout
+            .store(newer.copy_timeout.as_millis() as u64, Ordering::Relaxed);
         let settings = older.instances.iter().zip(&newer.instances);
         for (instance, (old, new)) in Instance::ALL.into_iter().zip(settings) {
             if old != new {
@@ -317,6 +324,10 @@ impl Node {
 impl Node {
     pub(crate) fn members_file(&self) -> Option<&Arc<MembersFile>> {
         self.inner.members_file.as_ref()
+    }
+
+    pub(crate) fn inventories(&self) -> &Inventories {
+        &self.inner.inventories
     }
 
     pub(crate) fn retiring_turn(&self) -> &Semaphore {

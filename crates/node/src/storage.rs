@@ -18,7 +18,7 @@ use bellwether_store::{CommitThread, Committer, Disk, FeedLog, Next, kept, layou
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub(crate) use self::uncaptured::{Uncaptured, delete_when_captured};
+pub(crate) use self::uncaptured::{Uncaptured, UncapturedCount, delete_when_captured};
 use crate::node::{Node, StartError};
 
 /// Maximum size in bytes of the messages whose idempotency keys are read when a node starts; up to one file more is

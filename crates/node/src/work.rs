@@ -49,7 +49,7 @@ pub use bellwether_work::rules::{DoneBefore, failed_deliveries};
 pub use bellwether_work::{Job, SendAgainError, Worker};
 
 pub(crate) use self::absence::report_problems;
-pub(crate) use self::losses::{raise_work_lost, report_losses};
+pub(crate) use self::losses::{Loss, raise_work_lost, report_crash};
 pub(crate) use self::metrics::report_metrics;
 use crate::node::Node;
 use crate::selection::select;
@@ -119,6 +119,18 @@ impl Node {
     #[doc(hidden)]
     pub fn has_had_worker(&self, name: &GroupName) -> bool {
         self.groups_state().has_had_worker(name)
+    }
+
+    /// Waits a moment, in which the groups count the messages that were just published.
+    #[doc(hidden)]
+    pub async fn count_jobs(&self) {
+        self.groups_state().count_jobs().await;
+    }
+
+    /// Whether a group can work on messages of this node before this time, if it has workers.
+    #[doc(hidden)]
+    pub fn has_jobs_before(&self, name: &GroupName, until: tokio::time::Instant) -> bool {
+        self.groups_state().has_jobs_before(name, until)
     }
 
     /// How long the jobs have taken that this node has handed out, by group.

@@ -19,6 +19,7 @@ const ENDPOINTS: &str = "endpoints";
 const TYPES: &str = "types";
 const NOTICES: &str = "notices";
 const SILENCES: &str = "silences";
+const INVENTORIES: &str = "inventories";
 const STOPS: &str = "stops";
 const STREAMS: &str = "streams";
 const PURGES: &str = "purges";
@@ -174,6 +175,15 @@ impl StateFolder {
         }
     }
 
+    /// The folder with the numbers of the jobs, dead letters and delayed messages that each member has.
+    pub fn inventories(data_dir: &Path) -> Self {
+        Self {
+            path: data_dir.join(INVENTORIES),
+            holds: "which work the members have",
+            has_many: false,
+        }
+    }
+
     /// The folder with the ends of the feeds at the last clean stops.
     pub fn stops(data_dir: &Path) -> Self {
         Self {
@@ -200,6 +210,7 @@ impl StateFolder {
             Self::event_types(data_dir),
             Self::notices(data_dir),
             Self::silences(data_dir),
+            Self::inventories(data_dir),
             Self::stops(data_dir),
         ];
         for node in nodes(STREAMS)? {

@@ -42,6 +42,7 @@ mod numbering;
 pub mod outlook;
 mod overlap;
 mod owners;
+pub(crate) mod patience;
 pub(crate) mod placement;
 mod position;
 mod problems;

@@ -130,7 +130,10 @@ impl Keeper {
                             added.push((accepted, answer));
                         }
                         // If an answer cannot be sent, its publisher is gone.
-                        Ok((accepted, _)) => drop(answer.send(Ok(accepted))),
+                        Ok((accepted, _)) => {
+                            node.inventories().on_delayed();
+                            drop(answer.send(Ok(accepted)));
+                        }
                         Err(err) => drop(answer.send(Err(err))),
                     }
                 }
@@ -238,6 +241,9 @@ impl Keeper {
         let attempt = Attempt { key: None, first_sent };
         if let Some(id) = node.published_before(message.instance, &message.draft, attempt)? {
             return Err(LaterError::Published { id });
+        }
+        if node.broker().refuses_publishes_in(message.instance) {
+            return Err(PublishError::Closed.into());
         }
         let mut draft = Cow::Borrowed(&*message.draft);
         node.event_types().admit(message.instance, &mut draft)?;

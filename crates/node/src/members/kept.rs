@@ -5,10 +5,10 @@ use std::time::Duration;
 use bellwether_message::{Instance, NodeId, named};
 use bellwether_streams::{KeptStream, StrandedStream};
 use serde::Serialize;
-use serde_json::json;
 
+use super::Item;
 use crate::node::Node;
-use crate::storage::Uncaptured;
+use crate::work::GroupName;
 
 /// A retiring node waits for delayed messages that are due within this time.
 const DUE_WITHIN: Duration = Duration::from_secs(10);
@@ -77,17 +77,35 @@ impl Kept {
         }
     }
 
-    /// The same, after the node has stopped with it.
+    fn of_work(item: &Item, fate: Fate, words: String) -> Self {
+        Self {
+            count: item.count,
+            ..Self::new(item.kind, &item.name, fate, words)
+        }
+    }
+
+    /// Work with which a node has gone for good.
+    pub(crate) fn left_with(item: &Item, is_exact: bool) -> Self {
+        Self::of_work(item, Fate::Stays, item.words(is_exact))
+    }
+
+    /// Work with which a node has stopped that is expected back.
+    pub(crate) fn awaiting_start(item: &Item) -> Self {
+        let words = format!(
+            "{}; they wait in the data directory for the next start",
+            item.words(true)
+        );
+        Self::of_work(item, Fate::Stays, words)
+    }
+
+    /// A stream or a feed, after the node has gone with it.
     fn left(self) -> Self {
-        let Self { kind, name, count, .. } = &self;
+        let Self { kind, name, .. } = &self;
         let words = match kind {
             KeptKind::Stream => format!("the stream {name} was not passed on"),
             KeptKind::Copy => format!("the copy of the stream {name} was not passed on"),
             KeptKind::FeedCopy => format!("a copy of another node's messages on `{name}` was not passed on"),
-            KeptKind::Jobs => format!("jobs of the work group {name} that were not done: {count}"),
-            KeptKind::DeadLetters => format!("dead letters of the work group {name}: {count}"),
-            KeptKind::Delayed => format!("delayed messages that were not published: {count}"),
-            KeptKind::Messages => self.words.clone(),
+            _ => self.words.clone(),
         };
         Self {
             words,
@@ -141,8 +159,18 @@ impl Node {
     /// What would become of all that this node keeps, if it [retired](Self::retire) now. It may go unless something
     /// [blocks](Fate::Blocks).
     pub fn check_retiring(&self) -> Vec<Kept> {
+        let work = self.own_work([]).into_iter().filter_map(|item| self.fate_of(&item));
+        self.kept_data().chain(work).collect()
+    }
+
+    /// The streams and feeds that a node takes along that stops for good, or is ephemeral.
+    pub(crate) fn data_taken_along(&self) -> Vec<Kept> {
+        self.kept_data().map(Kept::left).collect()
+    }
+
+    fn kept_data(&self) -> impl Iterator<Item = Kept> {
         let streams = self.streams_state().to_pass_on().into_iter().map(Kept::from);
-        streams.chain(self.kept_feeds()).chain(self.kept_work()).collect()
+        streams.chain(self.kept_feeds())
     }
 
     /// The copies of other nodes' feeds, and the node's own feeds.
@@ -171,70 +199,45 @@ impl Node {
         copies.chain(own).collect()
     }
 
-    /// The jobs, dead letters and delayed messages that only this node has. The jobs of a stream go with the stream, but
-    /// its dead letters do not.
-    fn kept_work(&self) -> Vec<Kept> {
-        let (mut kept, settings) = (Vec::new(), self.groups());
-        let mut add = |kind, name: &str, count, fate, words| {
-            kept.extend((count > 0).then(|| Kept {
-                count,
-                ..Kept::new(kind, name, fate, words)
-            }));
+    /// What becomes of work when this node retires. `None` if the work has ended since it was counted.
+    fn fate_of(&self, item: &Item) -> Option<Kept> {
+        let Item { name, count, .. } = item;
+        let (fate, words) = match item.kind {
+            KeptKind::Jobs => {
+                let (fate, remedy) = match self.has_had_worker(&GroupName::new(name).ok()?) {
+                    true => (Fate::Waits, "its workers have to do them"),
+                    false => (Fate::Blocks, "start a worker, or delete the group"),
+                };
+                (
+                    fate,
+                    format!("jobs of the work group {name} wait here ({count}): {remedy}"),
+                )
+            }
+            KeptKind::DeadLetters => {
+                let stream = self.group(&GroupName::new(name).ok()?)?.stream;
+                // A former home keeps a letter also after it was sent again and done.
+                let remedy = match stream.and_then(|stream| self.streams().get(&stream)) {
+                    Some(stream) if stream.home != *self.id() => "send them again, and then use `--force`",
+                    _ => "send them again",
+                };
+                let words = format!("dead letters of the work group {name} are kept here ({count}): {remedy}");
+                (Fate::Blocks, words)
+            }
+            KeptKind::Delayed => {
+                let last = self.later().last()?.due;
+                let is_soon = last <= self.broker().timestamp().after(DUE_WITHIN);
+                let words = format!(
+                    "delayed messages wait here ({count}), the last until {last}: `bellwether later` lists them"
+                );
+                (if is_soon { Fate::Waits } else { Fate::Blocks }, words)
+            }
+            _ => (Fate::Stays, item.words(true)),
         };
-        for (name, figures) in self.group_figures() {
-            let Some(stream) = settings.get(&name).map(|settings| settings.stream.as_ref()) else {
-                continue;
-            };
-            let jobs = stream.map_or(figures.pending + figures.unacknowledged, |_| 0);
-            let dead = figures.dead_kept.unwrap_or(0);
-            let (fate, remedy) = match self.has_had_worker(&name) {
-                true => (Fate::Waits, "its workers have to do them"),
-                false => (Fate::Blocks, "start a worker, or delete the group"),
-            };
-            let words = format!("jobs of the work group {name} wait here ({jobs}): {remedy}");
-            add(KeptKind::Jobs, name.as_str(), jobs, fate, words);
-            // A former home keeps a letter also after it was sent again and done.
-            let remedy = match stream.and_then(|stream| self.streams().get(stream)) {
-                Some(stream) if stream.home != *self.id() => "send them again, and then use `--force`",
-                _ => "send them again",
-            };
-            let words = format!("dead letters of the work group {name} are kept here ({dead}): {remedy}");
-            add(KeptKind::DeadLetters, name.as_str(), dead, Fate::Blocks, words);
-        }
-        let later = self.later();
-        if let Some(last) = later.last().map(|message| message.due) {
-            let is_soon = last <= self.broker().timestamp().after(DUE_WITHIN);
-            let (count, fate) = (later.len() as u64, if is_soon { Fate::Waits } else { Fate::Blocks });
-            let words =
-                format!("delayed messages wait here ({count}), the last until {last}: `bellwether later` lists them");
-            add(KeptKind::Delayed, "", count, fate, words);
-        }
-        kept
-    }
-
-    /// What a node takes along that is about to stop for good, or is ephemeral. Raises an alert for the work among it.
-    pub(crate) fn take_along(&self, uncaptured: &[Uncaptured]) -> Vec<Kept> {
-        let mut left: Vec<Kept> = self.check_retiring().into_iter().map(Kept::left).collect();
-        left.extend(uncaptured.iter().map(|Uncaptured { instance, messages, .. }| {
-            let words = format!("messages on `{instance}` that a stream may not have captured: up to {messages}");
-            Kept::new(KeptKind::Messages, instance, Fate::Stays, words)
-        }));
-        let is_work = |kept: &&Kept| matches!(kept.kind, KeptKind::Jobs | KeptKind::DeadLetters | KeptKind::Delayed);
-        let work: Vec<&Kept> = left.iter().filter(is_work).collect();
-        if !work.is_empty() && !self.is_alone() {
-            let named: Vec<String> = work.iter().map(|kept| kept.words.clone()).collect();
-            let context = json!({
-                "groups": work.iter().filter(|kept| kept.kind == KeptKind::Jobs).count(),
-                "messages": work.iter().map(|kept| kept.count).sum::<u64>(),
-                "remedy": "start the node again with its data directory and a seed, or publish them again",
-            });
-            crate::work::raise_work_lost(self, ("has left with work that no other node has", &named, ""), context);
-        }
-        left
+        Some(Kept::of_work(item, fate, words))
     }
 
     /// Whether this node reaches no other.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.member_lives().iter().filter(|member| member.life.runs()).count() <= 1
     }
 }

@@ -28,6 +28,7 @@ use crate::event_types::EventTypes;
 use crate::host::Host;
 use crate::known_members::MembersFile;
 use crate::later::LaterMessages;
+use crate::members::{Inventories, follow_inventories};
 use crate::publishing::Elsewhere;
 use crate::snapshot;
 use crate::spans::Spans;
@@ -178,6 +179,8 @@ impl Node {
                 elsewhere.answer_nodes(mesh, &broker, &later);
             }
             let event_types = EventTypes::start(disk.clone(), &data_dir, (&broker, mesh.as_ref()), &supervisor);
+            let files = (disk.clone(), was_writable.then_some(data_dir.as_path()));
+            let inventories = Inventories::start(files, (&broker, mesh.as_ref()), &supervisor);
             let folder = (disk.clone(), StateFolder::groups(&data_dir, &config.name));
             let streams = NodeStreams::new(NodeParts {
                 cluster: &config.cluster,
@@ -210,8 +213,11 @@ impl Node {
             let node = Self {
                 inner: Arc::new(Inner {
                     drain_timeout: AtomicU64::new(config.drain_timeout.as_millis() as u64),
+                    copy_timeout: AtomicU64::new(config.copy_timeout.as_millis() as u64),
                     lost_at_stop: AtomicU64::new(0),
                     left_behind: Mutex::default(),
+                    copies_cut_short: Mutex::default(),
+                    inventories,
                     retiring_turn: Semaphore::new(1),
                     cluster: config.cluster,
                     broker,
@@ -240,7 +246,8 @@ impl Node {
             node.supervisor()
                 .spawn_forever("publish later", keeper.run(node.clone()));
             stored_names::report(&node);
-            work::report_losses(&node);
+            node.supervisor()
+                .spawn_forever("inventories", follow_inventories(node.clone()));
             node.supervisor()
                 .spawn_forever("report problems", report_problems(node.clone()));
             node.supervisor()

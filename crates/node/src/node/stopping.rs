@@ -6,147 +6,311 @@ use std::time::Duration;
 use bellwether_mesh::{BoxFuture, Mesh, Parting};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, Instance, NodeId};
+use bellwether_problems::Kind;
 use bellwether_reporting::ReportingNode;
+use bellwether_streams::StreamName;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::Node;
 use crate::epoch_file;
-use crate::members::{Kept, KeptKind};
+use crate::members::{Item, Kept, KeptKind};
+use crate::storage::Uncaptured;
+use crate::work::{Loss, raise_work_lost};
 
 /// Longest wait for peers to confirm when a node [leaves](Node::leave).
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A node that still waits for streams or workers after this time saves its work, because it may be killed at any time.
+const SAVE_AFTER: Duration = Duration::from_secs(1);
+
+/// Work that a program finishes once its node refuses publishes, up to the given time.
+type LastWork<'a> = Box<dyn FnOnce(Instant) -> BoxFuture<'a, ()> + Send + 'a>;
+
+/// How a node stops.
+#[derive(Clone, Copy)]
+struct Plan {
+    began: Instant,
+    /// The time to drain.
+    within: Duration,
+    /// The further time for copies of streams. `None` if the node is in a hurry, or has passed its streams on before.
+    for_copies: Option<Duration>,
+    /// Whether peers have refused the node. Its next epoch takes over its memory and its feeds.
+    starts_again: bool,
+    /// Whether the node saves its work. After an earlier stop, the files are not this node's.
+    keeps_waiting: bool,
+    is_for_good: bool,
+}
+
+impl Plan {
+    /// What is left of the first half of the time to drain. The other half is for the feeds.
+    fn first_half(&self) -> Duration {
+        (self.within / 2).saturating_sub(self.began.elapsed())
+    }
+
+    /// The time for the last answers of workers and homes.
+    fn for_answers(&self) -> Duration {
+        self.first_half().max(self.within / 8)
+    }
+
+    /// Whether the node also saves what does not wait for work groups.
+    fn keeps_others(&self) -> bool {
+        self.keeps_waiting && !is_planted(Planted::WaitingWorkDropped)
+    }
+}
 
 impl Node {
     /// Stops the node in order: refuses new messages, sends its backlog until the peers have confirmed it or the
     /// [drain timeout](crate::NodeBuilder::drain_timeout) is over, then ends all subscriptions. Each subscription still
     /// returns the deliveries in its buffer. First it waits until the streams with copies can do without it, for up to half
-    /// of that time; [`left_behind`](Self::left_behind) names those that cannot.
+    /// of that time, and for up to the [copy timeout](crate::NodeBuilder::copy_timeout) more while they are copied to other
+    /// nodes. [`left_behind`](Self::left_behind) names the streams that cannot.
     ///
     /// Messages in memory that wait for a work group, a stream or their time are written to the data directory, for the
     /// next start. If that fails, [`lost_at_stop`](Self::lost_at_stop) has their number.
     pub async fn shutdown(&self) -> Stopped {
-        let within = self.inner.drain_timeout.load(Ordering::Relaxed);
-        self.stop_within(Duration::from_millis(within)).await
+        self.stop(false, None).await
+    }
+
+    /// Like [`shutdown`](Self::shutdown). Once publishes are refused, the workers go on until `last_work` has ended, which it
+    /// should by the given time.
+    #[doc(hidden)]
+    pub fn shutdown_after<'a>(
+        &'a self,
+        last_work: impl FnOnce(Instant) -> BoxFuture<'a, ()> + Send + 'a,
+    ) -> BoxFuture<'a, Stopped> {
+        self.stop(false, Some(Box::new(last_work)))
     }
 
     /// Stops like [`shutdown`](Self::shutdown), but gives peers at most 1 s to confirm, or the drain timeout if that is
     /// shorter. A node that has [retired](Self::retire) has no later start at which it could deliver the rest, so its peers
     /// get the whole drain timeout.
     pub async fn leave(&self) -> Stopped {
-        if self.mesh().is_some_and(Mesh::leaves_for_good) {
-            return self.shutdown().await;
-        }
-        let within = Duration::from_millis(self.inner.drain_timeout.load(Ordering::Relaxed));
-        self.stop_within(within.min(LEAVE_TIMEOUT)).await
+        self.stop(!self.mesh().is_some_and(Mesh::leaves_for_good), None).await
     }
 
-    fn stop_within(&self, within: Duration) -> BoxFuture<'_, Stopped> {
+    fn stop<'a>(&'a self, hurries: bool, last_work: Option<LastWork<'a>>) -> BoxFuture<'a, Stopped> {
         Box::pin(async move {
-            let inner = &self.inner;
-            let starts_again = self.newer_epoch().is_some();
-            // The next epoch of a refused node takes over its memory. After an earlier stop, the files are not this node's.
-            let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
-            // While its links are still up.
-            inner.mesh.iter().for_each(Mesh::note_members);
-            let keeps_others = keeps_waiting && !is_planted(Planted::WaitingWorkDropped);
-            let began = Instant::now();
-            let mesh = inner.mesh.as_ref().filter(|_| keeps_waiting);
-            let is_for_good = mesh.is_some_and(|mesh| mesh.leaves_for_good() || mesh.is_ephemeral(self.id()));
-            let parting = if is_for_good { Parting::Retired } else { Parting::Stops };
-            let announced = mesh.map(|mesh| mesh.announce_parting(parting, None));
-            ReportingNode::report_stop(&inner.reporting);
-            // Clients are refused at once. The node itself has one more message for its witnesses, and perhaps an alert.
-            let is_open =
-                |other: &Instance| *other == Instance::Security || (*other == Instance::Alerts && is_for_good);
-            let others = Instance::ALL.into_iter().filter(|other| !is_open(other));
-            others.for_each(|other| inner.broker.refuse_publishes_in(other));
-            // The next epoch of a refused node continues its feeds.
-            if !starts_again {
-                inner.witness.publish_last().await;
-            }
-            inner.broker.refuse_publishes_in(Instance::Security);
-            if let Some(announced) = announced {
-                let services = self.services();
-                let _ = timeout(within / 4, async { tokio::join!(announced, services.hand_over_card()) }).await;
-            }
-            // The other half of the time is for the feeds.
-            let stranded = match keeps_waiting {
-                true => {
-                    inner
-                        .streams
-                        .before_stop((within / 2).saturating_sub(began.elapsed()))
-                        .await
-                }
-                false => Vec::new(),
-            };
-            let left = (within / 2).saturating_sub(began.elapsed()).max(within / 8);
-            let uncaptured = async {
-                match keeps_others {
-                    true => self.uncaptured(left).await,
-                    false => Vec::new(),
+            let (inner, plan) = (&self.inner, self.plan(hurries));
+            self.refuse_publishes(plan).await;
+            let streams_done = CancellationToken::new();
+            let streams = async {
+                let _done = streams_done.clone().drop_guard();
+                let for_copies = plan.for_copies.unwrap_or_default();
+                match plan.keeps_waiting {
+                    true => inner.streams.before_stop(plan.first_half(), for_copies).await,
+                    false => Default::default(),
                 }
             };
-            let ((), uncaptured) = tokio::join!(inner.groups.drain(left), uncaptured);
-            if keeps_waiting {
-                self.note_left_behind(match is_for_good {
-                    true => self.take_along(&uncaptured),
-                    false => stranded.into_iter().map(Kept::from).collect(),
-                });
+            let work = self.finish_work(plan, last_work, &streams_done);
+            let ((stranded, cut_short), (uncaptured, is_saved)) = tokio::join!(streams, work);
+            if plan.keeps_waiting {
+                *inner.copies_cut_short.lock() = plan.for_copies.map_or_else(Vec::new, |_| cut_short);
+                let stranded = stranded.into_iter().map(Kept::from).collect();
+                self.account(plan, stranded, self.work_with(&uncaptured)).await;
             }
             inner.broker.refuse_publishes_in(Instance::Alerts);
             inner.streams.stop().await;
-            let within = within.saturating_sub(began.elapsed());
-            let began = Instant::now();
-            // First, so that the copies on other nodes get the ends of the feeds.
-            inner.feeds.stop(within / 2).await;
-            let mut lost = inner.later.stop(keeps_others).await;
-            // A full disk leaves half of the time to the peers.
-            let within = within.saturating_sub(began.elapsed()).max(within / 2);
-            let unconfirmed = match &inner.mesh {
-                Some(mesh) => mesh.drain(within).await,
-                None => Vec::new(),
-            };
-            ReportingNode::end(&inner.reporting);
-            match starts_again {
-                true => inner.broker.interrupt_subscriptions(),
-                false => inner.broker.end_subscriptions(),
-            }
-            inner.supervisor.stop().await;
-            if let (Some(file), Some(mesh), true) = (&inner.members_file, &inner.mesh, keeps_waiting) {
-                file.close(mesh).await;
-            }
-            if let Some(mesh) = &inner.mesh {
-                mesh.close_notices().await;
-            }
-            ReportingNode::close(&inner.reporting).await;
-            inner.event_types.stop().await;
-            lost += self.keep_uncaptured(uncaptured).await;
-            lost += inner.groups.close(keeps_waiting).await;
-            inner.lost_at_stop.fetch_add(lost, Ordering::Relaxed);
-            if keeps_waiting {
-                inner.clean_stops.close(&inner.broker).await;
-            }
-            drop(inner.lock.lock().take());
+            let unconfirmed = self.end_feeds(plan).await;
+            self.close(plan, if is_saved { Vec::new() } else { uncaptured }).await;
             Stopped { unconfirmed }
         })
     }
 
-    fn note_left_behind(&self, left: Vec<Kept>) {
+    fn plan(&self, hurries: bool) -> Plan {
+        let inner = &self.inner;
+        let [drain, copy] =
+            [&inner.drain_timeout, &inner.copy_timeout].map(|ms| Duration::from_millis(ms.load(Ordering::Relaxed)));
+        let starts_again = self.newer_epoch().is_some();
+        let keeps_waiting = !starts_again && !inner.supervisor.is_stopping();
+        let mesh = self.mesh().filter(|_| keeps_waiting);
+        let is_for_good = mesh.is_some_and(|mesh| mesh.leaves_for_good() || mesh.is_ephemeral(self.id()));
+        Plan {
+            began: Instant::now(),
+            within: if hurries { drain.min(LEAVE_TIMEOUT) } else { drain },
+            for_copies: (!hurries && !is_for_good && !drain.is_zero()).then_some(copy),
+            starts_again,
+            keeps_waiting,
+            is_for_good,
+        }
+    }
+
+    /// Tells the members of the stop, and refuses new messages.
+    async fn refuse_publishes(&self, plan: Plan) {
+        let inner = &self.inner;
+        // While its links are still up.
+        inner.mesh.iter().for_each(Mesh::note_members);
+        let mesh = self.mesh().filter(|_| plan.keeps_waiting);
+        let parting = if plan.is_for_good {
+            Parting::Retired
+        } else {
+            Parting::Stops
+        };
+        let announced = mesh.map(|mesh| mesh.announce_parting(parting, None));
+        ReportingNode::report_stop(&inner.reporting);
+        // Clients are refused at once. The node itself has one more message for its witnesses, and perhaps an alert.
+        let is_open =
+            |other: &Instance| *other == Instance::Security || (*other == Instance::Alerts && plan.is_for_good);
+        let others = Instance::ALL.into_iter().filter(|other| !is_open(other));
+        others.for_each(|other| inner.broker.refuse_publishes_in(other));
+        if !plan.starts_again {
+            inner.witness.publish_last().await;
+        }
+        inner.broker.refuse_publishes_in(Instance::Security);
+        if let Some(announced) = announced {
+            let services = self.services();
+            let told = async { tokio::join!(announced, services.hand_over_card()) };
+            let _ = timeout(plan.within / 4, told).await;
+        }
+    }
+
+    /// Lets workers do what they can, until the streams are done. Returns the messages that streams may lack, and whether these
+    /// are saved.
+    async fn finish_work(
+        &self,
+        plan: Plan,
+        last_work: Option<LastWork<'_>>,
+        streams_done: &CancellationToken,
+    ) -> (Vec<Uncaptured>, bool) {
+        let work_done = CancellationToken::new();
+        let working = async {
+            let _done = work_done.clone().drop_guard();
+            if let Some(last_work) = last_work {
+                last_work(plan.began + plan.within * 3 / 4).await;
+            }
+            let _ = timeout(plan.first_half(), streams_done.cancelled()).await;
+            let asking = async {
+                streams_done.cancelled().await;
+                self.uncaptured_at_stop(plan).await
+            };
+            tokio::join!(self.inner.groups.drain(plan.for_answers()), asking).1
+        };
+        let saving = async {
+            plan.keeps_waiting
+                && plan.for_copies.is_some()
+                && timeout(SAVE_AFTER, work_done.cancelled()).await.is_err()
+                && self.save_early(plan).await
+        };
+        tokio::join!(working, saving)
+    }
+
+    /// Writes all that a kill would cost, while the links deliver the last messages. Returns whether the messages that streams
+    /// may lack are saved. The end of the stop tries again with these and with jobs, and counts what is lost.
+    async fn save_early(&self, plan: Plan) -> bool {
+        self.inner.groups.keep_waiting().await;
+        self.store_messages(plan, plan.within / 2).await;
+        self.inner.clean_stops.close(&self.inner.broker).await;
+        let uncaptured = self.uncaptured_at_stop(plan).await;
+        let inventory = self.inventory(self.work_with(&uncaptured), true);
+        let is_saved = self.keep_uncaptured(uncaptured).await == 0;
+        self.inventories().share_last(&inventory, plan.within / 8).await;
+        is_saved
+    }
+
+    async fn uncaptured_at_stop(&self, plan: Plan) -> Vec<Uncaptured> {
+        match plan.keeps_others() {
+            true => self.uncaptured(plan.for_answers()).await,
+            false => Vec::new(),
+        }
+    }
+
+    fn work_with(&self, uncaptured: &[Uncaptured]) -> Vec<Item> {
+        self.own_work(uncaptured.iter().map(|backlog| (backlog.instance, backlog.messages)))
+    }
+
+    /// Tells the caller, the log and the members what the node leaves behind.
+    async fn account(&self, plan: Plan, stranded: Vec<Kept>, work: Vec<Item>) {
+        let mut left = if plan.is_for_good {
+            self.data_taken_along()
+        } else {
+            stranded
+        };
+        left.extend(work.iter().map(|item| match plan.is_for_good {
+            true => Kept::left_with(item, true),
+            false => Kept::awaiting_start(item),
+        }));
         for Kept { kind, words, .. } in &left {
-            match kind {
-                // That is what their owner has chosen, and happens at each restart.
-                KeptKind::Stream | KeptKind::Messages => tracing::info!(left = words, "the node stops"),
-                _ => tracing::warn!(left = words, "the node stops"),
+            // The rest is what its owner has chosen, and happens at each restart.
+            let is_lost = plan.is_for_good && !matches!(kind, KeptKind::Stream | KeptKind::Messages);
+            match is_lost || *kind == KeptKind::Copy {
+                true => tracing::warn!(left = words, "the node stops"),
+                false => tracing::info!(left = words, "the node stops"),
             }
         }
         *self.inner.left_behind.lock() = left;
+        let mut inventory = self.inventory(work, true);
+        if plan.is_for_good && !self.is_alone() {
+            raise_work_lost(self, Loss::Left, &inventory);
+            // If this node cannot publish the alert, the members do.
+            if !self.keeper().is_waiting(Kind::WorkLost, &inventory.subject()) {
+                inventory.items.clear();
+            }
+        }
+        self.inventories().share_last(&inventory, plan.within / 8).await;
     }
 
-    /// After a stop: the streams that cannot be used until this node is back. After a stop for good: all that the node has
-    /// taken along.
+    /// Ends the feeds on disk, and writes the delayed messages. Only the first call does anything.
+    async fn store_messages(&self, plan: Plan, within: Duration) {
+        self.inner.feeds.stop(within).await;
+        self.add_lost(self.inner.later.stop(plan.keeps_others()).await);
+    }
+
+    /// Returns the peers that have not confirmed the feeds.
+    async fn end_feeds(&self, plan: Plan) -> Vec<NodeId> {
+        let within = plan.within.saturating_sub(plan.began.elapsed()).max(plan.within / 4);
+        let began = Instant::now();
+        // First, so that the copies on other nodes get the ends of the feeds.
+        self.store_messages(plan, within / 2).await;
+        // A full disk leaves half of the time to the peers.
+        let within = within.saturating_sub(began.elapsed()).max(within / 2);
+        match self.mesh() {
+            Some(mesh) => mesh.drain(within).await,
+            None => Vec::new(),
+        }
+    }
+
+    /// Ends the subscriptions and tasks, and closes the files.
+    async fn close(&self, plan: Plan, uncaptured: Vec<Uncaptured>) {
+        let (inner, is_first) = (&self.inner, !self.inner.supervisor.is_stopping());
+        ReportingNode::end(&inner.reporting);
+        match plan.starts_again {
+            true => inner.broker.interrupt_subscriptions(),
+            false => inner.broker.end_subscriptions(),
+        }
+        inner.supervisor.stop().await;
+        if let (Some(file), Some(mesh), true) = (&inner.members_file, &inner.mesh, plan.keeps_waiting) {
+            file.close(mesh).await;
+        }
+        if let Some(mesh) = &inner.mesh {
+            mesh.close_notices().await;
+        }
+        ReportingNode::close(&inner.reporting).await;
+        inner.event_types.stop().await;
+        self.add_lost(self.keep_uncaptured(uncaptured).await);
+        self.add_lost(inner.groups.close(plan.keeps_waiting).await);
+        if plan.keeps_waiting {
+            inner.clean_stops.close(&inner.broker).await;
+        }
+        if is_first {
+            inner.inventories.close().await;
+        }
+        drop(inner.lock.lock().take());
+    }
+
+    fn add_lost(&self, messages: u64) {
+        self.inner.lost_at_stop.fetch_add(messages, Ordering::Relaxed);
+    }
+
+    /// After a stop: the streams that cannot be used until this node is back, and the work that waits for it. After a stop for
+    /// good: all that the node has taken along.
     pub fn left_behind(&self) -> Vec<Kept> {
         self.inner.left_behind.lock().clone()
+    }
+
+    /// After a [`shutdown`](Self::shutdown): the streams that needed this node, and whose copy at a node that stays was not
+    /// complete in time.
+    pub fn copies_cut_short(&self) -> Vec<StreamName> {
+        self.inner.copies_cut_short.lock().clone()
     }
 
     /// Number of waiting messages in memory that a stop could not write to the data directory, at most. The log has the

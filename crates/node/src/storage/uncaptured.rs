@@ -4,7 +4,7 @@
 //! [keeps](kept) the backlog of the instance. After the start, the homes resume there as in an instance on disk. The files
 //! are deleted once all homes have read them, or the age limit of the backlog has passed since the start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,6 +29,8 @@ const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// The files of an instance take up to this many times the size of its backlog. Each restart can add a backlog; beyond the
 /// limit, the oldest is deleted.
 const BACKLOGS: u64 = 4;
+/// A home may have been away for this number of counts, about a second each, before that is noticed.
+const NOTICED_WITHIN: usize = 10;
 
 /// The backlog of an instance, of which streams may lack messages.
 #[derive(Debug)]
@@ -48,7 +50,10 @@ struct Captures {
 
 impl Captures {
     fn new(node: &Node, instance: Instance) -> Self {
-        let mut streams = node.streams().list();
+        Self::of(node.streams().list(), instance)
+    }
+
+    fn of(mut streams: Vec<StreamInfo>, instance: Instance) -> Self {
         streams.retain(|stream| stream.settings.instance == instance && stream.settings.process.is_none());
         let mut topics = Matcher::default();
         for (index, stream) in streams.iter().enumerate() {
@@ -80,6 +85,53 @@ impl Captures {
         let streams = self.streams.into_iter();
         streams
             .filter_map(|(stream, last, count)| Some((stream, last?.id(), count)))
+            .collect()
+    }
+}
+
+/// Counts the messages in memory that this node publishes for streams while it does not reach their homes.
+#[derive(Debug, Default)]
+pub(crate) struct UncapturedCount {
+    /// The heads of this node's feeds at the last counts, the oldest first.
+    heads: VecDeque<[u64; Instance::ALL.len()]>,
+    /// For each instance with such a stream: the next seq to look at, and the number so far.
+    counts: BTreeMap<Instance, (u64, u64)>,
+}
+
+impl UncapturedCount {
+    /// Returns the numbers by instance. Call it at intervals.
+    pub(crate) fn update(&mut self, node: &Node) -> Vec<(Instance, u64)> {
+        self.heads
+            .push_back(Instance::ALL.map(|instance| node.broker().head(instance)));
+        self.heads.drain(..self.heads.len().saturating_sub(NOTICED_WITHIN));
+        let before = std::mem::take(&mut self.counts);
+        let mesh = node.mesh().filter(|_| !node.streams().is_empty());
+        let absent = mesh.map(|mesh| mesh.absent_members()).unwrap_or_default();
+        let mut away = if absent.is_empty() {
+            Vec::new()
+        } else {
+            node.streams().list()
+        };
+        away.retain(|stream| absent.contains(&stream.home) && !node.is_on_disk(stream.settings.instance));
+        for (instance, head) in Instance::ALL.into_iter().zip(self.heads.front().into_iter().flatten()) {
+            let (mut captures, mut backlog) = (Captures::of(away.clone(), instance), Vec::new());
+            if captures.streams.is_empty() {
+                continue;
+            }
+            let (mut next, count) = before.get(&instance).copied().unwrap_or((head + 1, 0));
+            node.broker().read_batches(instance, next, usize::MAX, &mut backlog);
+            for BatchTail { batch, from } in &backlog {
+                for message in batch.clone().range(*from..batch.len()) {
+                    captures.add(&message);
+                    next = message.seq() + 1;
+                }
+            }
+            let new: u64 = captures.streams.iter().map(|(.., count)| count).sum();
+            self.counts.insert(instance, (next, count + new));
+        }
+        self.counts
+            .iter()
+            .map(|(instance, (_, count))| (*instance, *count))
             .collect()
     }
 }

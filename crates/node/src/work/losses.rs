@@ -1,15 +1,16 @@
-//! Raises alerts for the messages that work groups lose: with the previous epoch of this node, with its stop, or by retention.
+//! Raises alerts for work that is lost: with a node, or by retention.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bellwether_problems::{Kind, Problem};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{GroupFigures, GroupName};
+use crate::members::{Inventory, Item, KeptKind};
 use crate::node::Node;
 
-/// Number of groups that the alert names. The log names all.
+/// Number of items that the alert names. The log names all.
 const NAMED: usize = 8;
 /// Deletions with shorter pauses are one loss. After a longer pause, they call a person again.
 const ONE_LOSS_WITHIN: Duration = Duration::from_hours(1);
@@ -48,31 +49,92 @@ impl Deletions {
     }
 }
 
-pub(crate) fn report_losses(node: &Node) {
-    let lost = node.groups_state().lost_in_crash();
-    if lost.is_empty() {
-        return;
-    }
-    let named: Vec<String> = lost
-        .iter()
-        .map(|(group, messages)| format!("{group} ({messages})"))
-        .collect();
-    let context = json!({
-        "groups": lost.len(),
-        "messages": lost.values().fold(0, |sum: u64, messages| sum.saturating_add(*messages)),
-        "remedy": "publish them again; to prevent it, let the group work on a stream, or set `storage = \"disk\"` for its instance",
-    });
-    let what = "has lost messages that waited in memory for work groups";
-    let note = "; these numbers are the last that it noted, the exact ones are unknown";
-    raise_work_lost(node, (what, &named, note), context);
+/// How work was lost with a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loss {
+    /// The node has started again after a crash.
+    Crash,
+    /// The node stops for good.
+    Left,
+    /// An operator has given the node up.
+    Forgotten,
+    /// The node is ephemeral, and has not come back.
+    Vanished,
+    /// A node with the same name has started with another data directory.
+    NewDisk,
 }
 
-/// Raises the alert. Its text has the name of the node, `what` it has done, the first of the `items`, and a `note`.
-pub(crate) fn raise_work_lost(node: &Node, (what, items, note): (&str, &[String], &str), context: Value) {
-    let others = if items.len() > NAMED { " and others" } else { "" };
-    let named = items.get(..NAMED).unwrap_or(items).join(", ");
-    let message = format!("{} {what}: {named}{others}{note}", node.id());
-    let subject = format!("{}:{}", node.id(), node.epoch());
-    node.keeper()
-        .happened(Problem::new(Kind::WorkLost, subject, message).context(context));
+/// Reports the jobs that the previous epoch of this node has lost in a crash, and `further` work.
+pub(crate) fn report_crash(node: &Node, further: Vec<Item>) {
+    let jobs = node.groups_state().lost_in_crash().iter();
+    let jobs = jobs.map(|(group, count)| Item::new(KeptKind::Jobs, group, *count));
+    raise_work_lost(node, Loss::Crash, &node.inventory(jobs.chain(further).collect(), false));
+}
+
+/// Raises the alert, unless the inventory is empty.
+pub(crate) fn raise_work_lost(node: &Node, loss: Loss, inventory: &Inventory) {
+    if inventory.items.is_empty() {
+        return;
+    }
+    // A stop logs all that it leaves behind, and the work groups log what a crash has cost them.
+    let is_logged = |item: &&Item| loss == Loss::Left || (loss == Loss::Crash && item.is_of_group());
+    for item in inventory.items.iter().filter(|item| !is_logged(item)) {
+        tracing::error!(member = %inventory.node, lost = item.words(inventory.is_final), "work is lost with a node");
+    }
+    node.keeper().happened(work_lost(loss, inventory));
+}
+
+fn work_lost(loss: Loss, inventory: &Inventory) -> Problem {
+    let Inventory {
+        node, items, is_final, ..
+    } = inventory;
+    let what = match loss {
+        Loss::Crash if items.iter().all(Item::is_of_group) => "has lost messages that waited in memory for work groups",
+        Loss::Crash => "has lost messages that waited in memory",
+        Loss::Left => "has left with work that no other node has",
+        Loss::Forgotten => "is forgotten, and had work that no other node has",
+        Loss::Vanished => "is gone, and had work that no other node has",
+        Loss::NewDisk => "has started without its former data directory, which had work that no other node has",
+    };
+    let mut remedy = String::from(match loss {
+        Loss::Crash => {
+            "publish them again; to prevent it, let the group work on a stream, or set `storage = \"disk\"` for its instance"
+        }
+        Loss::NewDisk => "publish them again",
+        _ => "start the node again with its data directory and a seed, or publish them again",
+    });
+    let named = items.iter().take(NAMED).map(|item| match loss {
+        Loss::Crash if item.is_of_group() => format!("{} ({})", item.name, item.count),
+        _ => item.words(*is_final),
+    });
+    let mut message = format!("{node} {what}: {}", Vec::from_iter(named).join(", "));
+    if items.len() > NAMED {
+        message += " and others";
+    }
+    if !is_final {
+        message += "; these numbers are the last that it noted, the exact ones are unknown";
+    }
+    let of_streams = Vec::from_iter(items.iter().filter(|item| item.is_of_stream));
+    if let Some((first, others)) = of_streams.split_first() {
+        let group = if others.is_empty() {
+            first.name.as_str()
+        } else {
+            "GROUP"
+        };
+        let rewind = format!(
+            "; for the dead letters, `bellwether groups rewind {group} earliest` hands out all that the stream still has again"
+        );
+        message += &rewind;
+        remedy += &rewind;
+    }
+    let context = json!({
+        "groups": items.iter().filter(|item| item.kind == KeptKind::Jobs).count(),
+        "messages": items.iter().fold(0, |sum: u64, item| sum.saturating_add(item.count)),
+        "remedy": remedy,
+    });
+    let subject = match loss {
+        Loss::Crash => format!("{node}:{}", inventory.epoch),
+        _ => inventory.subject(),
+    };
+    Problem::new(Kind::WorkLost, subject, message).context(context)
 }

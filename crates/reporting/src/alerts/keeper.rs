@@ -171,6 +171,13 @@ impl Keeper {
         subjects
     }
 
+    /// Whether something has [happened](Self::happened) whose alert is not published yet.
+    pub fn is_waiting(&self, kind: Kind, subject: &str) -> bool {
+        self.with(kind, |kept| {
+            kept.held.get(&fitted(kind, subject)).is_some_and(|held| held.is_news)
+        })
+    }
+
     /// Publishes what has had to wait, and what has become due. Call it once a second.
     pub(crate) fn tick(&self) {
         let members = LazyCell::new(|| LivingMembers::of(&self.node));

@@ -40,9 +40,16 @@ pub struct KeptStream {
 }
 
 impl NodeStreams {
-    /// Before a stop: waits until the streams with copies can do without this node. Returns the streams that cannot.
-    pub async fn before_stop(&self, within: Duration) -> Vec<StrandedStream> {
-        let stranded = self.departure().before_stop(within).await.into_iter();
+    /// Before a stop: waits until the streams with copies can do without this node, for up to `within`, and for up to
+    /// `for_copies` more while copies grow. Returns the streams that cannot, and the streams whose copy was cut short.
+    pub async fn before_stop(&self, within: Duration, for_copies: Duration) -> (Vec<StrandedStream>, Vec<StreamName>) {
+        let unfinished = self.departure().before_stop(within, for_copies).await;
+        let cut_short = unfinished.iter().filter(|left| left.is_cut_short);
+        let cut_short = cut_short.map(|left| left.stream.name.clone()).collect();
+        let stranded = unfinished
+            .into_iter()
+            .filter(|left| left.is_stranded)
+            .map(|left| left.stream);
         let describe = |known: Definition| {
             let staying = self.node.placement(known.id).outlook(&known).candidates;
             let mut needs: Vec<NodeId> = known.voters.iter().map(|voter| voter.node.clone()).collect();
@@ -53,7 +60,7 @@ impl NodeStreams {
                 stream: known.name,
             }
         };
-        stranded.map(describe).collect()
+        (stranded.map(describe).collect(), cut_short)
     }
 
     /// For a node that retires: passes its streams on, as long as it is kept.

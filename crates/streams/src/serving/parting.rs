@@ -16,11 +16,14 @@ use crate::log::Stream;
 use crate::questions::MayGo;
 use crate::rules::election::is_majority;
 use crate::rules::outlook::{Going, Leave};
+use crate::rules::patience::Patience;
 use crate::rules::replication::Event;
 use crate::rules::{Definition, StreamId};
 
 /// Pause between two questions to the homes, and between two attempts to hand a stream over.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(25);
+/// Pause between two questions to the homes while a large copy is filled.
+const ASK_SLOWLY_AFTER: Duration = Duration::from_millis(200);
 /// Number of streams that a retiring node moves at once.
 const MOVED_AT_ONCE: usize = 16;
 /// Pause of a retiring node after a move that has failed.
@@ -43,6 +46,26 @@ pub struct Departure {
     moving: BTreeSet<StreamId>,
 }
 
+/// What a node that stops has found out about its streams.
+struct Stop {
+    began: Instant,
+    patience: Patience,
+    /// What each home has said last, or would have said.
+    said: BTreeMap<StreamId, Leave>,
+    /// The streams of this node that it has tried to hand over.
+    tried: BTreeSet<StreamId>,
+}
+
+/// A stream that a node has not finished with when it stops.
+#[derive(Debug)]
+pub(crate) struct Unfinished {
+    pub(crate) stream: Definition,
+    /// Whether the stream cannot go on without the node.
+    pub(crate) is_stranded: bool,
+    /// Whether it was being copied to a node that stays.
+    pub(crate) is_cut_short: bool,
+}
+
 impl Departure {
     pub(crate) fn new(serving: &Arc<Serving>) -> Self {
         Self {
@@ -52,52 +75,102 @@ impl Departure {
         }
     }
 
-    /// Waits, for up to `within`, until the streams with copies can do without this node. Returns the streams that cannot,
-    /// among them those without copies.
-    pub(crate) async fn before_stop(&mut self, within: Duration) -> Vec<Definition> {
+    /// Waits until the streams with copies can do without this node: for up to `within`, and for up to `for_copies` more while
+    /// copies grow. Returns the streams that cannot, among them those without copies.
+    pub(crate) async fn before_stop(&mut self, within: Duration, for_copies: Duration) -> Vec<Unfinished> {
         self.serving.elections.leave();
         let node = &self.serving.node;
         if node.mesh.as_ref().is_none_or(Mesh::stops_with_all) || node.running().len() == 1 {
             return Vec::new();
         }
-        // The last third of the time is for a home to shrink its voters.
-        let (hurries_at, deadline) = (Instant::now() + within * 2 / 3, Instant::now() + within);
-        let mut said = BTreeMap::new();
         // A stream that this node could not open is not handed over.
         let mut tried: BTreeSet<StreamId> = self.serving.own_streams().into_iter().collect();
         tried.retain(|id| self.serving.outages.has(*id));
-        let waiting = async {
-            loop {
-                self.collect();
-                let mut open = self.serving.kept();
-                // In each turn, because a move to this node may have been under way when it began to stop.
-                for known in open.iter().filter(|known| known.home == *self.serving.node.own()) {
-                    if (known.copies() > 0 || known.has_elections()) && tried.insert(known.id) {
-                        said.remove(&known.id);
-                        self.moving.insert(known.id);
-                        self.moves.spawn(hand_over_before_stop(self.serving.clone(), known.id));
-                    }
-                }
-                let is_open = |known: &Definition| !matches!(said.get(&known.id), Some(Leave::Granted | Leave::Needed));
-                open.retain(|known| known.home != *self.serving.node.own() && is_open(known));
-                if open.is_empty() && self.moving.is_empty() {
-                    return;
-                }
-                let answers = self.ask_homes(&open, Instant::now() >= hurries_at).await;
-                let of_home = |known: &Definition| answers.get(&known.id).map(|(leave, _)| *leave);
-                said.extend((open.iter()).map(|known| (known.id, of_home(known).unwrap_or_else(|| self.guess(known)))));
-                if !self.moving.is_empty() || said.values().any(|leave| matches!(leave, Leave::Soon | Leave::NotYet)) {
-                    sleep(ASK_AGAIN_AFTER).await;
-                }
-            }
+        let (began, patience, said) = (Instant::now(), Patience::new(within, for_copies), BTreeMap::new());
+        let mut stop = Stop {
+            began,
+            patience,
+            said,
+            tried,
         };
-        let _ = timeout_at(deadline, waiting).await;
-        let mut stranded = self.serving.kept();
-        stranded.retain(|known| {
-            let leave = said.get(&known.id).copied().unwrap_or_else(|| self.guess(known));
-            matches!(leave, Leave::NotYet | Leave::Needed)
+        loop {
+            self.hand_over_own(&mut stop);
+            // A home that stays shrinks its voters early, because this node may be killed before the copies are filled. As a
+            // holder, this node still confirms appends.
+            let hurries = began.elapsed() >= within * 2 / 3;
+            let asked = timeout_at(began + stop.patience.deadline(), self.ask_to_go(&mut stop, hurries)).await;
+            let left = stop.patience.deadline().saturating_sub(began.elapsed());
+            let waits = stop
+                .said
+                .values()
+                .any(|leave| matches!(leave, Leave::Soon | Leave::NotYet));
+            if left.is_zero() || (asked == Ok(false) && self.moving.is_empty()) {
+                break;
+            } else if waits || !self.moving.is_empty() {
+                sleep(left.min(if began.elapsed() < within {
+                    ASK_AGAIN_AFTER
+                } else {
+                    ASK_SLOWLY_AFTER
+                }))
+                .await;
+            }
+        }
+        let unfinished = self.serving.kept().into_iter().filter_map(|stream| {
+            let leave = stop
+                .said
+                .get(&stream.id)
+                .copied()
+                .unwrap_or_else(|| self.guess(&stream));
+            let is_stranded = matches!(leave, Leave::NotYet | Leave::Needed);
+            let is_cut_short = leave != Leave::Granted
+                && stop.patience.is_copying(stream.id)
+                && !self.serving.node.placement(stream.id).prospects.is_empty();
+            (is_stranded || is_cut_short).then_some(Unfinished {
+                stream,
+                is_stranded,
+                is_cut_short,
+            })
         });
-        stranded
+        unfinished.collect()
+    }
+
+    /// Begins to hand over the streams with copies whose home this node is, and notes how their copies grow. Call it in each turn,
+    /// because a move to this node may have been under way when it began to stop.
+    fn hand_over_own(&mut self, stop: &mut Stop) {
+        self.collect();
+        let mut own = self.serving.kept();
+        own.retain(|known| known.home == *self.serving.node.own() && (known.copies() > 0 || known.has_elections()));
+        for id in own.iter().map(|known| known.id) {
+            let filled = self
+                .serving
+                .opened(id)
+                .and_then(|stream| (stream.copying).with_rule(|rule, now| rule.is_filling(now).then(|| rule.filled())));
+            stop.patience.on_copy(id, filled, stop.began.elapsed());
+            if (stop.tried.insert(id) || filled.is_some()) && self.moving.insert(id) {
+                stop.said.remove(&id);
+                self.moves.spawn(hand_over_before_stop(self.serving.clone(), id));
+            }
+        }
+    }
+
+    /// Asks the homes that have not given their last word. Returns whether there were any.
+    async fn ask_to_go(&self, stop: &mut Stop, hurries: bool) -> bool {
+        let is_open = |known: &Definition| !matches!(stop.said.get(&known.id), Some(Leave::Granted | Leave::Needed));
+        let mut open = self.serving.kept();
+        open.retain(|known| known.home != *self.serving.node.own() && is_open(known));
+        let answers = self.ask_homes(&open, hurries).await;
+        for known in &open {
+            let answer = answers.get(&known.id).copied();
+            stop.said
+                .insert(known.id, answer.map_or_else(|| self.guess(known), |(leave, _)| leave));
+            if let Some((leave, filled)) = answer {
+                // The holder of a single copy is no voter, and its restart must not take the time of a copy.
+                let waits = matches!(leave, Leave::Soon | Leave::NotYet) && known.wanted_voters() > 1;
+                stop.patience
+                    .on_copy(known.id, waits.then_some(filled), stop.began.elapsed());
+            }
+        }
+        !open.is_empty()
     }
 
     /// One turn of a node that retires: begins to move further streams whose home it is. Returns a number that changes
