@@ -3,17 +3,16 @@
 mod changes;
 mod listing;
 mod routing;
+mod stopping;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bellwether::{Node, PublishTypedError, Timestamp};
 use bellwether_lock::Mutex;
 use bellwether_transport::TlsClient;
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -33,9 +32,6 @@ use crate::shared::{Served, Shared};
 use crate::trial::{self, Tested};
 use crate::{keys, sender, webhook};
 
-/// Longest wait for requests under way when a node stops. Their messages are sent again later.
-const STOP_WITHIN: Duration = Duration::from_secs(5);
-
 /// The endpoints of a node. Cheap to clone; [`stop`](Self::stop) ends the tasks.
 #[derive(Debug, Clone)]
 pub struct Endpoints {
@@ -48,14 +44,18 @@ pub(crate) struct Inner {
     pub(crate) node: Node,
     pub(crate) shared: Arc<Shared>,
     pub(crate) transport: Arc<Transport>,
-    /// The tasks that send.
+    /// The tasks that send to webhooks, and the task that starts all senders.
     pub(crate) tasks: TaskTracker,
+    /// The tasks that send to on-call services.
+    pub(crate) on_call_tasks: TaskTracker,
     /// All other tasks.
     services: TaskTracker,
     settings: Mutex<Settings>,
     received: ReceivedAlerts,
     /// Ends the tasks that send.
     stop: CancellationToken,
+    /// Ends the tasks that send to on-call services. Cancelled when the node begins to stop.
+    pub(crate) stop_on_call: CancellationToken,
     /// Ends all other tasks, after the last change is on disk.
     end: CancellationToken,
 }
@@ -68,6 +68,7 @@ impl Endpoints {
 
     /// Starts like [`start`](Self::start), with names and connections of another network.
     pub fn start_on(node: &Node, settings: Settings, network: Arc<dyn Network>) -> Self {
+        let stop = CancellationToken::new();
         let inner = Arc::new(Inner {
             node: node.clone(),
             shared: Arc::new(Shared::open(node)),
@@ -77,10 +78,12 @@ impl Endpoints {
                 tls: TlsClient::default(),
             }),
             tasks: TaskTracker::new(),
+            on_call_tasks: TaskTracker::new(),
             services: TaskTracker::new(),
             settings: Mutex::default(),
             received: ReceivedAlerts::default(),
-            stop: CancellationToken::new(),
+            stop_on_call: stop.child_token(),
+            stop,
             end: CancellationToken::new(),
         });
         let (shared, end) = (inner.shared.clone(), inner.end.clone());
@@ -124,21 +127,6 @@ impl Endpoints {
         has_changed
     }
 
-    /// Stops to send, and waits for up to 5 s for requests under way. Call it before the node stops.
-    pub async fn stop(&self) {
-        let inner = &self.inner;
-        inner.stop.cancel();
-        inner.tasks.close();
-        if timeout(STOP_WITHIN, inner.tasks.wait()).await.is_err() {
-            tracing::info!("endpoints have not answered in time: they get these messages again");
-        }
-        inner.end.cancel();
-        inner.services.close();
-        if timeout(STOP_WITHIN, inner.services.wait()).await.is_err() {
-            tracing::warn!("the disk does not answer: the last changes of endpoints may not be stored");
-        }
-    }
-
     /// Sends a test from this node, and returns how the endpoint has answered. An on-call service gets an alert, and
     /// its end at once.
     ///
@@ -178,6 +166,12 @@ impl Endpoints {
 impl Inner {
     fn settings(&self) -> Settings {
         self.settings.lock().clone()
+    }
+
+    /// Whether the endpoint is neither paused nor disabled.
+    pub(crate) fn is_on(&self, name: &EndpointName) -> bool {
+        let switch: Option<Switch> = self.shared.get(&keys::switch(name));
+        switch.is_none_or(|switch| switch.is_on(self.node.timestamp()))
     }
 
     /// The endpoints that clients have defined.

@@ -11,7 +11,6 @@ use tokio_util::task::TaskTracker;
 use crate::endpoints::Inner;
 use crate::on_call::Standby;
 use crate::rules::EndpointName;
-use crate::rules::health::Switch;
 use crate::sending::{Assignment, Sending};
 use crate::{keys, on_call, problems, webhook};
 
@@ -82,14 +81,17 @@ fn assigned(inner: &Inner, standby: &mut Standby) -> BTreeMap<EndpointName, Assi
     let servers = inner.shared.servers();
     let has_settled = !inner.node.is_signed() || (inner.node.readiness().ready && inner.node.uptime() >= SETTLE_TIME);
     let is_own = |name: &EndpointName| {
-        let switch: Option<Switch> = inner.shared.get(&keys::switch(name));
         let servers = servers.get(name).map(Vec::as_slice).unwrap_or_default();
-        switch.is_none_or(|switch| switch.is_on(inner.node.timestamp()))
-            && inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
+        inner.is_on(name) && inner.shared.sender(name, servers).as_ref() == Some(inner.node.id())
+    };
+    // A node that stops is not ready, and still sends to its webhooks.
+    let may_send = |assignment: &Assignment| match inner.stop_on_call.is_cancelled() {
+        true => !assignment.endpoint.kind.is_on_call(),
+        false => has_settled,
     };
     known
         .into_iter()
-        .filter(|(name, _)| has_settled && is_own(name))
+        .filter(|(name, assignment)| may_send(assignment) && is_own(name))
         .collect()
 }
 
@@ -100,7 +102,10 @@ fn start(
     assignment: Assignment,
     stop: &CancellationToken,
 ) -> Result<Option<Running>, GroupError> {
-    let stop = stop.child_token();
+    let stop = match assignment.endpoint.kind.is_on_call() {
+        true => inner.stop_on_call.child_token(),
+        false => stop.child_token(),
+    };
     let (node, shared) = (&inner.node, &inner.shared);
     let sending = Sending::new(
         node,
@@ -115,7 +120,7 @@ fn start(
     let mut started = 1;
     if assignment.endpoint.kind.is_on_call() {
         // Two trackers: one for this endpoint, and one for all, which a stop of the node waits for.
-        inner.tasks.spawn(tasks.track_future(on_call::run(sending)));
+        inner.on_call_tasks.spawn(tasks.track_future(on_call::run(sending)));
     } else {
         webhook::set_groups(node, name, &assignment.endpoint, inner.configured_at(name))?;
         let instances = assignment.endpoint.by_instance();

@@ -40,6 +40,8 @@ struct State {
     /// Whether `own` has to be published, and when it was last.
     is_announcing: bool,
     announced_at: Duration,
+    /// Whether the node stops. It then announces no endpoints, so that other nodes send to them.
+    has_withdrawn: bool,
     /// Whether any node has had endpoints. Until then, this node publishes nothing.
     is_used: bool,
     /// How often records of other nodes have changed the register.
@@ -149,6 +151,20 @@ impl Shared {
             state.is_used |= !served.configured.is_empty() || !served.defined.is_empty();
             (state.own, state.is_announcing) = (served, true);
         }
+    }
+
+    /// Tells the other nodes at once not to count on this node, which stops. It may stay a member for minutes.
+    pub(crate) fn withdraw(&self) {
+        let is_news = {
+            let mut state = self.state.write();
+            !std::mem::replace(&mut state.has_withdrawn, true) && state.is_used
+        };
+        if let Some(mesh) = self.node.mesh().filter(|_| is_news) {
+            let mut parts = mesh.parts();
+            parts.set(SERVES, json!(Served::default()));
+            mesh.publish_parts(self, &parts.finish(None, 0));
+        }
+        self.notify();
     }
 
     /// The nodes that can send to each endpoint, this node included.
@@ -291,7 +307,7 @@ impl SharedRecords for Shared {
         let mut state = self.state.write();
         state.others.retain(|node, _| known.contains(node));
         let is_due = has_newcomer || now.saturating_sub(state.announced_at) >= INTERVAL;
-        if std::mem::take(&mut state.is_announcing) || is_due {
+        if (std::mem::take(&mut state.is_announcing) || is_due) && !state.has_withdrawn {
             state.announced_at = now;
             parts.set(SERVES, json!(state.own));
         }
