@@ -9,6 +9,7 @@ use axum::response::Response;
 use bellwether::NodeId;
 use bellwether::audit::Change;
 use bellwether::members::{Fate, ForgetError, Kept, RetireError};
+use bellwether::streams::StreamName;
 use bellwether_delivery::{Reason, Refusal};
 use bellwether_message::views::CheckRun;
 use bellwether_text::{quantity, with_causes};
@@ -42,7 +43,8 @@ list_routes! {
     ///   Default: 10m
     /// ?all boolean - stop all nodes of the mesh, and move no stream
     /// 200 Stopped - stopped
-    /// Stopped = {unconfirmed: text (b)[], lost?: count, left_behind?: Kept[], still_running?: text (b)[]}
+    /// Stopped = {unconfirmed: text (b)[], lost?: count, left_behind?: Kept[], copies_cut_short?: text (orders)[],
+    ///   still_running?: text (b)[]}
     POST "/v1/drain" drain = drain, errors BadQuery NotControlled Stopping;
 
     /// Leave the mesh at once and stop
@@ -61,15 +63,16 @@ list_routes! {
     GET "/v1/leave" check_leave = check_leave, errors BadQuery;
 
     /// Forget a member that has stopped or is down
-    /// Its copies of streams are replaced at once, and the alerts about it end.
+    /// Its copies of streams are replaced at once, and the alerts about it end. Work that only it had raises `work_lost`.
     /// {node} text (web7) - name of the member
-    /// 200 {node: text, home_of: text[]} - forgotten; the streams that only it can serve
+    /// 200 {node: text, home_of: text[], left_behind?: Kept[]} - forgotten; the streams that only it can serve, and its work
     DELETE "/v1/members/{node}" forget_member = forget, errors BadQuery UnknownMember MemberRuns;
 
     /// Forget all members of this zone that are down
     /// Members that have stopped cleanly stay, and ephemeral members need no forgetting.
     /// ?down boolean - must be given
-    /// 200 {forgotten: {node: text, home_of: text[]}[]} - each with the streams that only it can serve
+    /// 200 {forgotten: {node: text, home_of: text[], left_behind?: Kept[]}[]} - each with the streams that only it can
+    ///   serve, and its work
     DELETE "/v1/members" forget_members = forget_down, errors BadQuery;
 
     /// Progress of a stop
@@ -307,11 +310,11 @@ pub(crate) async fn forget(Call { api, client, .. }: Call, path: InPath) -> Resu
     client.may_administer()?;
     let name = path_parameters(path)?;
     let node = NodeId::new(&name).map_err(|err| Refusal::new(Reason::UnknownMember, err.to_string()))?;
-    api.node.forget(&node).await.map_err(|err| match err {
+    let work = api.node.forget_and_list(&node).await.map_err(|err| match err {
         ForgetError::Runs { .. } => Refusal::new(Reason::MemberRuns, err.to_string()),
         _ => Refusal::new(Reason::UnknownMember, err.to_string()),
     })?;
-    Ok(json(&on_forgotten(&api, &client, &node)))
+    Ok(json(&on_forgotten(&api, &client, &node, &work)))
 }
 
 #[derive(Debug, Deserialize)]
@@ -326,18 +329,24 @@ pub(crate) async fn forget_down(Call { api, client, query }: Call<ForgetQuery>) 
         let words = "add `?down` to forget all members that are down, or name one: DELETE /v1/members/NODE";
         return Err(Refusal::new(Reason::BadQuery, words));
     }
-    let down = api.node.forget_down().await;
-    let forgotten: Vec<Value> = down.iter().map(|node| on_forgotten(&api, &client, node)).collect();
+    let down = api.node.forget_down_and_list().await;
+    let forgotten: Vec<Value> = down
+        .iter()
+        .map(|(node, work)| on_forgotten(&api, &client, node, work))
+        .collect();
     Ok(json(&json!({"forgotten": forgotten})))
 }
 
-/// Records that a client has forgotten a member. Returns the member with the streams that only it can serve.
-fn on_forgotten(api: &Api, client: &Client, node: &NodeId) -> Value {
+/// Records that a client has forgotten a member. Returns the member with the streams that only it can serve, and its `work`.
+fn on_forgotten(api: &Api, client: &Client, node: &NodeId, work: &[Kept]) -> Value {
     client.audit(Change::new("node", node.as_str(), "forget"));
     let streams = api.node.streams().list().into_iter();
     let home_of = streams.filter(|stream| stream.home == *node && stream.voters.is_empty());
     let home_of: Vec<_> = home_of.map(|stream| stream.name).collect();
-    json!({"node": node, "home_of": home_of})
+    match work.is_empty() {
+        true => json!({"node": node, "home_of": home_of}),
+        false => json!({"node": node, "home_of": home_of, "left_behind": work}),
+    }
 }
 
 pub(crate) async fn stage(Call { api, client, .. }: Call) -> Result<Response, Refusal> {
@@ -364,6 +373,8 @@ struct Stopped {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     left_behind: Vec<Kept>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    copies_cut_short: Vec<StreamName>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     still_running: Vec<NodeId>,
 }
 
@@ -373,6 +384,7 @@ async fn answer(api: &Api, still_running: Vec<NodeId>) -> Result<Response, Refus
         unconfirmed: control(api)?.clone().stopped().await?,
         lost: Some(api.node.lost_at_stop()).filter(|lost| *lost > 0),
         left_behind: api.node.left_behind(),
+        copies_cut_short: api.node.copies_cut_short(),
         still_running,
     }))
 }

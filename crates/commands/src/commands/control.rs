@@ -20,9 +20,9 @@ use crate::table::Columns;
 
 /// Time limit for the answer to a reload. The node may have to look up names or finish another reload first.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(120);
-/// Time limit for the answer to `drain` and `leave`. The longest drain that can be configured is an hour, and clients
-/// have some seconds before it.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3600 + 60);
+/// Time limit for the answer to `drain` and `leave`. The drain and the copies can be given an hour each, and clients
+/// have some seconds before them.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2 * 3600 + 60);
 /// Time limit for the node to close its connections and exit after its answer.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between queries of the progress, which is shown on a terminal only.
@@ -108,6 +108,8 @@ struct Check {
 struct Forgotten {
     node: String,
     home_of: Vec<String>,
+    #[serde(default)]
+    left_behind: Vec<Kept>,
 }
 
 #[derive(Deserialize)]
@@ -123,6 +125,8 @@ struct Outcome {
     lost: u64,
     #[serde(default)]
     left_behind: Vec<Kept>,
+    #[serde(default)]
+    copies_cut_short: Vec<String>,
     #[serde(default)]
     still_running: Vec<String>,
 }
@@ -176,7 +180,7 @@ impl Forget {
         let Some(member) = self.member else {
             let answer = self.node.ask(Method::Delete, "/v1/members?down", "")?;
             let AllForgotten { forgotten } = answer.parse()?;
-            forgotten.iter().for_each(Forgotten::warn_of_streams);
+            forgotten.iter().for_each(Forgotten::warn_of_losses);
             let names: Vec<&str> = forgotten.iter().map(|member| member.node.as_str()).collect();
             return match names.is_empty() {
                 true => answer.print_as("no member is down, except perhaps ephemeral ones, which need no forgetting"),
@@ -184,14 +188,17 @@ impl Forget {
             };
         };
         let answer = self.node.ask(Method::Delete, &format!("/v1/members/{member}"), "")?;
-        answer.parse::<Forgotten>()?.warn_of_streams();
+        answer.parse::<Forgotten>()?.warn_of_losses();
         answer.print_as("forgotten")
     }
 }
 
 impl Forgotten {
-    fn warn_of_streams(&self) {
+    fn warn_of_losses(&self) {
         let member = printable(&self.node);
+        for Kept { words, .. } in &self.left_behind {
+            print_stderr(format_args!("{member} had {}", printable(words)));
+        }
         if !self.home_of.is_empty() {
             print_stderr(format_args!(
                 "{member} is still the home of {}: `bellwether streams move --from {member} --lost` continues those with \
@@ -228,12 +235,16 @@ fn stop(node: &NodeOptions, path: &str, setting: Option<&str>) -> Result<(), Fai
         for Kept { words, .. } in &outcome.left_behind {
             print_stderr(printable(words));
         }
-        if outcome.unconfirmed.is_empty() && outcome.lost == 0 && outcome.still_running.is_empty() {
+        let lists = [&outcome.unconfirmed, &outcome.copies_cut_short, &outcome.still_running];
+        if outcome.lost == 0 && lists.iter().all(|list| list.is_empty()) {
             return answer.print_as("stopped");
         }
         answer.print(|| Ok(()))?;
         if outcome.lost > 0 {
             return Err(not_kept(outcome.lost));
+        }
+        if !outcome.copies_cut_short.is_empty() {
+            return Err(not_copied(&printable(&outcome.copies_cut_short.join(", "))));
         }
         if !outcome.still_running.is_empty() {
             let nodes = printable(&outcome.still_running.join(", ")).into_owned();
@@ -251,6 +262,16 @@ pub(crate) fn not_kept(lost: u64) -> Failure {
                 space there for its backlogs.";
     Failure::new(format!(
         "stopped, but up to {lost} waiting messages could not be written, and are lost"
+    ))
+    .hint(hint)
+}
+
+/// The failure of a node that stopped while `streams` were being copied to nodes that stay.
+pub(crate) fn not_copied(streams: &str) -> Failure {
+    let hint = "Keep the data directory until `bellwether streams` shows them with all their copies, or start the node again. \
+                To give copies more time, raise `copy_timeout_ms`.";
+    Failure::new(format!(
+        "stopped before these streams were copied to another node: {streams}"
     ))
     .hint(hint)
 }

@@ -66,6 +66,9 @@ const EXPIRIES_EVERY: Duration = Duration::from_secs(5);
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(10);
 /// Status text of a node that has joined its mesh.
 const SERVING: &str = "serving";
+/// Status text of a node that was asked to stop, and exits with 1 because of a copy. The unit in `deploy/systemd` knows this
+/// text, and does not restart the node.
+const CUT_SHORT: &str = "stopped before a copy was complete";
 
 /// Run a node until SIGTERM or Ctrl-C
 #[derive(Debug, Args)]
@@ -283,11 +286,16 @@ async fn run_epoch(
             (Stop::Drain, 2, Err(failure.into()))
         }
     };
-    let stopped = async {
-        endpoints.stop().await;
-        stopping.stop(&node, listeners, mode).await
-    };
-    stop(stopped, signals, signals_to_abort).await?;
+    let stopped = stop(
+        stopping.stop(&node, &endpoints, listeners, mode),
+        signals,
+        signals_to_abort,
+    )
+    .await;
+    if outcome.is_ok() && !node.copies_cut_short().is_empty() {
+        systemd.status(CUT_SHORT);
+    }
+    stopped?;
     outcome
 }
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bellwether::{Node, NodeId};
 use bellwether_gateway::{Stage, Stop};
+use bellwether_outside::Endpoints;
 use tokio::sync::watch;
 use tokio::time::{Instant, interval};
 
 use super::listeners_thread::ListenersThread;
-use crate::commands::control::{not_confirmed_by, not_kept};
+use crate::commands::control::{not_confirmed_by, not_copied, not_kept};
 use crate::failure::Failure;
 use crate::systemd::Systemd;
 
@@ -33,9 +34,14 @@ impl Stopping {
     pub(super) async fn stop(
         self,
         node: &Node,
+        endpoints: &Endpoints,
         mut listeners: Option<ListenersThread>,
         mode: Stop,
     ) -> Result<(), Failure> {
+        let drains = mode == Stop::Drain || node.mesh().is_some_and(|mesh| mesh.leaves_for_good());
+        if !drains {
+            endpoints.stop().await;
+        }
         if let (Some(listeners), Stop::Drain) = (&mut listeners, mode) {
             self.set_stage(Stage::TellingClients);
             self.systemd
@@ -46,9 +52,9 @@ impl Stopping {
         self.systemd.stopping(WAITING_FOR_PEERS);
         let stopped = tokio::select! {
             stopped = async {
-                match mode {
-                    Stop::Drain => node.shutdown().await,
-                    Stop::Leave => node.leave().await,
+                match drains {
+                    true => endpoints.shutdown_node().await,
+                    false => node.leave().await,
                 }
             } => stopped,
             never = self.report_progress(node) => match never {},
@@ -60,9 +66,10 @@ impl Stopping {
         if let Some(listeners) = listeners {
             listeners.stop().await;
         }
-        let has_retired = node.mesh().is_some_and(|mesh| mesh.leaves_for_good());
+        let cut_short = Vec::from_iter(node.copies_cut_short().iter().map(ToString::to_string));
         match node.lost_at_stop() {
-            0 => outcome(&unconfirmed, mode == Stop::Drain || has_retired),
+            0 if cut_short.is_empty() => outcome(&unconfirmed, drains),
+            0 => Err(not_copied(&cut_short.join(", "))),
             lost => Err(not_kept(lost)),
         }
     }
