@@ -8,12 +8,16 @@ mod advice;
 mod crowd;
 #[path = "fleet/hosts.rs"]
 mod hosts;
+#[path = "fleet/large.rs"]
+mod large;
 #[path = "fleet/ledger.rs"]
 mod ledger;
 #[path = "fleet/lineage.rs"]
 mod lineage;
 #[path = "fleet/lives.rs"]
 mod lives;
+#[path = "fleet/losses.rs"]
+mod losses;
 #[path = "fleet/order.rs"]
 mod order;
 #[path = "fleet/pages.rs"]
@@ -26,6 +30,8 @@ mod replacing;
 mod stopping;
 #[path = "fleet/voters.rs"]
 mod voters;
+#[path = "fleet/webhooks.rs"]
+mod webhooks;
 
 use std::time::Duration;
 

@@ -144,6 +144,31 @@ async fn a_node_with_waiting_jobs_retires_only_by_force() {
 }
 
 #[tokio::test]
+async fn drain_and_forget_print_the_work_of_a_node() {
+    let lab = Lab::default();
+    let web1 = lab.node("web1").listen(lab.free_address()).start().await;
+    let mut web2 = lab.node("web2").seed(web1.mesh()).start().await;
+    for (node, other) in [(&web1, "web2"), (&web2, "web1")] {
+        eventually("the nodes are linked", async || state_of(node, other).await == "alive").await;
+    }
+    for line in ["groups set mail events letters:*", "pub events letters:new hello"] {
+        web2.run(line).await.expect(0, &[]);
+    }
+    let jobs = "jobs of the work group mail that were not done: 1";
+    web2.run("drain").await.expect(0, &[jobs, "next start"]);
+    assert_eq!(web2.exit_code().await, 0);
+    eventually("web2 has stopped", async || state_of(&web1, "web2").await == "stopped").await;
+    web1.run("forget web2").await.expect(0, &["web2 had", jobs]);
+    let is_alerted = async || {
+        web1.run("alerts")
+            .await
+            .stdout
+            .contains("web2 is forgotten, and had work")
+    };
+    eventually("the loss is reported", is_alerted).await;
+}
+
+#[tokio::test]
 async fn every_answer_about_all_nodes_names_a_stopped_member_until_it_is_forgotten() {
     let lab = Lab::default();
     let web1 = lab.node("web1").listen(lab.free_address()).start().await;
