@@ -82,7 +82,8 @@ def check_stop(what: str, new: Objects) -> None:
     drain = int(variable.get("value", new.settings.get("drain_timeout_ms", 10_000))) // 1000
     expect(drain == (10 if new.has_claim else 120), f"{what}: only pods without volumes get more time to drain")
     grace = new.pod["terminationGracePeriodSeconds"]
-    expect(grace > pause + drain + CLIENTS_S, f"{what}: a drain fits the grace period")
+    copy = new.settings.get("copy_timeout_ms", 30_000) // 1000
+    expect(grace > pause + drain + copy + CLIENTS_S, f"{what}: a stop fits the grace period")
 
 
 def check_upgrade(what: str, old: Objects, new: Objects) -> None:
@@ -133,6 +134,8 @@ def check_chart() -> None:
     for tag in ("0.2.0", "0.3.0", "0.30.0", "latest"):
         pinned = render(CHART, {"image": {"tag": tag}}, None)
         expect(pinned.votes == (tag != "0.3.0"), f"the image {tag}: only 0.3 gets `stream_votes` turned off")
+        copy = None if tag in ("0.2.0", "0.3.0") else 300_000
+        expect(pinned.settings.get("copy_timeout_ms") == copy, f"the image {tag}: only new images get `copy_timeout_ms`")
 
 
 def check_placement() -> None:

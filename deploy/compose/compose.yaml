@@ -17,8 +17,8 @@ x-node: &node
     dockerfile: deploy/container/Containerfile
   secrets: [secret]
   restart: unless-stopped
-  # 10 s to drain the messages (`drain_timeout_ms`), up to 15 s for the clients, and a reserve.
-  stop_grace_period: 30s
+  # 10 s to drain the messages (`drain_timeout_ms`), 30 s for copies (`copy_timeout_ms`), 15 s for the clients, and a reserve.
+  stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

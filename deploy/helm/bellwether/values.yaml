@@ -134,14 +134,14 @@ podMonitor:
   labels: {}
 
 # Times for stopping a pod, in seconds; their sum is the pod's grace period. `pause`: until no service lists the pod. `drain`: until
-# it has handed over its streams and its peers have confirmed its messages. `spare`: for ending the clients' connections, and a
-# reserve; must exceed 15.
+# it has handed over its streams and its peers have confirmed its messages. `copy`: while a stream that cannot do without the pod
+# is copied to another pod. `spare`: for ending the clients' connections, and a reserve; must exceed 15.
 stopping:
   pause: 3
   drain: 10
+  copy: 300
   spare: 17
-  # Replaces a shorter `drain` for pods without volumes, unless they are ephemeral. If a stream cannot do without such a pod, it has
-  # half of this time to fill a copy elsewhere.
+  # Replaces a shorter `drain` for pods without volumes, unless they are ephemeral. Their jobs and webhooks go with them.
   drainWithoutVolumes: 120
 
 resources:

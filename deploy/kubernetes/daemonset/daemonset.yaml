@@ -22,8 +22,9 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # 3 s until no service lists the pod, up to 120 s to drain (see below), up to 15 s for the clients, and a reserve.
-      terminationGracePeriodSeconds: 140
+      # 3 s until no service lists the pod, up to 120 s to drain (see below), 30 s for copies (`copy_timeout_ms`), 15 s for the
+      # clients, and a reserve.
+      terminationGracePeriodSeconds: 170
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

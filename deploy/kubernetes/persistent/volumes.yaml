@@ -6,8 +6,9 @@ metadata:
 spec:
   template:
     spec:
-      # 3 s until no service lists the pod, 10 s to drain (`drain_timeout_ms`), up to 15 s for the clients, and a reserve.
-      terminationGracePeriodSeconds: 30
+      # 3 s until no service lists the pod, 10 s to drain (`drain_timeout_ms`), 30 s for copies (`copy_timeout_ms`), 15 s for
+      # the clients, and a reserve.
+      terminationGracePeriodSeconds: 60
       securityContext:
         # Otherwise the kubelet visits every file of the volume before each start.
         fsGroupChangePolicy: OnRootMismatch

@@ -52,6 +52,13 @@ has, and gets the default only if the cluster says that it does not exist yet.
 {{- end -}}
 {{- end }}
 
+{{- /* Further seconds for copies of streams. Empty for ephemeral nodes, which have none, and for images before 0.5, which refuse the setting. */ -}}
+{{- define "bellwether.copy" -}}
+{{- if not (or .Values.ephemeral (regexMatch "^v?0[.][1-4]([.-]|$)" (.Values.image.tag | default .Chart.AppVersion))) -}}
+  {{- int (dig "copy" 300 .Values.stopping) -}}
+{{- end -}}
+{{- end }}
+
 {{- define "bellwether.noVolumes" -}}
 These pods have no volumes. Streams, buckets and processes outlast a rollout only if they have copies, which needs three pods and an
 image from 0.4 on. They are lost if all pods stop. Jobs of plain topics and other messages on disk are deleted with their pod.

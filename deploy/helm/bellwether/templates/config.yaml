@@ -19,6 +19,9 @@ data:
     {{- end }}
     seeds = {{ prepend (.Values.seeds | default list) (printf "%s-mesh:7400" (include "bellwether.name" .)) | toJson }}
     drain_timeout_ms = {{ mul (include "bellwether.drain" .) 1000 }}
+    {{- with include "bellwether.copy" . }}
+    copy_timeout_ms = {{ mul . 1000 }}
+    {{- end }}
     http = "[::]:7480"
     http_hosts = {{ include "bellwether.hosts" . }}
     {{- if include "bellwether.nats" . }}

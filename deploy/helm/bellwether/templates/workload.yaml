@@ -41,7 +41,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ add .Values.stopping.pause (include "bellwether.drain" .) .Values.stopping.spare }}
+      terminationGracePeriodSeconds: {{ add .Values.stopping.pause (include "bellwether.drain" .) (include "bellwether.copy" . | default 0) .Values.stopping.spare }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
