@@ -48,7 +48,7 @@ impl Plan {
         (self.within / 2).saturating_sub(self.began.elapsed())
     }
 
-    /// The time for the last answers of workers and homes.
+    /// The time for the last answers of workers.
     fn for_answers(&self) -> Duration {
         self.first_half().max(self.within / 8)
     }
@@ -181,7 +181,8 @@ impl Node {
             let _ = timeout(plan.first_half(), streams_done.cancelled()).await;
             let asking = async {
                 streams_done.cancelled().await;
-                self.uncaptured_at_stop(plan).await
+                // A home that answers too late may cost an alert, so it gets this time however long the rest has taken.
+                self.uncaptured_at_stop(plan, plan.within / 2).await
             };
             tokio::join!(self.inner.groups.drain(plan.for_answers()), asking).1
         };
@@ -200,16 +201,16 @@ impl Node {
         self.inner.groups.keep_waiting().await;
         self.store_messages(plan, plan.within / 2).await;
         self.inner.clean_stops.close(&self.inner.broker).await;
-        let uncaptured = self.uncaptured_at_stop(plan).await;
+        let uncaptured = self.uncaptured_at_stop(plan, SAVE_AFTER).await;
         let inventory = self.inventory(self.work_with(&uncaptured), true);
         let is_saved = self.keep_uncaptured(uncaptured).await == 0;
         self.inventories().share_last(&inventory, plan.within / 8).await;
         is_saved
     }
 
-    async fn uncaptured_at_stop(&self, plan: Plan) -> Vec<Uncaptured> {
+    async fn uncaptured_at_stop(&self, plan: Plan, within: Duration) -> Vec<Uncaptured> {
         match plan.keeps_others() {
-            true => self.uncaptured(plan.for_answers()).await,
+            true => self.uncaptured(within).await,
             false => Vec::new(),
         }
     }

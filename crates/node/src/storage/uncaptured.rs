@@ -22,7 +22,7 @@ use super::salt;
 use crate::node::Node;
 use crate::streams::{APPENDED_AS, StreamInfo};
 
-/// Longest wait for the homes. One that has the message answers at once.
+/// Longest wait for the homes after the start. One that has the message answers at once.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 /// Interval at which the homes are asked after the start.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -167,7 +167,7 @@ async fn lacking(
 impl Node {
     /// Finds the backlogs that have to be kept for streams. The broker must refuse publishes.
     pub(crate) async fn uncaptured(&self, within: Duration) -> Vec<Uncaptured> {
-        let (until, mut found) = (Instant::now() + within.min(ASK_WITHIN), Vec::new());
+        let (until, mut found) = (Instant::now() + within, Vec::new());
         for instance in Instance::ALL.into_iter().filter(|instance| !self.is_on_disk(*instance)) {
             let (mut captures, mut backlog) = (Captures::new(self, instance), Vec::new());
             if captures.streams.is_empty() {
