@@ -24,6 +24,8 @@ const SERVICE_CONFIG: &str = "/etc/bellwether/bellwether.toml";
 /// The secret and the data directory of the service, for files of versions in which only the systemd unit named them.
 const SERVICE_SECRET: &str = "/etc/bellwether/secret";
 const SERVICE_DATA: &str = "/var/lib/bellwether";
+/// Default of `copy_timeout_ms` under systemd, which gives a stopping node as much time as the node asks for.
+const SERVICE_COPY_TIMEOUT_MS: u64 = 300_000;
 
 /// The sources of a node's configuration: flags, which override the environment, which overrides the file. Only the
 /// merged result is validated.
@@ -192,6 +194,9 @@ impl Settings {
         let is_service = is_in_unit || path.is_some_and(|path| path == Path::new(SERVICE_CONFIG));
         if is_service && layer.secret.is_none() && File::open(SERVICE_SECRET).is_ok() {
             layer.secret = Some(SecretSource::File(SERVICE_SECRET.into()));
+        }
+        if is_in_unit || self.is_of_service || variable("NOTIFY_SOCKET").is_some() {
+            layer.copy_timeout_ms.get_or_insert(SERVICE_COPY_TIMEOUT_MS);
         }
         // A node has the variable STATE_DIRECTORY, which commands do not have.
         if self.is_of_service && layer.data_dir.is_none() && Path::new(SERVICE_DATA).is_dir() {

@@ -111,6 +111,18 @@ fn the_files_that_a_configuration_names_are_checked() {
 }
 
 #[test]
+fn under_systemd_copies_get_five_minutes_unless_the_file_sets_a_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("a.toml");
+    for (text, shown) in [("", "copy_timeout_ms = 300000"), ("copy_timeout_ms = 7", "copy_timeout_ms = 7")] {
+        std::fs::write(&file, text).unwrap();
+        let mut command = bellwether(&["config", "show", "--config", file.to_str().unwrap()]);
+        let run = Run::of(command.env("NOTIFY_SOCKET", folder.path().join("notify")));
+        assert!(run.stdout.contains(shown), "{run:?}");
+    }
+}
+
+#[test]
 fn spellings_that_earlier_versions_took_pass_the_check_with_a_warning() {
     let mut command = bellwether(&["config", "check", "--drain-timeout-ms", "5s 1m"]);
     let checked = Run::of(command.env("BELLWETHER_AUDIT_RETAIN_BYTES", "1.125 GiB"));
