@@ -114,7 +114,10 @@ fn the_files_that_a_configuration_names_are_checked() {
 fn under_systemd_copies_get_five_minutes_unless_the_file_sets_a_time() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a.toml");
-    for (text, shown) in [("", "copy_timeout_ms = 300000"), ("copy_timeout_ms = 7", "copy_timeout_ms = 7")] {
+    for (text, shown) in [
+        ("", "copy_timeout_ms = 300000"),
+        ("copy_timeout_ms = 7", "copy_timeout_ms = 7"),
+    ] {
         std::fs::write(&file, text).unwrap();
         let mut command = bellwether(&["config", "show", "--config", file.to_str().unwrap()]);
         let run = Run::of(command.env("NOTIFY_SOCKET", folder.path().join("notify")));

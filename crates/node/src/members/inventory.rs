@@ -46,6 +46,9 @@ pub(crate) struct Item {
     pub(crate) has_copies: bool,
     /// Whether the work group reads a stream.
     pub(crate) is_of_stream: bool,
+    /// Whether they are dead letters among the node's messages on disk, which do not keep it from retiring.
+    #[serde(skip)]
+    pub(crate) is_in_feed: bool,
     /// Number of the jobs that have ended since the node started.
     #[serde(skip)]
     ended: u64,
@@ -61,6 +64,7 @@ impl Item {
             in_memory: count,
             has_copies: false,
             is_of_stream: false,
+            is_in_feed: false,
             ended: 0,
         }
     }
@@ -101,16 +105,19 @@ impl Node {
         let mut items = Vec::new();
         for work in self.groups_state().own_work() {
             let holders = self.mesh().and_then(|mesh| mesh.copy_holders(work.instance));
+            let has_copies = holders.is_some_and(|holders| !holders.is_empty());
+            let letters = work.dead_letters + if has_copies { 0 } else { work.stored_letters };
             items.push(Item {
                 in_memory: if self.is_on_disk(work.instance) { 0 } else { work.jobs },
-                has_copies: holders.is_some_and(|holders| !holders.is_empty()),
+                has_copies,
                 ended: work.ended,
                 ..Item::new(KeptKind::Jobs, &work.group, work.jobs)
             });
             items.push(Item {
                 in_memory: 0,
                 is_of_stream: work.is_of_stream,
-                ..Item::new(KeptKind::DeadLetters, &work.group, work.dead_letters)
+                is_in_feed: work.dead_letters == 0,
+                ..Item::new(KeptKind::DeadLetters, &work.group, letters)
             });
         }
         let (delayed, in_memory) = self.later_messages().count();

@@ -213,7 +213,7 @@ impl Node {
                     format!("jobs of the work group {name} wait here ({count}): {remedy}"),
                 )
             }
-            KeptKind::DeadLetters => {
+            KeptKind::DeadLetters if !item.is_in_feed => {
                 let stream = self.group(&GroupName::new(name).ok()?)?.stream;
                 // A former home keeps a letter also after it was sent again and done.
                 let remedy = match stream.and_then(|stream| self.streams().get(&stream)) {

@@ -128,6 +128,7 @@ fn work_lost(loss: Loss, inventory: &Inventory) -> Problem {
         remedy += &rewind;
     }
     let context = json!({
+        "node": node,
         "groups": items.iter().filter(|item| item.kind == KeptKind::Jobs).count(),
         "messages": items.iter().fold(0, |sum: u64, item| sum.saturating_add(item.count)),
         "remedy": remedy,

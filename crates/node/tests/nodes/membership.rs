@@ -75,8 +75,8 @@ async fn nothing_is_sent_to_a_node_without_interest() {
     assert_eq!(b.counters(Instance::Events).received.value(), 1);
     assert_eq!(c.counters(Instance::Events).received.value(), 0);
     for (peer, bytes) in a.data_stream_bytes() {
-        // All have the beginning of the stream of `system`, on which nodes share work groups, streams and event types.
-        let expected = if peer.as_str() == "b" { 150..2000 } else { 0..250 };
+        // All have the beginning of the stream of `system`, with a mark for each kind of shared record.
+        let expected = if peer.as_str() == "b" { 150..2000 } else { 0..300 };
         assert!(expected.contains(&bytes), "{bytes} bytes to {peer}");
     }
 }

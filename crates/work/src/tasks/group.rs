@@ -438,7 +438,7 @@ impl Group {
     }
 
     /// The place before which this node has no message of the instance on disk.
-    fn oldest_stored(&self) -> Place {
+    pub(super) fn oldest_stored(&self) -> Place {
         let stored = self.node.broker.store(self.instance).and_then(|store| store.oldest());
         let (epoch, seq) = stored.unwrap_or((self.node.own().epoch, u64::MAX));
         Place { epoch, seq }

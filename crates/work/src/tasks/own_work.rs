@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_message::Instance;
+use bellwether_message::{Instance, Place};
 use tokio::time::{Instant, sleep};
 
 use super::groups::Groups;
@@ -24,8 +24,10 @@ pub struct OwnWork {
     pub jobs: u64,
     /// Jobs that have ended since the node started.
     pub ended: u64,
-    /// Dead letters that were not sent again.
+    /// Dead letters of an instance in memory that were not sent again.
     pub dead_letters: u64,
+    /// Open dead letters among the node's messages on disk. Those of a stream are left out: its next home knows of them.
+    pub stored_letters: u64,
 }
 
 impl Groups {
@@ -41,13 +43,21 @@ impl Groups {
                 figures.acknowledged + figures.dead,
             );
             let dead_letters = self.disk().letters.lock().count_of(&group.name).unwrap_or(0);
-            (jobs + ended + dead_letters > 0).then(|| OwnWork {
+            let open_from = |oldest| group.lock().dispatcher.open_letters(oldest);
+            let has_stored = !is_of_stream && open_from(Place::FIRST) > 0;
+            let stored_letters = if has_stored {
+                open_from(group.oldest_stored())
+            } else {
+                0
+            };
+            (jobs + ended + dead_letters + stored_letters > 0).then(|| OwnWork {
                 group: group.name.clone(),
                 instance: group.instance,
                 is_of_stream,
                 jobs,
                 ended,
                 dead_letters,
+                stored_letters,
             })
         });
         of_groups.collect()

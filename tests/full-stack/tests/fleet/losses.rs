@@ -48,6 +48,7 @@ pub(crate) fn replace_disk(fleet: &mut Fleet, host: usize) {
 #[track_caller]
 fn assert_one_alert(fleet: &Fleet, host: usize, words: &[&str]) {
     let text = losses(fleet.node(1), host);
+    assert!(!text.contains("(at n"), "the title names the reporter: {text}");
     assert!(
         text.lines().count() == 1 && words.iter().all(|word| text.contains(word)),
         "{words:?}: {text}"
@@ -164,4 +165,25 @@ async fn the_members_report_a_crashed_ephemeral_node_and_a_node_that_was_forgott
     sleep(Duration::from_secs(300)).await;
     assert_one_alert(&fleet, 4, &["is gone", "about 20", "about 3", "captured: up to 1"]);
     assert_eq!(losses(fleet.node(1), 5), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_on_disk_is_reported_and_does_not_keep_a_node_from_retiring() {
+    let mut fleet = Fleet::of(&[""; 2]).await;
+    let node = fleet.node(2);
+    node.keep_on_disk(Instance::Events).await.unwrap();
+    let settings = GroupSettings::new(Instance::Events, [Pattern::new("t").unwrap()]);
+    node.set_group(&mail(), settings).unwrap();
+    fleet.publish(2, "a letter");
+    node.work(&mail())
+        .unwrap()
+        .next()
+        .await
+        .unwrap()
+        .give_up("there is no such address");
+    sleep(SHARED_WITHIN).await;
+    node.retire().await.unwrap();
+    fleet.stop(2).await;
+    sleep(HEALED_WITHIN).await;
+    assert_one_alert(&fleet, 2, &["has left", "dead letters of the work group mail: 1"]);
 }

@@ -25,7 +25,8 @@ const STORED_WITHIN: Duration = Duration::from_secs(2);
 /// Beginning of the key of an inventory. `NODE/EPOCH` follows.
 const KEY: &str = "inventory/";
 
-/// The inventories that a node knows: one for each member with work, and those that wait for their alerts.
+/// The inventories that a node knows: one for each member with work, and those that wait for their alerts. The
+/// [`Register`] also remembers the last 1,000 removals.
 #[derive(Debug)]
 pub(crate) struct Inventories {
     register: Arc<StoredRegister<State>>,
