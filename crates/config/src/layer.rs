@@ -244,8 +244,8 @@ layer! {
             10000]"),
     };
 
-    /// Further milliseconds that a stopping node may take while a stream that needs it is copied to another node,
-    /// 0 to 3600000. Under systemd, the default is 300000.
+    /// Further milliseconds that a stopping node may take while a stream that needs it is copied to another
+    /// node, 0 to 3600000. Under systemd, the default is 300000.
     copy_timeout_ms: u64 = 30000 => copy_timeout { range: within(0, 3_600_000, "milliseconds"), };
 
     /// Log filter: a level, error, warn, info, debug or trace, or one for each module, such as

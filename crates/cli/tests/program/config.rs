@@ -118,7 +118,7 @@ fn under_systemd_copies_get_five_minutes_unless_the_file_sets_a_time() {
         ("", "copy_timeout_ms = 300000"),
         ("copy_timeout_ms = 7", "copy_timeout_ms = 7"),
     ] {
-        std::fs::write(&file, text).unwrap();
+        fs::write(&file, text).unwrap();
         let mut command = bellwether(&["config", "show", "--config", file.to_str().unwrap()]);
         let run = Run::of(command.env("NOTIFY_SOCKET", folder.path().join("notify")));
         assert!(run.stdout.contains(shown), "{run:?}");
