@@ -12,7 +12,7 @@ use crate::endpoints::Inner;
 use crate::on_call::Standby;
 use crate::rules::EndpointName;
 use crate::sending::{Assignment, Sending};
-use crate::{keys, on_call, problems, webhook};
+use crate::{on_call, problems, webhook};
 
 /// How often it is checked to which endpoints this node sends, besides after each change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
