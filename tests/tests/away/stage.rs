@@ -316,10 +316,16 @@ async fn obey(
     (mut requests, stage): (mpsc::Receiver<ControlRequest>, watch::Sender<bellwether_gateway::Stage>),
     stop: CancellationToken,
 ) {
-    while let Some(ControlRequest::Reload { reply, .. }) = requests.recv().await {
-        let secrets = Secrets::new(fs::read_to_string(&key_file).unwrap().lines()).unwrap();
-        node.replace_secrets(&secrets).unwrap();
-        drop(reply.send(Ok(Reloaded::default())));
+    loop {
+        match requests.recv().await {
+            Some(ControlRequest::Reload { reply, .. }) => {
+                let secrets = Secrets::new(fs::read_to_string(&key_file).unwrap().lines()).unwrap();
+                node.replace_secrets(&secrets).unwrap();
+                drop(reply.send(Ok(Reloaded::default())));
+            }
+            Some(ControlRequest::RunChecks { reply, .. }) => drop(reply.send(Ok(Vec::new()))),
+            _ => break,
+        }
     }
     let unconfirmed = node.shutdown().await.unconfirmed;
     stage.send_replace(bellwether_gateway::Stage::Stopped { unconfirmed });
