@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use bellwether::{Delivery, Instance, Member, NodeBuilder, NodeId};
+use bellwether::{Delivery, Instance, Member, Node, NodeBuilder, NodeId};
 use bellwether_tests::deadline::{SOON, soon, until};
 use bellwether_tests::embedded::*;
 use tokio::time::timeout;
@@ -62,6 +62,12 @@ async fn nothing_is_sent_to_a_node_without_interest() {
     let lab = Lab::default();
     let [a, b, c] = lab.three_embedded().await;
     let mut wanted = subscribe(&b, Instance::Events, "wanted").await;
+    let bytes_to = |node: &Node| {
+        let mut peers = a.data_stream_bytes().into_iter();
+        peers.find(|(peer, _)| peer == node.id()).unwrap().1
+    };
+    until("the stream of `system` has begun", || bytes_to(&c) > 0).await;
+    let before = bytes_to(&c);
     for n in 0..2000 {
         let large = draft("unwanted", &"x".repeat(1000));
         a.publish(Instance::Events, &large).unwrap();
@@ -74,11 +80,9 @@ async fn nothing_is_sent_to_a_node_without_interest() {
     assert_eq!(a.counters(Instance::Metrics).forwarded.value(), 0);
     assert_eq!(b.counters(Instance::Events).received.value(), 1);
     assert_eq!(c.counters(Instance::Events).received.value(), 0);
-    for (peer, bytes) in a.data_stream_bytes() {
-        // All have the beginning of the stream of `system`, with a mark for each kind of shared record.
-        let expected = if peer.as_str() == "b" { 150..2000 } else { 0..300 };
-        assert!(expected.contains(&bytes), "{bytes} bytes to {peer}");
-    }
+    // The marks for the kinds of shared records may have followed.
+    let (to_b, to_c) = (bytes_to(&b), bytes_to(&c) - before);
+    assert!((150..2000).contains(&to_b) && to_c < 250, "{to_b} and {to_c} bytes");
 }
 
 #[tokio::test]
