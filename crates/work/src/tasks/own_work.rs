@@ -6,7 +6,7 @@ use bellwether_message::{Instance, Place};
 use tokio::time::{Instant, sleep};
 
 use super::groups::Groups;
-use crate::rules::GroupName;
+use crate::rules::{GroupFigures, GroupName};
 
 /// Time in which the task of a work group has seen the newest messages, once it is woken.
 const COUNTED_WITHIN: Duration = Duration::from_millis(10);
@@ -35,9 +35,10 @@ impl Groups {
     pub fn own_work(&self) -> Vec<OwnWork> {
         let of_groups = self.all().into_iter().filter_map(|group| {
             let is_of_stream = group.stream().is_some();
-            let figures = (!is_of_stream)
-                .then(|| group.lock().dispatcher.metrics())
-                .unwrap_or_default();
+            let figures = match is_of_stream {
+                true => GroupFigures::default(),
+                false => group.lock().dispatcher.metrics(),
+            };
             let (jobs, ended) = (
                 figures.pending + figures.unacknowledged,
                 figures.acknowledged + figures.dead,
