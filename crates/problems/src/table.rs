@@ -215,7 +215,9 @@ table! {
     /// A node has lost jobs that waited in its memory, or has left with them.
     WorkLost = "work_lost": Row::new(Event, Mesh, Critical, "groups")
         .doctor(Check::Groups, Level::Warning, "these jobs are never worked on")
-        .remedy("the-alert-work_lost", "publish them again");
+        .remedy("the-alert-work_lost",
+            "if the node had stopped cleanly, start it with its data directory, and the work goes on; otherwise publish \
+             the messages again. Then end the alert with `bellwether ack KEY --resolution TEXT`");
     /// Runs of a process wait for a person.
     ProcessStuck = "process_stuck": Row::new(Condition, Mesh, Error, "stream")
         .doctor(Check::Processes, Level::Warning, "these runs are neither done nor undone")
