@@ -13,6 +13,8 @@ use crate::{About, Judged, Kind, Problem};
 const PAGED_AS: &str = "paged_as";
 /// The field of a context with the key of the alerts that it ends.
 const CLEARS_KEY: &str = "clears_key";
+/// The mark of a problem that is silenced on all its hosts.
+const SILENCED: &str = "silenced";
 
 pub(super) fn add(alerts: &[ListedAlert], found: &mut Found) {
     let tells_of_end = |alert: &ListedAlert| alert.severity == Severity::Info && alert.context.contains_key(CLEARS_KEY);
@@ -43,7 +45,7 @@ fn problem(alert: &ListedAlert) -> Judged {
     let nodes = unrecovered.chain(alert.nodes.is_empty().then_some(&alert.node));
     let silenced = match alert.silenced.len() {
         0 => None,
-        count if count == nodes.clone().count() => Some("silenced".to_owned()),
+        count if count == nodes.clone().count() => Some(SILENCED.to_owned()),
         _ => Some(format!("silenced on {}", shortened(alert.silenced.keys(), ", "))),
     };
     Judged {
@@ -73,6 +75,13 @@ fn join(known: &mut Judged, alert: Judged) {
     // Of several alerts with one key, an open alert counts.
     if known.alert_id.is_none() || alert.acknowledged_by.is_none() {
         (known.alert_id, known.acknowledged_by, known.follows) = (alert.alert_id, alert.acknowledged_by, alert.follows);
-        known.silenced = alert.silenced;
+        // A host in its grace period has the problem, but is not in the alert yet.
+        let has_spread = known.kind.has_parts() && known.nodes.iter().any(|node| !alert.nodes.contains(node));
+        known.silenced = match alert.silenced {
+            Some(mark) if mark == SILENCED && has_spread => {
+                Some(format!("silenced on {}", shortened(&alert.nodes, ", ")))
+            }
+            mark => mark,
+        };
     }
 }

@@ -385,3 +385,23 @@ fn a_service_is_unrouted_by_the_severity_of_its_check() {
     facts.lists.endpoints.push(endpoint(json!({"earlier_nodes": ["b"]})));
     assert_eq!(judge(&facts).problems, []);
 }
+
+#[test]
+fn a_host_in_its_grace_period_is_not_marked_by_the_silence_of_another_host() {
+    for (failing, mark) in [(&["c"][..], "silenced"), (&["b", "c"], "silenced on c")] {
+        let mut facts = mesh();
+        let hosts = failing.iter().map(|&node| {
+            let mut host = ServiceHost::unknown(node.into(), id(node), "t".into());
+            (host.status, host.last_report) = (ServiceStatus::Unhealthy, Some(NOW));
+            host
+        });
+        facts
+            .lists
+            .services
+            .services
+            .extend(Service::of("web".into(), hosts.collect()));
+        let fields = json!({"context": {"service": "web", "status": "unhealthy"}, "silenced": {"c": "9f86"}});
+        alert(&mut facts, "service_health_failure:web", &fields);
+        assert_eq!(judge(&facts).problems[0].silenced.as_deref(), Some(mark));
+    }
+}
