@@ -98,6 +98,17 @@ pub struct ListedEndpoint {
     pub takes: Option<AlertFilter>,
     #[serde(default)]
     pub earlier_nodes: Vec<NodeId>,
+    pub failing_since: Option<Timestamp>,
+    /// The newest first.
+    #[serde(default)]
+    pub failures: Vec<ListedFailure>,
+}
+
+/// A request to an endpoint that has failed.
+#[derive(Debug, Deserialize)]
+pub struct ListedFailure {
+    pub at: Timestamp,
+    pub reason: String,
 }
 
 impl ListedEndpoint {

@@ -405,3 +405,16 @@ fn a_host_in_its_grace_period_is_not_marked_by_the_silence_of_another_host() {
         assert_eq!(judge(&facts).problems[0].silenced.as_deref(), Some(mark));
     }
 }
+
+#[test]
+fn an_on_call_service_that_keeps_failing_is_shown_before_its_alert() {
+    let ago = |seconds| NOW.before(std::time::Duration::from_secs(seconds));
+    for (first, last, problems) in [(10, 1, ""), (40, 5, "endpoint_failing:pager warning"), (400, 300, "")] {
+        let mut facts = mesh();
+        facts.lists.endpoints.push(read(json!({
+            "name": "pager", "state": "active", "takes": {"severity": "error", "route": {}}, "failing_since": ago(first),
+            "failures": [{"at": ago(last), "reason": "status 500"}],
+        })));
+        assert_eq!(found(&facts), problems);
+    }
+}

@@ -1,19 +1,27 @@
 //! Work that does not get done: by work groups, endpoints and processes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use bellwether_message::Severity;
 use bellwether_message::views::GroupFigures;
 use bellwether_message::views::report::ListedEndpoint;
+use bellwether_message::{Severity, Timestamp};
 
 use crate::limits::{RETENTION_ERROR, RETENTION_WARNING};
 use crate::words::counted;
 use crate::{Facts, Kind, Problem};
 
+/// An on-call service that has failed for this long is a problem, long before its alert.
+const FAILS_AFTER: Duration = Duration::from_secs(30);
+/// A notice that waits is tried more often than this.
+const TRIED_WITHIN: Duration = Duration::from_secs(60);
+
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     let held = Vec::from_iter(facts.lists.endpoints.iter().filter_map(held));
     groups(facts, &held, found);
     found.extend(held);
+    let endpoints = facts.lists.endpoints.iter();
+    found.extend(endpoints.filter_map(|endpoint| failing(endpoint, facts.roster.lives.at)));
     for process in &facts.lists.processes {
         let name = &process.process;
         if process.stuck > 0 {
@@ -72,6 +80,14 @@ fn groups(facts: &Facts, held: &[Problem], found: &mut Vec<Problem>) {
             found.push(Problem::new(Kind::DeadLetters, name, words));
         }
     }
+}
+
+/// The problem of an on-call service that does not take the notices that wait.
+fn failing(endpoint: &ListedEndpoint, now: Timestamp) -> Option<Problem> {
+    let (name, since, last) = (&endpoint.name, endpoint.failing_since?, endpoint.failures.first()?);
+    let fails = endpoint.takes.is_some() && last.at.since(since) >= FAILS_AFTER && now.since(last.at) < TRIED_WITHIN;
+    let words = format!("the on-call service {name} has failed since {since}: {}", last.reason);
+    fails.then(|| Problem::new(Kind::EndpointFailing, name, words).severity(Severity::Warning))
 }
 
 /// The problem of an endpoint that gets nothing although messages wait.
