@@ -102,6 +102,11 @@ async fn an_http_check_reads_the_body_looks_behind_redirects_and_keeps_its_secre
     node.run("services --run-checks /bin/true")
         .await
         .expect(1, &["has no check `/bin/true`"]);
+    let reloaded = node.run("reload").await;
+    assert!(
+        reloaded.code != Some(0) && reloaded.stderr.contains("`c03` cannot run"),
+        "{reloaded:?}"
+    );
 }
 
 #[tokio::test]

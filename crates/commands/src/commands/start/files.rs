@@ -62,15 +62,20 @@ pub(crate) fn check_files(config: &Config) -> anyhow::Result<()> {
     if secrets.all(Path::exists) {
         config.read_endpoints()?;
     }
+    read_files_of_checks(config, Path::exists)
+}
+
+/// Reads those files of the checks that `is_read` accepts. A start does not: one check must not keep a node from running.
+pub(super) fn read_files_of_checks(config: &Config, is_read: fn(&Path) -> bool) -> anyhow::Result<()> {
     for (name, check) in &config.checks {
         let (options, context) = (check.options(), || format!("the check `{name}` cannot run"));
-        if options.headers_file.as_deref().is_some_and(Path::exists) {
+        if options.headers_file.as_deref().is_some_and(is_read) {
             options
                 .read_headers()
                 .map_err(anyhow::Error::msg)
                 .with_context(context)?;
         }
-        if options.tls_ca_file.as_deref().is_some_and(Path::exists) {
+        if options.tls_ca_file.as_deref().is_some_and(is_read) {
             TlsClient::new(options.tls_ca_file.clone())
                 .check()
                 .with_context(context)?;

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::certificate_watch::CertificateWatch;
 use super::checks::Checks;
-use super::files::{Files, ListenerTls};
+use super::files::{Files, ListenerTls, read_files_of_checks};
 use super::live_settings::{CERTIFICATE, LiveSettings};
 use super::{SERVING, log_warnings};
 use crate::commands::doctor::first_to_expire;
@@ -205,6 +205,7 @@ impl NewConfig {
             .check()
             .context("some settings are valid only together with others that need a restart; restart the node")?;
         // Read everything that a restart would read, so that a restart does not fail because of it.
+        read_files_of_checks(&newer, |_| true)?;
         let mut files = Files::read(&newer)?;
         if to_apply.tls != newer.tls {
             files.tls = None;
