@@ -87,7 +87,7 @@ async fn an_http_check_reads_the_body_looks_behind_redirects_and_keeps_its_secre
         {at}/to?/401'                                      | healthy   | 401
         {at}/to?/401', {follow}                            | unhealthy | 401
         {at}/to?//{other}/503'                             | healthy   | not followed
-        {at}/loop'                                         | healthy   | not followed
+        {at}/loop'                                         | degraded  | more than 10 times
         {at}/loop', {follow}                               | unhealthy | more than 10 times
         {at}/401', expect_status = 401                     | healthy   | 401
         {at}/to?/200', expect_status = '2xx'               | unhealthy | not in `expect_status`

@@ -47,7 +47,7 @@ impl HttpRun<'_> {
                     url = target.with_context(|| format!("{words}, with a location that is not an HTTP URL"))?;
                     continue;
                 }
-                let may_look = expected.is_none() && options.expect_text.is_none() && redirects < MAX_REDIRECTS;
+                let may_look = expected.is_none() && options.expect_text.is_none();
                 if let Some(target) = target.filter(|target| may_look && target.origin() == url.origin()) {
                     (url, self.progress.is_behind_redirect) = (target, true);
                     continue;
