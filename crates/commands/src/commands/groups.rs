@@ -197,6 +197,18 @@ impl Set {
     }
 }
 
+/// The column `DEAD` counts from the starts of the nodes, so it can be 0 while letters wait.
+fn report_earlier_letters(group: &Value) {
+    if let Some(name) = group["group"].as_str()
+        && group["dead_open"].as_u64() > group["dead"].as_u64()
+    {
+        let name = printable(name);
+        print_stderr(format_args!(
+            "{name} also has earlier dead letters: see `bellwether groups dead {name}`"
+        ));
+    }
+}
+
 impl Groups {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match &self.action {
@@ -229,6 +241,7 @@ impl Groups {
             let mut groups: Vec<Value> = answer.parse()?;
             groups.iter_mut().for_each(show_retention);
             groups.iter().for_each(report_missing);
+            groups.iter().for_each(report_earlier_letters);
             print_table(COLUMNS, &groups)
         })
     }
