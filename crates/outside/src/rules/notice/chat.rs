@@ -1,6 +1,7 @@
 //! Messages for the incoming webhooks of Slack and Mattermost. They have no markup, so that the text of users stays text.
 
 use bellwether::alerts::named;
+use bellwether::catalogue::alert::is_one_for_all_nodes;
 use bellwether_message::Severity;
 use serde_json::{Value, json};
 
@@ -56,11 +57,11 @@ fn trigger(incident: &Incident) -> String {
     format!("{symbol} {severity}: {title}{context}\nAffected: {nodes}. Reported by {source}.{command}")
 }
 
-/// Tells the incidents of one alert apart, which may have the same title.
+/// Tells the incidents of one alert apart, which may have the same title. The title of a service names its hosts.
 fn further_node(incident: &Incident) -> String {
     match incident.of_alert {
-        Some(_) => format!(" ({})", incident.node),
-        None => String::new(),
+        Some(_) if !is_one_for_all_nodes(&incident.key) => format!(" ({})", incident.node),
+        _ => String::new(),
     }
 }
 
