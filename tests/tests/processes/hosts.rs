@@ -146,7 +146,12 @@ async fn a_node_with_waiting_jobs_retires_only_by_force() {
 #[tokio::test]
 async fn drain_and_forget_print_the_work_of_a_node() {
     let lab = Lab::default();
-    let web1 = lab.node("web1").listen(lab.free_address()).start().await;
+    let web1 = lab
+        .node("web1")
+        .with_integration()
+        .listen(lab.free_address())
+        .start()
+        .await;
     let mut web2 = lab.node("web2").seed(web1.mesh()).start().await;
     for (node, other) in [(&web1, "web2"), (&web2, "web1")] {
         eventually("the nodes are linked", async || state_of(node, other).await == "alive").await;
