@@ -18,7 +18,7 @@ try {
   await until('the bucket is listed', async () => /^flags\s+key-value bucket\s+b\s/.test(await bucket.innerText()));
   await order('kill b');
   await shows('its copy is missing', /1 copy is missing or behind/);
-  const away = /The bucket flags cannot be used: its home b is away\.[^]*Follows from node_failure:b\. To do: start b/;
+  const away = /The bucket flags cannot be used: its home b is away\.[^]*Follows from node_failure:b\. To do: a may be the one that is cut off[^]*Otherwise start b/;
   await until('a finding names the bucket', async () => away.test(await text(page, '#findings')));
   await screenshot(page, 'streams-1440-light');
   watch.expectClean();
