@@ -176,7 +176,7 @@ pub(crate) async fn run(node: ServicesPart) {
     asking::answer_nodes(&node);
     deputies::answer_nodes(&node);
     moving::answer_nodes(&node);
-    file::restore(&node).await;
+    file::restore(&node);
     removing(&node, None, ServiceTable::remove_former_checks);
     let watching = async {
         let (mut ticks, mut alerting) = (node.interval(PERIOD), Alerting::default());

@@ -33,11 +33,12 @@ pub(super) struct ServicesFile {
     writing: Option<JoinHandle<Option<(u64, u64)>>>,
 }
 
-/// Reads what an earlier epoch has stored.
-pub(super) async fn restore(node: &ServicesPart) {
+/// Reads what an earlier epoch has stored. Blocks, like the rest of a start: the end of another thread would come at no fixed
+/// place in a simulation.
+pub(super) fn restore(node: &ServicesPart) {
     let (state, file) = (&node.state, node.file(SERVICES));
     let mut entries = Vec::new();
-    for record in spawn_blocking(move || read(&file)).await.unwrap_or_default() {
+    for record in read(&file) {
         match record {
             Record::Service(entry) => entries.push(entry),
             Record::Card(card) => state.cards.lock().keep(card, Duration::ZERO),
