@@ -42,8 +42,10 @@ pub trait FeedStore: fmt::Debug + Send + Sync {
         is_wanted: &mut dyn FnMut(&Envelope) -> bool,
     ) -> io::Result<Option<(Epoch, u64)>>;
 
-    /// The place at which the oldest file begins. Does not block.
-    fn oldest(&self) -> Option<(Epoch, u64)>;
+    /// The place at which the oldest file begins, if that is known. Does not block.
+    fn oldest(&self) -> Option<(Epoch, u64)> {
+        None
+    }
 
     /// The newest epoch that has written anything. Does not block.
     fn newest_epoch(&self) -> Option<Epoch>;
