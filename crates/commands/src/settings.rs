@@ -196,7 +196,9 @@ impl Settings {
             layer.secret = Some(SecretSource::File(SERVICE_SECRET.into()));
         }
         if is_in_unit || self.is_of_service || variable("NOTIFY_SOCKET").is_some() {
-            layer.copy_timeout_ms.get_or_insert(SERVICE_COPY_TIMEOUT_MS);
+            let mut defaults = Layer::default();
+            defaults.set_flag("copy_timeout_ms", Value::Number(SERVICE_COPY_TIMEOUT_MS));
+            layer = layer.over(defaults);
         }
         // A node has the variable STATE_DIRECTORY, which commands do not have.
         if self.is_of_service && layer.data_dir.is_none() && Path::new(SERVICE_DATA).is_dir() {

@@ -35,7 +35,8 @@ layer! {
     pub struct Layer(NODE, NODE_EXAMPLE, Config) {
         /// Settings of individual instances. The others keep their defaults.
         pub instances: BTreeMap<Instance, InstanceLayer>,
-        /// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy`.
+        /// The tables `integration`, `reporters`, `health_monitoring`, `alerting` and `proxy`, and the keys that have no
+        /// field here.
         pub integration: TableLayer,
         /// The tables in `health_monitoring.stores`, by the name of the store. Only a file can contain them.
         pub stores: BTreeMap<String, StoreMonitoring>,
@@ -244,13 +245,15 @@ layer! {
             10000]"),
     };
 
-    /// Further milliseconds that a stopping node may take while a stream that needs it is copied to another
-    /// node, 0 to 3600000. Under systemd, the default is 300000.
-    copy_timeout_ms: u64 = 30000 => copy_timeout { range: within(0, 3_600_000, "milliseconds"), };
-
     /// Log filter: a level, error, warn, info, debug or trace, or one for each module, such as
     /// "info,bellwether_mesh=debug". Errors are always logged, except with "off".
     log: String = "info,chitchat=warn" => log { unset: "the default of the program", };
+
+    [in integration:
+        /// Milliseconds that a stopping node may take beyond `drain_timeout_ms` while a stream that needs it is copied to
+        /// another node, 0 to 3600000. Under systemd, the default is 300000.
+        copy_timeout_ms: u64 = 30000 => copy_timeout { range: within(0, 3_600_000, "milliseconds"), };
+    ]
 }
 
 impl Layer {
