@@ -6,6 +6,8 @@ const PARTS = String.raw`a b A 1 _ - , / < > & ~ : # é . ^ $ | * + ? *? ( ( ) )
   \a \e \k \é`.split(/\s+/);
 // Without the flag `u`, these have a meaning that nobody wants.
 const NEED_FLAG = String.raw`😀 \p{L} \P{Lu} \p{Script=Greek} \u{1F600} \ud83d\ude00 [\ud800-\udfff] [^\0-\ud7ff\ue000]`.split(' ');
+// Without the flag `u`, these are plain characters. Nodes read them as the syntax that they are in other dialects.
+const OF_OTHER_DIALECTS = /\[(\^?|.*\[.*)\].*\]|\\[dws]--|--\\[dws]|\\a/i;
 const LETTERS = [...'aaabbAcek12_-,./<>&~:#éπ[]{}\\ \t\n\r\v\0\x01\b\x11\x85\u00a0\u2028\ufeff\ue000'];
 
 let state = 1;
@@ -33,7 +35,7 @@ const cases = [];
 while (cases.length < 20000) {
   const parts = some([...PARTS, ...NEED_FLAG], 6);
   const pattern = [parts.join(''), `^${parts.join('')}$`, `^[${parts.join('')}]+$`][below(3)];
-  const lenient = parts.some((part) => NEED_FLAG.includes(part)) ? undefined : compiled(pattern, '');
+  const lenient = parts.some((part) => NEED_FLAG.includes(part)) || OF_OTHER_DIALECTS.test(pattern) ? undefined : compiled(pattern, '');
   const expression = compiled(pattern, 'u') ?? lenient;
   if (expression) {
     // Node.js finds `\B` between the halves of a character, which the standard does not.

@@ -10,6 +10,8 @@ use std::collections::HashMap;
 
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
+use self::javascript::Meaning;
+
 /// Longest pattern in bytes.
 const MAX_PATTERN_BYTES: usize = 1_000;
 /// Maximum size of all patterns of a schema: one for each character, alternative and range, with each repetition such as
@@ -74,7 +76,7 @@ impl Patterns {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(format!("a pattern has at most {MAX_PATTERN_BYTES} bytes"));
         }
-        let parsed = javascript::parse(pattern).or_else(|words| parse_as_rust(pattern).ok_or(words))?;
+        let parsed = parse(pattern)?;
         let end = self.push(Step::Match);
         self.compile(&parsed, end, &mut HashMap::new()).ok_or_else(|| {
             format!("the patterns of the schema are above their size limit of {MAX_SIZE}; replace long repetitions by `maxLength`")
@@ -219,6 +221,15 @@ impl Patterns {
     }
 }
 
+/// Reads a pattern as JavaScript does, unless it has syntax that only Rust knows.
+fn parse(pattern: &str) -> Result<Hir, String> {
+    match javascript::parse(pattern) {
+        Ok(Meaning::Certain(parsed)) => Ok(parsed),
+        Ok(Meaning::Doubtful(lenient)) => Ok(parse_as_rust(pattern).unwrap_or(lenient)),
+        Err(words) => parse_as_rust(pattern).ok_or(words),
+    }
+}
+
 /// Whether an assertion holds between two characters.
 fn holds(look: Look, before: Option<char>, after: Option<char>) -> bool {
     let is_ascii = matches!(look, Look::WordAscii | Look::WordAsciiNegate);
@@ -241,8 +252,7 @@ fn holds(look: Look, before: Option<char>, after: Option<char>) -> bool {
 
 /// Whether release 0.3 gives a pattern another meaning: it has read all patterns [as Rust does](parse_as_rust).
 pub(super) fn was_misread(pattern: &str) -> bool {
-    let meanings =
-        (pattern.len() <= MAX_PATTERN_BYTES).then(|| javascript::parse(pattern).ok().zip(parse_as_rust(pattern)));
+    let meanings = (pattern.len() <= MAX_PATTERN_BYTES).then(|| parse(pattern).ok().zip(parse_as_rust(pattern)));
     meanings
         .flatten()
         .is_some_and(|(now, before)| plain(&now) != plain(&before))
@@ -321,6 +331,7 @@ mod tests {
             (r"^[\w&&|+--/]+$", "a&&b,", "a b"),
             (r"^[^\0][^]\ud83d\ude00$", "a\n😀", "\0a😀"),
             (r"\bé", "aé", " é"),
+            (r"^\<\[[\w-.]+]\>$", "<[a-b]>", "[a-b]"),
         ] {
             assert!(matches(pattern, matching) && !matches(pattern, other), "{pattern}");
         }
@@ -337,6 +348,25 @@ mod tests {
             r"^\x{61}+$",
         ] {
             assert!(matches(pattern, "aa") && !matches(pattern, "a1"), "{pattern}");
+            assert!(!was_misread(pattern), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn syntax_of_other_dialects_is_not_taken_for_plain_characters() {
+        for (pattern, matching, other) in [
+            (r"^\[[^]]+\] ", "[shop] started", "[]]] started"),
+            (r"^[]a]+$", "a]", "b"),
+            (r"^[a[0-9]]+$", "a1", "a]"),
+            (r"^[a-z&&[^aeiou]]+$", "xyz", "a]"),
+            (r"^[\w--\d]+$", "ab", "a1"),
+            (r"^[^0-z--\d]$", "1", "a"),
+            (r"^a{1, 2}$", "aa", "a{1, 2}"),
+            (r"\b{start}a", "b a", "ba"),
+            (r"^\a$", "\x07", "a"),
+            (r"^[\U0001F600-\U0001F64F]$", "😀", "U"),
+        ] {
+            assert!(matches(pattern, matching) && !matches(pattern, other), "{pattern}");
             assert!(!was_misread(pattern), "{pattern}");
         }
     }
@@ -371,6 +401,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn brackets_mean_what_they_meant_in_release_0_3(
+            patterns in prop::collection::vec(r"(\[|\[\^|\]|\]\+|\\\]|\\\[|a|b-d|\\d|\{1, 2\}){1,7}", 20),
+        ) {
+            for pattern in patterns {
+                prop_assert!(!was_misread(&pattern), "{}", pattern);
+            }
+        }
+
         #[test]
         fn a_pattern_matches_what_the_common_library_matches(
             pattern in r"(\\b|\(\?[im]\)|\{2\}|\{0,2\}|\[\^a\]|\(a\|b\*\)|[ab()*+?|é.^$]){0,7}",

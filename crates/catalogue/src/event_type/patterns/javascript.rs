@@ -27,12 +27,25 @@ const SPACES: &[(u32, u32)] = &[
 /// Escapes of other dialects. The flag `u` forbids them, and nobody writes them for the letter itself.
 const FOREIGN_ESCAPES: [&str; 5] = ["A", "z", "x{", "p", "P"];
 
+/// What a pattern means in JavaScript.
+pub(super) enum Meaning {
+    Certain(Hir),
+    /// The pattern has something that the flag `u` forbids, and that is syntax in other dialects: `[^]]`, `[a[bc]]`, `[\w--a]`,
+    /// `a{1, 2}`, `\b{start}`, `\a`, `\U0001F600`. The lenient grammar takes it for plain characters.
+    Doubtful(Hir),
+}
+
 /// Reads a pattern, or returns what is wrong with it.
-pub(super) fn parse(pattern: &str) -> Result<Hir, String> {
-    let mut reader = Reader { rest: pattern };
+pub(super) fn parse(pattern: &str) -> Result<Meaning, String> {
+    let mut reader = Reader {
+        rest: pattern,
+        may_be_in_class: false,
+        is_doubtful: false,
+    };
     let parsed = reader.alternatives(0)?;
     match reader.rest {
-        "" => Ok(parsed),
+        "" if reader.is_doubtful => Ok(Meaning::Doubtful(parsed)),
+        "" => Ok(Meaning::Certain(parsed)),
         _ => Err("a `)` closes no group".to_owned()),
     }
 }
@@ -86,6 +99,9 @@ fn one_of(set: ClassUnicode) -> Hir {
 
 struct Reader<'a> {
     rest: &'a str,
+    /// Whether a class has ended that goes on in other dialects: it began with `]`, or had a `[`.
+    may_be_in_class: bool,
+    is_doubtful: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -161,7 +177,10 @@ impl<'a> Reader<'a> {
                 return Err("backreferences are not supported".to_owned());
             }
             '\\' => one_of(self.escape(false)?.into_set()),
-            letter => Hir::literal(letter.to_string().into_bytes()),
+            letter => {
+                self.is_doubtful |= letter == '{' || (letter == ']' && self.may_be_in_class);
+                Hir::literal(letter.to_string().into_bytes())
+            }
         };
         let Some((min, max)) = self.quantifier() else {
             return Ok(atom);
@@ -223,8 +242,12 @@ impl<'a> Reader<'a> {
 
     fn class(&mut self) -> Result<ClassUnicode, String> {
         let (is_negated, mut class) = (self.skip("^"), ClassUnicode::empty());
+        self.may_be_in_class |= self.rest.starts_with(']');
+        let is_difference = |rest: &str| rest.starts_with("--") && !rest.starts_with("--]");
         while !self.skip("]") {
+            let before = self.rest;
             let first = self.member()?;
+            let has_difference = is_difference(before) || is_difference(self.rest);
             let is_range = !self.rest.starts_with("-]") && self.skip("-");
             match (first, is_range.then(|| self.member()).transpose()?) {
                 (only, None) => class.union(&only.into_set()),
@@ -234,6 +257,7 @@ impl<'a> Reader<'a> {
                 (Atom::Point(first), Some(Atom::Point(last))) => class.union(&set(&[(first, last)], false)),
                 // Beside a set such as `\w`, a hyphen is itself.
                 (first, Some(last)) => {
+                    self.is_doubtful |= has_difference;
                     for atom in [first, Atom::Point('-'.into()), last] {
                         class.union(&atom.into_set());
                     }
@@ -249,6 +273,7 @@ impl<'a> Reader<'a> {
         if self.attempt(|this| this.between("[:", ":]").filter(is_name)).is_some() {
             return Err("JavaScript has no classes such as `[:alpha:]`".to_owned());
         }
+        self.may_be_in_class |= self.rest.starts_with('[');
         match self.next() {
             Some('\\') => self.escape(true),
             Some(letter) => Ok(Atom::Point(letter.into())),
@@ -286,6 +311,7 @@ impl<'a> Reader<'a> {
             ));
         }
         let letter = self.next().ok_or_else(|| "it ends with a backslash".to_owned())?;
+        self.is_doubtful |= matches!(letter, 'a' | 'U');
         let point = match letter {
             'd' | 'D' => return Ok(Atom::Set(set(DIGITS, letter == 'D'))),
             'w' | 'W' => return Ok(Atom::Set(set(WORD, letter == 'W'))),
