@@ -24,6 +24,10 @@ pub struct Interest {
     /// Number of entries of each instance.
     counts: [usize; Instance::COUNT],
     log: VecDeque<Change>,
+    /// The queue groups whose number of members has changed, by the number of their last change.
+    resized: BTreeMap<u64, QueueSize>,
+    /// Number of such changes. They do not raise the version.
+    resizes: u64,
 }
 
 #[derive(Debug)]
@@ -31,6 +35,17 @@ struct Held {
     added: u64,
     /// Number of groups and taps that need the pattern.
     holders: usize,
+    /// Its key in `resized`, or 0.
+    resize: u64,
+}
+
+/// How many members a queue group has at this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueSize {
+    /// The pattern of the queue group.
+    pub entry: InterestEntry,
+    /// At least 1.
+    pub members: u32,
 }
 
 /// The interest, shared by the ten instances, with a version that can be waited for.
@@ -38,7 +53,7 @@ struct Held {
 pub(crate) struct SharedInterest {
     /// For each scope.
     interests: [Mutex<Interest>; 2],
-    /// The sum of their versions.
+    /// The sum of their versions and resizes.
     version: watch::Sender<u64>,
 }
 
@@ -54,7 +69,8 @@ impl SharedInterest {
 
     /// Notifies those waiting for a newer version, if there is one.
     pub(crate) fn announce(&self) {
-        let version: u64 = self.interests.iter().map(|interest| interest.lock().version()).sum();
+        let interests = self.interests.iter().map(Mutex::lock);
+        let version: u64 = interests.map(|interest| interest.version + interest.resizes).sum();
         self.version.send_if_modified(|known| {
             let newer = version > *known;
             *known = version.max(*known);
@@ -129,6 +145,12 @@ impl Interest {
         )
     }
 
+    /// The sizes of the queue groups that have changed after the resize with this number, oldest first, each with its number.
+    /// A queue group begins with one member.
+    pub fn resized_after(&self, resize: u64) -> impl Iterator<Item = (u64, &QueueSize)> {
+        self.resized.range(resize + 1..).map(|(resize, size)| (*resize, size))
+    }
+
     /// Whether any pattern is of this instance.
     pub fn has_instance(&self, instance: Instance) -> bool {
         self.counts[instance.index()] > 0
@@ -160,6 +182,7 @@ impl Interest {
         let held = self.entries.entry((instance, pattern.clone())).or_insert(Held {
             added: next,
             holders: 0,
+            resize: 0,
         });
         held.holders += 1;
         if held.holders == 1 {
@@ -174,9 +197,29 @@ impl Interest {
         held.holders -= 1;
         if held.holders == 0 || is_planted(Planted::SharedPatternRemoved) {
             let added = held.added;
+            self.resized.remove(&held.resize);
             self.entries.remove(&key);
             self.log_change(instance, pattern, added, false);
         }
+    }
+
+    /// Records the number of members of a queue group, if its pattern is in the set.
+    pub(crate) fn resize(&mut self, instance: Instance, pattern: &Pattern, members: usize) {
+        let Some(held) = self.entries.get_mut(&(instance, pattern.clone())) else {
+            return;
+        };
+        let members = u32::try_from(members.max(1)).unwrap_or(u32::MAX);
+        if self.resized.get(&held.resize).map_or(1, |size| size.members) == members {
+            return;
+        }
+        self.resizes += 1;
+        self.resized.remove(&std::mem::replace(&mut held.resize, self.resizes));
+        let entry = InterestEntry {
+            instance,
+            pattern: pattern.clone(),
+            added: held.added,
+        };
+        self.resized.insert(self.resizes, QueueSize { entry, members });
     }
 
     fn log_change(&mut self, instance: Instance, pattern: &Pattern, entry_added: u64, added: bool) {
@@ -238,6 +281,20 @@ mod tests {
                 .collect::<Vec<_>>(),
             [(2, false, 1), (3, true, 3)]
         );
+    }
+
+    #[test]
+    fn only_the_last_size_of_a_queue_group_is_kept_and_goes_with_its_pattern() {
+        let (mut interest, queue) = (Interest::default(), pattern("$queue:w:a"));
+        interest.hold(Instance::Alerts, &queue);
+        for (members, expected) in [(1, vec![]), (2, vec![(1, 2)]), (2, vec![(1, 2)]), (1, vec![(2, 1)])] {
+            interest.resize(Instance::Alerts, &queue, members);
+            let sizes = interest.resized_after(0).map(|(resize, size)| (resize, size.members));
+            assert_eq!(Vec::from_iter(sizes), expected);
+        }
+        assert_eq!(interest.resized_after(2).count(), 0);
+        interest.release(Instance::Alerts, &queue);
+        assert_eq!(interest.resized_after(0).count(), 0);
     }
 
     #[test]

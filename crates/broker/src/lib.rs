@@ -44,7 +44,7 @@ pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
 pub use self::feed_store::{FeedStore, StoreFigures, Stored, StoredFeed};
 pub use self::gates::{Scope, SourceSlot};
-pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS};
+pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS, QueueSize};
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};
 pub use self::observer::{PublishObserver, PublishSpan};
 pub use self::published_keys::KEY_WINDOW;

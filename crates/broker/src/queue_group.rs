@@ -1,8 +1,8 @@
 //! Queue groups: each message goes to one of the group's subscriptions, anywhere in the mesh.
 //!
 //! The origin chooses when it publishes, so that nodes need not agree on anything: one of its own subscriptions if it
-//! has any, otherwise a peer in turn. The choice of a peer is kept beside the backlog until the peer's link reaches the
-//! message. The peer then chooses among its own subscriptions.
+//! has any, otherwise a peer in turn, once for each member there. The choice of a peer is kept beside the backlog until
+//! the peer's link reaches the message. The peer then chooses among its own subscriptions.
 //!
 //! A relay is in a queue group for the members in another zone. While it has none of its own, it also joins the group's
 //! [marker](marker_of), and origins choose it only if no other peer has a member.
@@ -107,6 +107,8 @@ impl SeatedLink {
 #[derive(Debug)]
 struct Seat {
     link: Arc<SeatedLink>,
+    /// Number of members at the peer; 1 unless the peer says otherwise.
+    members: u32,
     /// The last message for which it was chosen, and the last one that was reported as dropped.
     chosen: u64,
     reported: u64,
@@ -137,6 +139,8 @@ pub(crate) struct QueueGroup {
     pub(crate) is_marked: bool,
     /// Counter for choosing in turn.
     turn: usize,
+    /// Further messages for the seat whose turn it is.
+    left_in_turn: u32,
 }
 
 /// The queue group that a node joins to say that its members of `group` are all in other zones. Nothing is published on
@@ -208,10 +212,22 @@ impl QueueGroup {
         let link = link.clone();
         self.seats.push(Seat {
             link,
+            members: 1,
             chosen,
             reported,
             told: None,
         });
+    }
+
+    pub(crate) fn resize_seat(&mut self, link: &Arc<SeatedLink>, members: u32) {
+        if let Some(seat) = self
+            .seats
+            .iter_mut()
+            .chain(&mut self.absent)
+            .find(|seat| seat.is_of(link))
+        {
+            seat.members = members;
+        }
     }
 
     /// Only used by the planted bug [`Planted::QueueChoosesTwo`].
@@ -305,7 +321,9 @@ impl QueueGroup {
         if !self.workers.is_empty() {
             return self.choose_worker(Scope::Zone).map(Chosen::Local);
         }
-        self.turn = self.turn.wrapping_add(1);
+        if self.left_in_turn == 0 {
+            (self.turn, self.left_in_turn) = (self.turn.wrapping_add(1), u32::MAX);
+        }
         let seats = match self.has_present_member() {
             true => &mut self.seats,
             false => &mut self.absent,
@@ -320,6 +338,7 @@ impl QueueGroup {
             (None, index) => seats.get_mut(index),
         }?;
         seat.chosen = seq;
+        self.left_in_turn = self.left_in_turn.min(seat.members).saturating_sub(1);
         Some(Chosen::Peer(&seat.link.peer))
     }
 
@@ -445,6 +464,17 @@ mod tests {
         assert_eq!([chosen(&mut queue), chosen(&mut queue)].map(Option::unwrap), ["c", "c"]);
         queue.remove_seat(&c);
         assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn a_peer_is_chosen_once_for_each_of_its_members() {
+        let mut queue = QueueGroup::default();
+        let [b, c] = ["b", "c"].map(|node| SeatedLink::new(peer(node)));
+        [&b, &c].into_iter().for_each(|link| queue.add_seat(link));
+        for (members, expected) in [(3, "cccbcccb"), (1, "cbcbcbcb")] {
+            queue.resize_seat(&c, members);
+            assert_eq!(String::from_iter((0..8).filter_map(|_| chosen(&mut queue))), expected);
+        }
     }
 
     #[test]

@@ -428,6 +428,9 @@ impl Inbound<'_> {
         for frame in frames {
             control_stream::write(send, &FromAcceptor::Interest(frame)).await?;
         }
+        for size in announcer.queue_members(&self.shared.broker) {
+            control_stream::write(send, &FromAcceptor::QueueMembers(size)).await?;
+        }
         Ok(())
     }
 }

@@ -67,6 +67,20 @@ pub enum FromAcceptor {
     Pong(u64),
     /// Progress of feeds.
     Ack(Vec<Ack>),
+    /// Follows the interest that has the queue group. A dialer that skips it counts one member.
+    QueueMembers(QueueMembers),
+}
+
+/// How many members a queue group has at the acceptor.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[bincode(crate = "bellwether_message::codec::bincode")]
+pub struct QueueMembers {
+    /// Instance of the queue group.
+    pub instance: u8,
+    /// Its pattern.
+    pub pattern: String,
+    /// The number of its subscriptions.
+    pub members: u32,
 }
 
 /// Progress of one feed at the acceptor.
@@ -221,6 +235,15 @@ mod tests {
         assert_eq!(
             encode(&FromAcceptor::Interest(frame)).unwrap(),
             b"\x12\0\0\0\x01\x04\x01\0\x02\0\x05\x03a:*\x04\x01\x01\x05\x01b\x02"
+        );
+        let members = QueueMembers {
+            instance: 1,
+            pattern: "q".into(),
+            members: 5,
+        };
+        assert_eq!(
+            encode(&FromAcceptor::QueueMembers(members)).unwrap(),
+            b"\x05\0\0\0\x04\x01\x01q\x05"
         );
         assert_eq!(encode(&FromAcceptor::Pong(7)).unwrap(), b"\x02\0\0\0\x02\x07");
         assert_eq!(

@@ -4,7 +4,7 @@ use bellwether_broker::{Broker, Change, InterestEntry, InterestUpdate, MAX_PATTE
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern};
 
-use crate::control::{InterestChange, InterestFrame, WANTS_PER_FRAME, Want};
+use crate::control::{InterestChange, InterestFrame, QueueMembers, WANTS_PER_FRAME, Want};
 
 /// Announces this node's interest to one source. Lives as long as the link.
 #[derive(Debug)]
@@ -13,6 +13,8 @@ pub struct InterestAnnouncer {
     scope: Scope,
     /// Version that was announced last; `None` before the first frame.
     announced_version: Option<u64>,
+    /// Number of the last resize of a queue group that was announced.
+    announced_resize: u64,
     keeps_seats: bool,
 }
 
@@ -28,6 +30,7 @@ impl InterestAnnouncer {
             slot,
             scope,
             announced_version: None,
+            announced_resize: 0,
             keeps_seats: true,
         }
     }
@@ -67,6 +70,28 @@ impl InterestAnnouncer {
         let parts = changes.chunks(WANTS_PER_FRAME);
         let last = parts.len().saturating_sub(1);
         parts.enumerate().map(|(at, part)| frame(part, at < last)).collect()
+    }
+
+    /// Returns the sizes of queue groups that have changed since the last call. Send them after the [frames](Self::frames).
+    pub fn queue_members(&mut self, broker: &Broker) -> Vec<QueueMembers> {
+        // The first release would close the link.
+        if !self.keeps_seats {
+            return Vec::new();
+        }
+        let (interest, mut changed) = (broker.interest_in(self.scope), Vec::new());
+        for (resize, size) in interest.resized_after(self.announced_resize) {
+            // The source would ignore the size of a queue group that it does not know yet.
+            if Some(size.entry.added) > self.announced_version {
+                break;
+            }
+            self.announced_resize = resize;
+            changed.push(QueueMembers {
+                instance: size.entry.instance as u8,
+                pattern: size.entry.pattern.to_string(),
+                members: size.members,
+            });
+        }
+        changed
     }
 
     fn change(&self, broker: &Broker, entry: InterestEntry, is_added: bool) -> InterestChange {

@@ -139,6 +139,8 @@ impl World {
                     }
                 }
             }
+            // Simulated acceptors send none: the shares of members are no invariant.
+            FromAcceptor::QueueMembers(_) => {}
             FromAcceptor::Welcome(_) => self.on_protocol_error(id, Side::Dialer, "a second welcome"),
         }
     }

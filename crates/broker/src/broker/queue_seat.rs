@@ -105,6 +105,13 @@ impl QueueSeat {
         (state.backlog.head(), dropped)
     }
 
+    /// Records how many members the peer has in a queue group that it has joined.
+    pub fn resize(&self, pattern: &Pattern, members: u32) {
+        if let Some(group) = self.exchange.lock().queue_groups.get_mut(pattern) {
+            group.resize_seat(&self.link, members);
+        }
+    }
+
     /// Leaves a queue group in which the peer has no more subscriptions. Returns the newest seq; the peer may have been
     /// chosen for this and earlier ones.
     pub fn leave(&self, pattern: &Pattern) -> u64 {

@@ -345,7 +345,13 @@ impl State {
                 .map(|(_, dropped)| dropped);
             group
         });
+        let workers = group.workers().len();
         change(group);
+        for scope in self.scopes.iter().filter(|_| group.workers().len() != workers) {
+            self.interest
+                .lock(*scope)
+                .resize(self.instance, pattern, group.workers().len());
+        }
         if group.marker.is_none() && self.scopes.contains(&Scope::Zone) {
             group.marker = marker_of(pattern);
         }

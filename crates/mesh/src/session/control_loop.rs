@@ -117,6 +117,12 @@ impl<'a> ControlLoop<'a> {
                 }
                 self.shared.links.acknowledgements.send_replace(());
             }
+            FromAcceptor::QueueMembers(size) => {
+                if let Some(feed) = Instance::from_index(size.instance).and_then(|instance| self.session.feed(instance))
+                {
+                    feed.lock().on_queue_members(&size);
+                }
+            }
             FromAcceptor::Welcome(_) => return Err(LinkError::Unexpected),
         }
         Ok(())

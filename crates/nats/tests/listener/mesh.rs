@@ -228,3 +228,30 @@ async fn a_fast_publisher_is_slowed_down_to_the_speed_of_the_mesh() {
         soon("all messages arrive", reader).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn members_of_a_queue_group_get_equal_shares_however_many_are_at_one_node() {
+    let [a, b, c] = TestServer::three().await;
+    let (mut one, mut many) = (b.client().await, c.client().await);
+    one.carry_out("SUB events.jobs w 1\r\n").await;
+    many.carry_out("SUB events.jobs w 1\r\n").await;
+    for (change, members) in [
+        ("SUB events.jobs w 2\r\nSUB events.jobs w 3\r\n", 3),
+        ("UNSUB 3\r\n", 2),
+    ] {
+        many.carry_out(change).await;
+        // Once a later pattern is confirmed, the origin knows the change. The first may have travelled in front of it.
+        for later in ["x", "y"] {
+            many.carry_out(&format!("SUB events.{later}{members} {later}{members}\r\n"))
+                .await;
+        }
+        for _ in 0..10 * (1 + members) {
+            a.publish(bellwether::Instance::Events, "jobs", "job");
+        }
+        for (wire, share) in [(&mut one, 10), (&mut many, 10 * members)] {
+            for _ in 0..share {
+                wire.message().await;
+            }
+        }
+    }
+}

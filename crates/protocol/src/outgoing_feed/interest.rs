@@ -6,6 +6,7 @@ use bellwether_message::Pattern;
 use bellwether_message::planted::{Planted, is_planted};
 
 use super::{OutgoingFeed, Wanted};
+use crate::control::QueueMembers;
 use crate::interest::PeerInterestChange;
 
 /// Maximum number of topics whose result is cached. When full, all are dropped.
@@ -49,6 +50,13 @@ impl OutgoingFeed {
             PeerInterestChange::Replace(wants) => self.replace_patterns(wants, head),
             PeerInterestChange::Add(pattern, added, from) => self.add_pattern(pattern, added, from, head),
             PeerInterestChange::Remove(pattern, added) => self.remove_pattern(&pattern, added),
+        }
+    }
+
+    /// Gives the peer a share of a queue group's messages for each of its members.
+    pub fn on_queue_members(&self, size: &QueueMembers) {
+        if let (Some(seat), Ok(pattern)) = (&self.seat, Pattern::new(&size.pattern)) {
+            seat.resize(&pattern, size.members);
         }
     }
 
