@@ -7,11 +7,12 @@
 //!
 //! A position that is out of date does no harm: libraries check the number of each delivery, and start over if it is wrong.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use bellwether::{Delivery, Draft, Envelope, Instance, NodeId, Pattern, Topic};
 use bellwether_mesh::Mesh;
+use bellwether_message::Epoch;
 use bellwether_store::Journal;
 use bellwether_store::states::StateFolder;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,8 @@ const MAX_DEPUTED: usize = 4;
 
 /// Readers as JSON.
 type Records = Vec<Box<RawValue>>;
+/// The readers that a deputy has, by their node and its epoch.
+type Deputed = BTreeMap<(NodeId, Epoch), Records>;
 
 /// The payload of a message.
 #[derive(Serialize, Deserialize)]
@@ -219,7 +222,7 @@ async fn receive(server: &ServerContext) {
     let patterns = [TOPIC, &own_topic].map(Pattern::new).into_iter().flatten();
     let subscribed = node.mesh().map(|_| node.subscribe_at_once(INSTANCE, patterns));
     let Some(Ok(mut messages)) = subscribed else { return };
-    let (mut ticks, mut deputed) = (node.interval(TICK / 5), BTreeMap::<NodeId, Records>::new());
+    let (mut ticks, mut deputed) = (node.interval(TICK / 5), Deputed::new());
     loop {
         tokio::select! {
             delivery = messages.next() => match delivery {
@@ -230,13 +233,17 @@ async fn receive(server: &ServerContext) {
             },
             _ = ticks.tick(), if !deputed.is_empty() => {
                 let living = node.living();
-                let is_gone = |of: &NodeId, _: &mut Records| living.iter().all(|(member, _)| member != of);
-                for (_, records) in deputed.extract_if(.., is_gone) {
+                for (_, records) in deputed.extract_if(.., |sender, _| has_ended(sender, &living)) {
                     announce(server, &records, &mut announced_bytes(server));
                 }
             }
         }
     }
+}
+
+/// Whether an epoch of a node is over. A node that is started again at once never counts as down, but has a later epoch.
+fn has_ended((node, epoch): &(NodeId, Epoch), living: &BTreeSet<(NodeId, Epoch)>) -> bool {
+    living.iter().all(|(member, present)| member != node || present > epoch)
 }
 
 fn on_announced(server: &ServerContext, message: &Envelope) {
@@ -247,10 +254,10 @@ fn on_announced(server: &ServerContext, message: &Envelope) {
     server.awaited.add(readers.collect(), server.now());
 }
 
-fn on_deputed(deputed: &mut BTreeMap<NodeId, Records>, message: &Envelope) {
+fn on_deputed(deputed: &mut Deputed, message: &Envelope) {
     let (Ok(part), from) = (
         serde_json::from_slice::<Part<Records>>(message.payload()),
-        message.id().node,
+        (message.id().node, message.id().epoch),
     ) else {
         return;
     };
@@ -283,4 +290,21 @@ fn first_within(records: &[Box<RawValue>], bytes: usize) -> &[Box<RawValue>] {
         Some(*total)
     });
     records.split_at(totals.take_while(|total| *total <= bytes).count()).0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_epoch_has_ended_when_its_node_is_gone_or_has_a_later_one() {
+        let source = |node, epoch| (NodeId::new(node).unwrap(), Epoch(epoch));
+        for (member, epoch, expected) in [("b", 7, false), ("b", 6, false), ("b", 8, true), ("c", 7, true)] {
+            assert_eq!(
+                has_ended(&source("b", 7), &[source(member, epoch)].into()),
+                expected,
+                "{member} {epoch}"
+            );
+        }
+    }
 }
