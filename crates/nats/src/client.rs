@@ -76,6 +76,8 @@ pub(crate) struct Client {
     confirmations: Confirmations,
     /// The last message published in each instance on disk, if it may not be stored yet.
     unstored: Vec<MessageId>,
+    /// Whether the node has failed to keep something that the client has sent. No `PONG` may follow that.
+    has_lost_message: bool,
     /// The last message published on the topics of each stream with a home, if it may not be there yet.
     uncaptured: Vec<(StreamName, MessageId)>,
     targets: Targets,
@@ -134,6 +136,7 @@ impl Client {
             turn: Turn::new(TURN_MESSAGES),
             confirmations: Confirmations::default(),
             unstored: Vec::new(),
+            has_lost_message: false,
             uncaptured: Vec::new(),
             targets: Targets::new(&server),
             pings: VecDeque::new(),
@@ -229,11 +232,10 @@ impl Client {
             self.log_slow_consumer();
             self.output.drop_unstarted();
         }
-        // Clients reconnect when the connection just ends. After an error some never do.
-        if !matches!(fault, Fault::Stopping | Fault::SlowConsumer) {
-            let text = format!("-ERR '{fault}'\r\n");
-            self.output.add(|out| out.extend_from_slice(text.as_bytes()));
+        if let Some(line) = fault.line() {
+            self.output.add(|out| out.extend_from_slice(line.as_bytes()));
         }
+        self.has_lost_message |= matches!(fault, Fault::NotStored | Fault::Stopping);
         tracing::debug!(client = self.options.name(), %fault, "NATS client error");
         self.is_closing = fault.closes_connection();
     }

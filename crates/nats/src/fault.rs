@@ -1,8 +1,9 @@
 //! Errors that are sent to clients, in the words of the reference server, because client libraries compare them.
 //!
 //! After most errors, client libraries close the connection for good: nats-py after every one but a permissions
-//! violation, nats.go after every one that it does not know. So refusals that a correct program can cause are reported
-//! as permissions violations, followed by the reason.
+//! violation or a stale connection, nats.go after every one that it does not know, and nats.js after two about
+//! authentication. So refusals that a correct program can cause are reported as permissions violations, followed by the
+//! reason, and [`Fault::line`] has a rule for each condition that passes.
 
 use std::fmt;
 
@@ -11,7 +12,7 @@ use crate::parser::ParseError;
 /// Longest part of a client's text that an error quotes, in bytes.
 const MAX_QUOTED_BYTES: usize = 256;
 
-/// An error for a client. Its text is sent as it stands here.
+/// An error for a client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     #[error(transparent)]
@@ -76,6 +77,37 @@ impl Fault {
         Self::NotSubscribed(Quoted::new(subject), Quoted::new(reason.as_bytes()))
     }
 
+    /// The line that the client is sent, if any.
+    pub(crate) fn line(&self) -> Option<String> {
+        let (before, after) = match self {
+            // All libraries reconnect when the connection just ends.
+            Self::Stopping | Self::SlowConsumer | Self::AuthenticationTimeout => return None,
+            Self::NotStored => ("Permissions Violation for Publish: ", ""),
+            // The program may have a new token. nats.go and nats.js reconnect by the first words, nats-py by the last.
+            Self::AuthenticationExpired => ("", ": Stale Connection"),
+            // Libraries go on after these. An error before the first `PONG` only counts as a failed attempt to connect.
+            Self::Stale
+            | Self::Connections
+            | Self::PrincipalConnections(_)
+            | Self::MayNotPublish(_)
+            | Self::MayNotSubscribe(_)
+            | Self::MayNotJoin(..)
+            | Self::NotPublished(..)
+            | Self::NotSubscribed(..)
+            // These last until the program or its configuration is changed.
+            | Self::Parse(_)
+            | Self::Authorization
+            | Self::AuthenticationRevoked
+            | Self::ClientProtocol
+            | Self::NoRespondersWithoutHeaders
+            | Self::HeadersNotSupported
+            | Self::TlsRequired
+            | Self::Payload(_)
+            | Self::Subject => ("", ""),
+        };
+        Some(format!("-ERR '{before}{self}{after}'\r\n"))
+    }
+
     /// Whether the connection ends.
     pub(crate) fn closes_connection(&self) -> bool {
         !matches!(
@@ -116,6 +148,12 @@ impl fmt::Display for Quoted {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_token_gets_no_error_because_nats_js_gives_up_after_two() {
+        assert_eq!(Fault::AuthenticationTimeout.line(), None);
+        assert!(Fault::AuthenticationTimeout.closes_connection());
+    }
 
     #[test]
     fn quoted_client_text_cannot_end_the_line() {

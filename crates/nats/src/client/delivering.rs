@@ -46,7 +46,9 @@ impl Client {
 
     /// Moves deliveries from the subscriptions to the output buffer, up to a bound. Returns whether there were any.
     pub(crate) fn pump(&mut self) -> bool {
+        let awaits_pulls = self.is_leaving && self.end_pulls();
         while self.is_leaving
+            && !awaits_pulls
             && !self.awaits_answers()
             && !self.turn.is_over()
             && let Some(number) = self.subscriptions.next_to_end()

@@ -11,6 +11,7 @@ mod readers;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bellwether_delivery::{ReadySet, max_payload_bytes};
 use tokio::sync::watch;
@@ -26,7 +27,7 @@ use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Command, Frame, Message, Response, Target};
 use crate::jetstream::home::atomic::AtomicBatches;
 use crate::jetstream::outbox::{Frames, Outbox};
-use crate::jetstream::pull::Status;
+use crate::jetstream::pull::{PullRequests, Status};
 use crate::jetstream::source::UnsentJob;
 use crate::jetstream::subjects::{Kind, Published, Request};
 use crate::jetstream::unfinished::Unfinished;
@@ -54,6 +55,10 @@ pub(super) struct ClientJetStream {
     payloads: Unfinished,
     /// The pull requests that wait, for all consumers.
     pulls: Unfinished,
+    /// Pull requests for which the stopping node has started no consumer.
+    unserved: PullRequests,
+    /// The uptime until which a leaving client is kept for the ends of its pull requests.
+    pulls_end_by: Option<Duration>,
     consumers: Vec<Running>,
     /// Notified when a stream with a home has changed. `None` before the first request.
     streams_changed: Option<watch::Receiver<()>>,
@@ -94,6 +99,8 @@ impl Default for ClientJetStream {
             calls_weight: 0,
             payloads: Unfinished::default(),
             pulls: Unfinished::default(),
+            unserved: PullRequests::default(),
+            pulls_end_by: None,
             consumers: Vec::new(),
             streams_changed: None,
             atomic: AtomicBatches::default(),

@@ -50,6 +50,12 @@ impl Client {
         let before = self.pings.len();
         let mut has_progress = self.finish_left(context);
         while let Some(first) = self.pings.front_mut() {
+            if self.has_lost_message {
+                // Only the end of the connection makes a flush fail. Until a flush, the client's other traffic goes on.
+                self.pings.clear();
+                self.leave();
+                break;
+            }
             if !first.is_marked {
                 if let Some(wait) = &mut first.wait
                     && wait.poll(&mut self.confirmations, context).is_pending()
@@ -62,7 +68,6 @@ impl Client {
                     };
                     first.storing = None;
                     if let Err(err) = stored {
-                        // Clients wait for the answer, and learn of errors before it.
                         self.on_not_stored(&err);
                         continue;
                     }

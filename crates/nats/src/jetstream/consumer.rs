@@ -35,6 +35,7 @@ const ASKED_AT_MOST: u32 = 50;
 const DELETED: &str = "409 Consumer Deleted";
 /// After this status, clients send their requests again.
 const ASK_AGAIN: &str = "409 Leadership Change";
+pub(crate) const SHUTDOWN: &str = "409 Server Shutdown";
 
 /// How the client gets its messages: on request, or pushed to one of its subscriptions.
 pub(crate) enum Demand {
@@ -107,6 +108,7 @@ impl ConsumerTask {
                 command = self.commands.recv() => match command {
                     Some(Command::Deleted) => return self.end(DELETED).await,
                     Some(Command::Replaced) => return self.end(ASK_AGAIN).await,
+                    Some(Command::Leaving) => return self.end(SHUTDOWN).await,
                     Some(command) => {
                         asked = 0;
                         self.on_command(command, &mut statuses);
@@ -197,7 +199,7 @@ impl ConsumerTask {
             }),
             (Demand::Push(..), Command::Unsubscribed(_))
             | (Demand::Pull(_), Command::Confirmed)
-            | (_, Command::Deleted | Command::Replaced) => {}
+            | (_, Command::Deleted | Command::Replaced | Command::Leaving) => {}
         }
     }
 

@@ -74,6 +74,8 @@ pub(crate) enum Command {
     Deleted,
     /// The consumer delivers to another connection now.
     Replaced,
+    /// The node is about to end the connection.
+    Leaving,
     /// The client has read the pushed messages.
     Confirmed,
     /// The client no longer has a subscription to these subjects.

@@ -111,6 +111,10 @@ impl Outbox {
 }
 
 impl Frames {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn next(&mut self) -> Option<Frame> {
         self.0.try_recv().ok().map(|(frame, _)| frame)
     }

@@ -195,7 +195,9 @@ async fn a_session_ends_with_its_token() {
     let mut expires = client_with_token(&server, &short).await;
     access.set_revoked(Revoked::parse(&TokenId::new([5; 8]).to_string()).0);
     revoked.expect_end("-ERR 'User Authentication Revoked'").await;
-    expires.expect_end("-ERR 'User Authentication Expired'").await;
+    expires
+        .expect_end("-ERR 'User Authentication Expired: Stale Connection'")
+        .await;
     stays.sync().await;
 }
 

@@ -1,6 +1,7 @@
 //! Tests with nats-py, the Python client of NATS.
 
-use bellwether_tests::Lab;
+use bellwether_tests::program::Finished;
+use bellwether_tests::{Lab, SmallDisk};
 
 use crate::nats_nodes::{start_three, url};
 use crate::program::python;
@@ -75,4 +76,32 @@ async fn a_client_that_stops_reading_is_disconnected_and_affects_no_other() {
     let lab = Lab::default();
     let [a, b, _c] = start_three(&lab).await;
     python("nats_stuck.py", &[&url(&a), &url(&b)]).await;
+}
+
+#[tokio::test]
+async fn a_full_disk_fails_a_flush_and_the_client_returns() {
+    let lab = Lab::default();
+    let Some(disk) = SmallDisk::mount(&lab.folder().join("a"), "3m") else {
+        return;
+    };
+    let node = lab.node("a").with_nats().start().await;
+    python(
+        "nats_passing.py",
+        &[&url(&node), "disk", disk.folder().to_str().unwrap()],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_client_whose_token_expires_returns_with_a_new_one() {
+    let lab = Lab::default();
+    let config = lab.write("a.toml", "[access]\nanonymous = [\"look\"]\n");
+    let node = lab.node("a").with_nats().config(&config).start().await;
+    let token = async |lifetime: &str| {
+        let rights = "--allow-publish events:t --allow-subscribe events:t";
+        let mut command = node.command(&format!("token new --name shop {rights} --expires {lifetime}"));
+        Finished::of(command.env("SECRET_KEY_BASE", lab.secret())).await.stdout
+    };
+    let (long, short) = (token("1h").await, token("6s").await);
+    python("nats_passing.py", &[&url(&node), "token", short.trim(), long.trim()]).await;
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bellwether::work::GroupBegin;
 use bellwether_delivery::ClientWorker;
@@ -14,7 +15,7 @@ use super::{ClientJetStream, Task};
 use crate::fault::Fault;
 use crate::jetstream::api::{GroupConsumer, StreamConsumer};
 use crate::jetstream::config::ConsumerConfig;
-use crate::jetstream::consumer::{ConsumerTask, Demand};
+use crate::jetstream::consumer::{ConsumerTask, Demand, SHUTDOWN};
 use crate::jetstream::definitions::Consumer;
 use crate::jetstream::error::ApiError;
 use crate::jetstream::frames::{Command, MAX_COMMANDS, Target};
@@ -28,6 +29,8 @@ use crate::subject_pattern::SubjectPattern;
 
 /// Memory of the pull requests of a connection that wait. Beyond it, a further one is refused.
 const MAX_PULLS_BYTES: usize = 4 * 1024 * 1024;
+/// Longest wait for consumers to end their pull requests, before their client is disconnected.
+const PULLS_END_WITHIN: Duration = Duration::from_secs(1);
 
 /// A consumer that delivers.
 pub(super) struct Running {
@@ -133,14 +136,41 @@ impl Client {
                 .try_send(Command::Pull(request))
                 .err()
                 .map(|_| refused("409 Exceeded MaxWaiting".to_owned())),
-            // There is no answer: the client would ask again at once, until the connection ends.
-            Err(err) if err == ApiError::STOPPING => None,
+            // It is answered when the connection ends. Before that, the client would ask again at once.
+            Err(err) if err == ApiError::STOPPING => self.jetstream().unserved.add(request, Instant::now()).err(),
             Err(err) => Some(refused(format!("409 {}", err.description()))),
         };
         if let Some(status) = refusal {
             self.send_status(&status);
         }
         true
+    }
+
+    /// Ends the pull requests of a client that is about to be disconnected: libraries count what they have asked for, and
+    /// would wait for it at the next node. Returns whether statuses are still on their way.
+    pub(in crate::client) fn end_pulls(&mut self) -> bool {
+        let Some(jetstream) = &mut self.jetstream else {
+            return false;
+        };
+        let (now, mut statuses) = (self.server.now(), Vec::new());
+        let pulled = || {
+            jetstream
+                .consumers
+                .iter()
+                .filter(|running| running.subscription.is_none())
+        };
+        let is_pulled = pulled().next().is_some();
+        if is_pulled && jetstream.pulls_end_by.is_none() {
+            // With a full queue, the task ends without a word.
+            pulled().for_each(|running| drop(running.commands.try_send(Command::Leaving)));
+            jetstream.pulls_end_by = Some(now + PULLS_END_WITHIN);
+        }
+        let is_awaited = (is_pulled || !jetstream.frames.is_empty()) && Some(now) < jetstream.pulls_end_by;
+        jetstream.unserved.end_all(SHUTDOWN, &mut statuses);
+        for status in &statuses {
+            self.send_status(status);
+        }
+        is_awaited
     }
 
     /// Starts to work on the group that a consumer is.

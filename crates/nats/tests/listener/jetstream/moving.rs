@@ -82,6 +82,26 @@ async fn the_deputy_announces_the_watchers_of_a_node_that_could_not() {
 }
 
 #[tokio::test]
+async fn a_stop_ends_waiting_pulls_with_the_number_of_their_missing_messages() {
+    let server = TestServer::single().await;
+    let mut wire = with_one_order(&server).await;
+    wire.create_billing().await;
+    let ordered = json!({"ack_policy": "none", "mem_storage": true, "num_replicas": 1, "inactive_threshold": MINUTE});
+    wire.create_consumer("ordered", ordered).await;
+    for consumer in ["ORDERS.billing", "ORDERS.ordered"] {
+        wire.pull(consumer, r#"{"batch":10}"#).await;
+        assert!(wire.message().await.line.starts_with("HMSG orders.first "));
+    }
+    server.stop.cancel();
+    assert_eq!(wire.next_info().await["ldm"], true);
+    for _ in 0..2 {
+        let status = wire.message().await;
+        assert!(format!("{status:?}").contains("409 Server Shutdown"), "{status:?}");
+        assert_eq!(status.header("Nats-Pending-Messages"), Some("9"));
+    }
+}
+
+#[tokio::test]
 async fn a_connection_has_10_000_watchers_and_is_refused_a_further_one() {
     const MOST: usize = 10_000;
     let server = TestServer::single().await;
