@@ -5,24 +5,28 @@
 
 mod call;
 
-use std::sync::Arc;
+use std::future::poll_fn;
+use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use bellwether::{Headers, MessageId, Node, Sent};
-use bellwether_delivery::{Reason, Refusal, check_not_of_process};
+use bellwether::Node;
+use bellwether_delivery::{Assurance, Outcome, PendingPublishes, Publication, Reason, Refusal};
 use serde::Serialize;
 
 use self::call::HelperCall;
+pub(crate) use self::call::arguments_of;
 use crate::api::Api;
 use crate::body::{List, parse_typed, read_within, with_tree};
 use crate::client::Client;
-use crate::publication::sent_json;
+use crate::idempotency::{KEY, request_key};
+use crate::publication::answer;
 use crate::request::{InPath, path_parameters};
 use crate::response::json;
 use crate::routes::list_routes;
+use crate::shared_headers::SharedHeaders;
 use crate::trace_context::TraceContext;
 
 /// Maximum number of calls in a batch. Larger batches are refused as a whole.
@@ -38,15 +42,15 @@ list_routes! {
     /// Call an integration helper
     /// {helper} Helper - name of the helper
     /// body object
-    /// 200 {id: text}|{disabled: boolean} - the message is published, or the integration is disabled
-    POST "/v1/broadcast/{helper}" broadcast = broadcast, needs OfPath,
-        errors UnknownHelper BadTopic ReservedTopic Stopping UnknownType;
+    /// 200 {id: text, duplicate?: boolean}|{disabled: boolean} - the message is published, or the integration is disabled
+    POST "/v1/broadcast/{helper}" broadcast = broadcast, needs OfPath, with KEY,
+        errors UnknownHelper BadTopic ReservedTopic Stopping UnknownType UnknownOutcome;
 
     /// Call many integration helpers
     /// body object[]
     /// 200 {success errors: count, disabled?: boolean, failures: {index: count, reason error: text}[]} - the result of
     ///   the calls; each is made independently
-    POST "/v1/broadcast" broadcast_batch = batch, needs Publish, errors TooManyCalls;
+    POST "/v1/broadcast" broadcast_batch = batch, needs Publish, with KEY, errors TooManyCalls;
 }
 
 pub(crate) async fn broadcast(
@@ -59,16 +63,30 @@ pub(crate) async fn broadcast(
     let helper = path_parameters(path)?;
     let helper = call::helper(&helper)?;
     client.may_publish_some(Some(call::instance_of(helper)))?;
-    let caller = Caller::new(&api, client, &headers);
-    let calling = with_tree(read_within(body, CALL_BYTES).await?, move |body| {
+    let node = api.node.clone();
+    let drafting = with_tree(read_within(body, CALL_BYTES).await?, move |body| {
         let (arguments, numbers) = parse_typed(body, 1)?;
-        caller.execute(|| HelperCall::parse(helper, arguments, numbers))
+        let drafted = || publication(&node, HelperCall::parse(helper, arguments, numbers)?);
+        node.integration().enabled().then(drafted).transpose()
     });
-    let sent = calling.await?;
-    if let Sent::Published(id) = &sent {
-        api.node.stored(id).await?;
-    }
-    Ok(sent_json(&sent))
+    publish(&api.node, &client, &headers, drafting.await?).await
+}
+
+/// Publishes the one broadcast of a request, and answers the request. `None` stands for a disabled integration.
+pub(crate) async fn publish(
+    node: &Node,
+    client: &Client,
+    headers: &HeaderMap,
+    publication: Option<Publication>,
+) -> Result<Response, Refusal> {
+    let Some(mut publication) = publication else {
+        return Ok(json(&serde_json::json!({"disabled": true})));
+    };
+    publication.assurance.request_key = request_key(headers);
+    TraceContext::of(headers).apply_to(&mut publication.draft.headers);
+    let outcome = publication.publish(node, client.session()).await;
+    count(node, &outcome);
+    Ok(answer(&outcome?, None))
 }
 
 /// The result of a batch.
@@ -104,78 +122,117 @@ pub(crate) async fn batch(
         let words = format!("there are {} calls; a batch has at most {BATCH_CALLS}", calls.count);
         return Err(Refusal::new(Reason::TooManyCalls, words));
     }
-    let mut answer = BatchAnswer::default();
+    let mut batch = Batch {
+        node: &api.node,
+        pending: PendingPublishes::default(),
+        answer: BatchAnswer::default(),
+    };
     if !api.node.integration().enabled() {
-        answer.disabled = true;
-        return Ok(json(&answer));
+        batch.answer.disabled = true;
+        return Ok(json(&batch.answer));
     }
-    // The last message in each instance.
-    let mut published: Vec<MessageId> = Vec::new();
-    let caller = Arc::new(Caller::new(&api, client, &headers));
+    let headers = SharedHeaders::of(&headers);
     for (index, item) in calls.items.into_iter().enumerate() {
         if index % TURN_CALLS == TURN_CALLS - 1 {
             tokio::task::yield_now().await;
         }
-        let (caller, item) = (caller.clone(), body.slice_ref(item.get().as_bytes()));
-        match with_tree(item, move |item| caller.execute(|| HelperCall::parse_item(item))).await {
-            Ok(sent) => {
-                answer.success += 1;
-                if let Sent::Published(id) = sent {
-                    published.retain(|earlier| earlier.instance != id.instance);
-                    published.push(id);
-                }
+        let (node, item) = (api.node.clone(), body.slice_ref(item.get().as_bytes()));
+        match with_tree(item, move |item| publication(&node, HelperCall::parse_item(item)?)).await {
+            Ok(mut publication) => {
+                headers.apply_to(&mut publication, index as u64 + 1);
+                batch.start(index, publication, &client).await?;
             }
-            Err(err) => {
-                answer.errors += 1;
-                answer.failures.push(Failure {
-                    index,
-                    reason: err.reason().code(),
-                    error: err.words().to_owned(),
-                });
-            }
+            Err(err) => batch.answer.fail(index, &err),
         }
     }
-    for id in &published {
-        api.node.stored(id).await?;
-    }
-    Ok(json(&answer))
+    poll_fn(|context| batch.poll_until(PendingPublishes::is_empty, context)).await?;
+    batch.answer.failures.sort_unstable_by_key(|failure| failure.index);
+    Ok(json(&batch.answer))
 }
 
-/// Makes the calls of one request, on any thread.
-struct Caller {
-    node: Node,
-    client: Client,
-    /// The trace context of the request.
-    headers: Headers,
+/// The calls of one request. They wait for the disk and for other nodes together.
+struct Batch<'a> {
+    node: &'a Node,
+    /// Each with its index.
+    pending: PendingPublishes<usize>,
+    answer: BatchAnswer,
 }
 
-impl Caller {
-    fn new(api: &Api, client: Client, request: &HeaderMap) -> Self {
-        let (node, mut headers) = (api.node.clone(), Headers::default());
-        TraceContext::of(request).apply_to(&mut headers);
-        Self { node, client, headers }
+impl Batch<'_> {
+    /// Starts to publish a message, and waits until the next may start.
+    async fn start(&mut self, index: usize, publication: Publication, client: &Client) -> Result<(), Refusal> {
+        let mut publication = Some(publication);
+        poll_fn(|context| {
+            if let Some(publication) = publication.take() {
+                self.pending
+                    .start(context, index, Ok(publication), self.node, client.session());
+            }
+            self.poll_until(PendingPublishes::has_capacity, context)
+        })
+        .await
     }
 
-    fn execute(&self, call: impl FnOnce() -> Result<HelperCall, Refusal>) -> Result<Sent, Refusal> {
-        let integration = self.node.integration();
-        if !integration.enabled() {
-            return Ok(Sent::Disabled);
+    /// Adds finished calls to the answer. Fails if a message was published, but not stored.
+    fn poll_until(
+        &mut self,
+        is_reached: fn(&PendingPublishes<usize>) -> bool,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Refusal>> {
+        loop {
+            let first = self.pending.poll_first(context);
+            let _ = self.pending.poll_capacity(context);
+            let Poll::Ready((index, outcome)) = first else { break };
+            count(self.node, &outcome);
+            match outcome {
+                Ok(_) => self.answer.success += 1,
+                Err(err) if err.reason() == Reason::NotStored => return Poll::Ready(Err(err)),
+                Err(err) => self.answer.fail(index, &err),
+            }
         }
-        let call = call()?;
-        let mut integration = integration
-            .with_long_numbers(call.numbers.clone())
-            .with_headers(self.headers.clone());
-        if let Some(topic) = call.topic {
-            integration = integration.on_topic(topic);
+        match is_reached(&self.pending) {
+            true => Poll::Ready(Ok(())),
+            false => Poll::Pending,
         }
-        if let Some(node) = call.node {
-            integration = integration.about_node(node);
-        }
-        let sent = integration.broadcast_if(call.broadcast, |instance, draft| {
-            self.client.may_publish(instance, draft.topic.as_str())?;
-            check_not_of_process(&self.node, instance, &draft.topic)?;
-            Ok::<_, Refusal>(self.client.spend(draft.payload.len())?)
+    }
+}
+
+impl BatchAnswer {
+    fn fail(&mut self, index: usize, err: &Refusal) {
+        self.errors += 1;
+        self.failures.push(Failure {
+            index,
+            reason: err.reason().code(),
+            error: err.words().to_owned(),
         });
-        sent?.map_err(|err| Refusal::from(err).map_words(|words| call.numbers.restore_in_error(words)))
+    }
+}
+
+/// Builds the message of a call.
+fn publication(node: &Node, call: HelperCall) -> Result<Publication, Refusal> {
+    let mut integration = node.integration().with_long_numbers(call.numbers.clone());
+    if let Some(topic) = call.topic {
+        integration = integration.on_topic(topic);
+    }
+    if let Some(node) = call.node {
+        integration = integration.about_node(node);
+    }
+    let (instance, draft) = integration.draft(call.broadcast).map_err(|err| {
+        integration.count_failed(&err);
+        Refusal::from(err).map_words(|words| call.numbers.restore_in_error(words))
+    })?;
+    Ok(Publication {
+        instance,
+        draft,
+        assurance: Assurance::default(),
+    })
+}
+
+/// Adds a broadcast to the totals of the integration. A lack of rights, a client's limit and a stop are no failures of it.
+fn count(node: &Node, outcome: &Outcome) {
+    match outcome {
+        Ok(receipt) if receipt.duplicate => {}
+        Ok(_) => node.integration().count_published(),
+        Err(err) if matches!(err.reason().status(), 401 | 403 | 429) || err.reason() == Reason::Stopping => {}
+        Err(err) => node.integration().count_failed(&err.words()),
     }
 }

@@ -7,6 +7,10 @@ use crate::cloud_event::unquoted;
 
 const HEADER: &str = "idempotency-key";
 
+/// The line for routes that take the key only as a header.
+pub(crate) const KEY: &str = "
+ header idempotency-key text (order-7) - recognizes the request when it is repeated within two minutes";
+
 /// The key of a request. The draft has it in quotes, which are not part of it; many programs leave them out.
 pub(crate) fn request_key(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(HEADER)?.as_bytes().trim_ascii();

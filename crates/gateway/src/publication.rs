@@ -2,10 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use bellwether::{Instance, NodeId, Sent, Topic};
+use bellwether::{Instance, NodeId, Topic};
 use bellwether_delivery::{PublishReceipt, Reason, Refusal, check_destination};
 use serde::Serialize;
-use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::request::{parse_instance, parse_topic};
@@ -32,14 +31,6 @@ pub(crate) fn parse_reply_to(text: String) -> Result<String, Refusal> {
     parse_instance(instance)?;
     Topic::check(topic).map_err(|err| Refusal::new(Reason::BadField, format!("`reply_to` is wrong: {err}")))?;
     Ok(text)
-}
-
-/// The answer to requests that publish only while the integration is enabled.
-pub(crate) fn sent_json(sent: &Sent) -> Response {
-    match sent {
-        Sent::Published(id) => json(&json!({"id": id})),
-        Sent::Disabled => json(&json!({"disabled": true})),
-    }
 }
 
 /// The published message, for answers that repeat it because the node filled in fields.

@@ -3,19 +3,23 @@
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
+use axum::http::HeaderMap;
 use axum::response::Response;
+use bellwether::catalogue::Message;
+use bellwether::catalogue::families::raw::SubscriptionHealth;
 use bellwether::config::StoreMonitoring;
 use bellwether::subscription_health::{Emission, PastChange, SubscriptionRecord};
 use bellwether::{Instance, Node};
-use bellwether_delivery::{Reason, Refusal};
+use bellwether_delivery::{Assurance, Publication, Reason, Refusal};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::body::{parse_json, read_within};
+use crate::broadcast;
 use crate::client::Client;
+use crate::idempotency::KEY;
 use crate::named_session::check_name;
-use crate::publication::sent_json;
 use crate::request::InPath;
 use crate::response;
 use crate::routes::list_routes;
@@ -49,9 +53,9 @@ list_routes! {
     /// {name} text<96> - name of the subscription
     /// {event} text<96> (registration_success) - name of the event
     /// body? object
-    /// 200 {id: text}|{disabled: boolean} - published, or the integration is disabled
-    POST "/v1/subscription_health/{store}/{name}/{event}" report_subscription_health = report, needs OfPath,
-        errors BadTopic UnknownType Stopping;
+    /// 200 {id: text, duplicate?: boolean}|{disabled: boolean} - published, or the integration is disabled
+    POST "/v1/subscription_health/{store}/{name}/{event}" report_subscription_health = report, needs OfPath, with KEY,
+        errors BadTopic UnknownType UnknownOutcome Stopping;
 
     /// The settings by which this node monitors the subscriptions of a store
     /// {store} text<96> - the store
@@ -133,6 +137,7 @@ pub(crate) async fn report(
     State(api): State<Api>,
     client: Client,
     path: InPath<(String, String, String)>,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
     let Path((store, name, event)) = path.map_err(|err| bad_path(&err))?;
@@ -141,7 +146,6 @@ pub(crate) async fn report(
     }
     client.may_publish(Instance::Health, &format!("subscription_health:{store}:{name}"))?;
     let body = read_within(body, MAX_METADATA_BYTES).await?;
-    client.spend(body.len())?;
     let metadata = match body.is_empty() {
         true => json!({}),
         false => parse_json(&body)
@@ -149,8 +153,18 @@ pub(crate) async fn report(
             .filter(Value::is_object)
             .ok_or_else(|| Refusal::new(Reason::BadJson, "the body must be a JSON object (metadata) or empty"))?,
     };
-    let sent = api.node.subscription_health().report(&store, &name, event, metadata)?;
-    Ok(sent_json(&sent))
+    let integration = api.node.integration();
+    let drafted = integration.enabled().then(|| {
+        let report = SubscriptionHealth::new(store.as_str(), name.as_str(), event.as_str()).metadata(metadata);
+        api.node.draft_payload(SubscriptionHealth::TYPE, json!(report), None)
+    });
+    let draft = drafted.transpose().inspect_err(|err| integration.count_failed(err))?;
+    let publication = draft.map(|draft| Publication {
+        instance: Instance::Health,
+        draft,
+        assurance: Assurance::default(),
+    });
+    broadcast::publish(&api.node, &client, &headers, publication).await
 }
 
 fn subscription(node: &Node, store: &str, name: &str) -> Option<Subscription> {

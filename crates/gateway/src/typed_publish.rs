@@ -7,17 +7,19 @@
 //! `{tag}` is the tag or the name of a type: `node_health_updated`, `NodeHealth`. The body is parsed as JSON whatever
 //! its Content-Type is. The message of an [event type](crate::event_types) is only checked, and stays as it is.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use bellwether::catalogue::field::{Kind, Presence};
 use bellwether::catalogue::spelling::canonical_topic;
 use bellwether::catalogue::{MessageType, SCHEMA_VERSION, ValidateError, types_of, unknown_type, validate_message};
 use bellwether::event_types::{EventType, NEWEST};
 use bellwether::messages::ContentType;
-use bellwether::{Draft, Instance, Node, Pattern, Topic};
+use bellwether::{Draft, Envelope, Instance, Node, Pattern, Topic};
 use bellwether_delivery::{Publication, Reason, Refusal, with_publish_options};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -102,12 +104,12 @@ pub(crate) async fn publish(
         None => client.may_publish_some(Some(instance))?,
     }
     let body = read_within(body, api.max_payload_bytes(instance)).await?;
-    let mut draft = match message_type {
-        Type::BuiltIn(message_type) => {
+    let mut draft = match &message_type {
+        &Type::BuiltIn(message_type) => {
             let node = api.node.clone();
             with_tree(body, move |body| draft(&node, message_type, body, topic, query)).await?
         }
-        Type::Own(own) => own_draft(&own, &body, topic, query)?,
+        Type::Own(own) => own_draft(own, &body, topic, query)?,
     };
     add_message_headers(&headers, &mut draft.headers)?;
     let mut publication = Publication {
@@ -116,6 +118,21 @@ pub(crate) async fn publish(
         assurance,
     };
     let receipt = publication.publish(&api.node, client.session()).await?;
+    if let (Type::BuiltIn(message_type), true) = (message_type, receipt.duplicate) {
+        let first = match &receipt.id {
+            Some(id) => api.node.first_message(id, &publication.draft.topic).await,
+            None => None,
+        };
+        let repeated = std::mem::take(&mut publication.draft.payload);
+        let stamping = with_tree(repeated.into(), move |repeated| {
+            Ok(with_first_stamp(
+                message_type,
+                repeated,
+                first.as_ref().map_or(&[], Envelope::payload),
+            ))
+        });
+        publication.draft.payload = stamping.await?;
+    }
     let payload: &RawValue = serde_json::from_slice(&publication.draft.payload)
         .map_err(|err| Refusal::new(Reason::Internal, format!("the published JSON is invalid: {err}")))?;
     let message = PublishedMessage {
@@ -176,6 +193,24 @@ fn draft(
     (draft.correlation_id, draft.causation_id) = (query.correlation_id, query.causation_id);
     draft.topic = canonical_topic(message_type.instance, &draft.topic).into_owned();
     Ok(draft)
+}
+
+/// Gives the payload of a repetition the ids, times and nodes that were filled into the first message, or none if `first`
+/// lacks them. Nothing else is copied: the publisher may have no right to read the first message.
+fn with_first_stamp(message_type: &MessageType, repeated: &[u8], first: &[u8]) -> Vec<u8> {
+    let [mut repeated, mut first]: [BTreeMap<String, &RawValue>; 2] =
+        [repeated, first].map(|json| serde_json::from_slice(json).unwrap_or_default());
+    for field in message_type
+        .fields
+        .iter()
+        .filter(|field| field.presence == Presence::Filled)
+    {
+        if field.name.ends_with("_id") || matches!(field.kind, Kind::Time | Kind::Node | Kind::Nodes) {
+            repeated.remove(field.name);
+            repeated.extend(first.remove_entry(field.name));
+        }
+    }
+    serde_json::to_vec(&repeated).unwrap_or_default()
 }
 
 /// Builds the message of an event type. The node checks the payload.

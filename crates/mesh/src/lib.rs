@@ -73,6 +73,7 @@ pub use self::metrics::{GossipFigures, LaneFigures, LinkFigures};
 pub use self::own_address::host_network;
 pub use self::probe::{PathState, examine_path};
 pub use self::questions::{Asked, Missing, NoAnswer, Raw, Subject, Wire};
+pub use self::replay::find_message;
 pub use self::resume_token::{ResumeToken, ResumeTokenError};
 pub use self::stored_register::{RegisterState, StoredRegister};
 pub use self::subscription::{

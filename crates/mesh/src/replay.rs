@@ -2,6 +2,7 @@
 
 mod answer;
 mod local_feed;
+mod one_message;
 mod reading;
 mod received;
 
@@ -16,6 +17,7 @@ use tokio::sync::mpsc;
 
 pub(crate) use self::answer::{AnswerError, answer, answer_with, finish, refuse};
 pub(crate) use self::local_feed::LocalFeed;
+pub use self::one_message::find_message;
 use self::reading::Reading;
 use crate::control_stream::ControlError;
 use crate::dial::LinkError;

@@ -195,7 +195,9 @@ impl Integration {
         self.deliver(self.draft(broadcast()))
     }
 
-    fn draft(&self, broadcast: Broadcast) -> Result<(Instance, Draft), PublishTypedError> {
+    /// The message of a broadcast, for a caller that publishes and counts it itself.
+    #[doc(hidden)]
+    pub fn draft(&self, broadcast: Broadcast) -> Result<(Instance, Draft), PublishTypedError> {
         let mut stamp = self.node.stamp();
         stamp.random = self.id_from.unwrap_or(stamp.random);
         let addressed = broadcast.addressed(&self.options, &stamp)?;
@@ -226,18 +228,30 @@ impl Integration {
         });
         match published {
             Ok(id) => {
-                self.state().published.fetch_add(1, Ordering::Relaxed);
+                self.count_published();
                 Ok(Sent::Published(id))
             }
             // Expected while the node stops, and of log entries that a filter excludes: neither logged nor counted.
             Err(err @ PublishTypedError::Publish(PublishError::Closed | PublishError::Excluded { .. })) => Err(err),
             Err(err) => {
-                let failed = self.state().failed.fetch_add(1, Ordering::Relaxed) + 1;
-                if self.state().logging.lock().take(1, self.node.uptime()) {
-                    tracing::warn!(err = %err, failed, "a broadcast failed");
-                }
+                self.count_failed(&err);
                 Err(err)
             }
+        }
+    }
+
+    /// Counts a broadcast as published.
+    #[doc(hidden)]
+    pub fn count_published(&self) {
+        self.state().published.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a broadcast as failed, and logs it.
+    #[doc(hidden)]
+    pub fn count_failed(&self, err: &dyn std::fmt::Display) {
+        let failed = self.state().failed.fetch_add(1, Ordering::Relaxed) + 1;
+        if self.state().logging.lock().take(1, self.node.uptime()) {
+            tracing::warn!(err = %err, failed, "a broadcast failed");
         }
     }
 

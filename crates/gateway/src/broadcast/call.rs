@@ -42,6 +42,22 @@ pub(super) fn instance_of(helper: &str) -> Instance {
     }
 }
 
+/// The arguments of a helper, without `topic` and `node`, in the notation of routes.
+pub(crate) fn arguments_of(helper: &str) -> &'static str {
+    match helper {
+        "system_lifecycle" => "event: 'starting'|'started'|'stopping'|'stopped', system_name version: text",
+        "system_config" => "component changed_by?: text, changes previous_config?: object",
+        "store_health" => "store component: text, status: 'healthy'|'degraded'|'unhealthy'|'unknown', details?: object",
+        "health_update" => "component: text, status: 'healthy'|'degraded'|'unhealthy'|'unknown', details?: object",
+        "cluster_health" => "nodes failed_nodes: text[], event_type: text",
+        "metrics" => "component: text, metrics: object",
+        "alert" => "alert_type message: text, severity: 'info'|'warning'|'error'|'critical', context?: object",
+        "audit_event" => "event_type actor resource action: text, details?: object",
+        "lifecycle_event" => "event: text (started), process_name: text, details?: object",
+        _ => "type component: text, data: object",
+    }
+}
+
 fn unknown(name: &str) -> String {
     let (given, names) = (excerpt(name), Broadcast::NAMES.join(", "));
     format!("there is no helper `{given}`; there are {names}")

@@ -58,6 +58,66 @@ async fn a_message_is_published_once_with_a_key_in_every_format() {
 }
 
 #[tokio::test]
+async fn a_repeated_report_gets_the_first_answer_at_any_node() {
+    let servers = TestServer::pair().await;
+    let mut clients = [servers[0].client().await, servers[1].client().await];
+    for server in &servers {
+        server.node.integration().enable();
+    }
+    let audit = r#"{"event_type":"payment","actor":"ann","resource":"invoice-7","action":"update"}"#;
+    let batch = format!("[{}5]", format!(r#"{{"audit_event":{audit}}},"#).repeat(300));
+    let alert = r#"{"severity":"error","category":"network","title":"t","description":"d","source":"s"}"#;
+    for (path, body) in [
+        ("/v1/broadcast/audit_event", audit),
+        ("/v1/broadcast", &batch),
+        ("/v1/subscription_health/main/billing/registration_success", ""),
+        ("/v1/messages/alerts/SystemAlert", alert),
+        (
+            "/v1/messages/logging/LogEntry",
+            r#"{"level":"error","message":"m","module":"shop"}"#,
+        ),
+    ] {
+        let key = [("idempotency-key", "k")];
+        let first = clients[0].send("POST", path, &key, body.to_owned()).await;
+        assert!(first.status == 200 && !first.body.contains("duplicate"), "{first:?}");
+        for client in &mut clients {
+            let mut again = client.send("POST", path, &key, body.to_owned()).await.json();
+            let duplicate = again.as_object_mut().unwrap().remove("duplicate");
+            assert_eq!(again, first.json(), "{path}");
+            assert_eq!(duplicate, again.get("id").map(|_| json!(true)), "{path}");
+        }
+    }
+    assert_eq!(
+        servers.each_ref().map(|server| server.published(Instance::Audit)),
+        [301, 0]
+    );
+}
+
+#[tokio::test]
+async fn a_repetition_reveals_no_content_and_invents_no_id() {
+    let server =
+        TestServer::configured(|config| config.instances[Instance::Logging.index()].backlog_messages = 16).await;
+    let mut client = server.client().await;
+    let mut log = async |text: &str| {
+        let entry = json!({"level": "error", "message": text, "module": "shop"}).to_string();
+        let answer = client.send(
+            "POST",
+            "/v1/messages/logging/LogEntry",
+            &[("idempotency-key", "k")],
+            entry,
+        );
+        answer.await.json()
+    };
+    let first = log("secret").await;
+    assert_eq!(log("other").await["payload"]["message"], "other");
+    for _ in 0..2_000 {
+        server.publish(Instance::Logging, "t", "evicts the first message");
+    }
+    let late = log("secret").await;
+    assert_eq!((&late["id"], &late["payload"]["log_id"]), (&first["id"], &Value::Null));
+}
+
+#[tokio::test]
 async fn an_attempt_with_an_unknown_outcome_is_not_published_again() {
     let (server, mut client) = TestServer::with_client().await;
     // The node was not running an hour ago.

@@ -14,8 +14,8 @@ use std::time::Duration;
 use bellwether_broker::{Broker, PublishError};
 use bellwether_catalogue::spelling::canonical_topic;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Lane, Member, MemberState, Mesh, NoAnswer, Subject};
-use bellwether_message::{Draft, Instance, LaterId, MessageId, Timestamp};
+use bellwether_mesh::{Lane, Member, MemberState, Mesh, NoAnswer, Subject, find_message};
+use bellwether_message::{Draft, Envelope, Instance, LaterId, MessageId, Pattern, Timestamp, Topic};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -172,6 +172,14 @@ impl Node {
             true => Err(PublishError::UnknownOutcome),
             false => Ok(Searched::New(under_way)),
         }
+    }
+
+    /// The message that an earlier attempt has published on a topic, at any node. `None` if that node no longer retains it,
+    /// or does not answer.
+    #[doc(hidden)]
+    pub async fn first_message(&self, id: &MessageId, topic: &Topic) -> Option<Envelope> {
+        let finding = find_message(self.broker(), self.mesh(), id, Pattern::new(topic.as_str()).ok()?);
+        timeout(2 * WITHIN, finding).await.ok()?
     }
 
     /// Asks all other nodes for earlier attempts to publish a message. `None` if this node stops meanwhile.
