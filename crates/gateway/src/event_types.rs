@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use bellwether::audit::Change;
 use bellwether::catalogue::asyncapi_document;
-use bellwether::event_types::{Dialect, EventType, INSTANCE};
+use bellwether::event_types::{EventType, INSTANCE};
 use bellwether::{Instance, NodeId, Pattern};
 use bellwether_delivery::{Reason, Refusal, pattern_warning};
 use bellwether_text::{excerpt, nearest};
@@ -161,27 +161,4 @@ pub(crate) fn find(
     };
     let words = format!("there is no event type `{}`; {hint}", excerpt(name));
     Err(Refusal::new(reason, words))
-}
-
-/// Adds event types to the OpenAPI document: a schema for each version, and a path that publishes the present version.
-pub(crate) fn describe(document: &mut Value, event_types: &[Arc<EventType>]) {
-    let mut general = document["paths"]["/v1/messages/{instance}/{tag}"]["post"].clone();
-    if let Some(parameters) = general["parameters"].as_array_mut() {
-        parameters.retain(|parameter| parameter["in"] != "path");
-    }
-    for event_type in event_types {
-        let name = event_type.name();
-        let id = |version: u16| format!("{INSTANCE}.{name}.v{version}");
-        for version in event_type.versions() {
-            document["components"]["schemas"][id(version.number)] = version.schema.standalone(Dialect::Draft2020);
-        }
-        let present = event_type.present().number;
-        let mut operation = general.clone();
-        operation["operationId"] = format!("publish_{INSTANCE}_{name}").into();
-        operation["summary"] = format!("Publish `{name}`").into();
-        operation["description"] = format!("The body is that of version {present}, the present version.").into();
-        operation["requestBody"]["content"]["application/json"]["schema"] =
-            json!({"$ref": format!("#/components/schemas/{}", id(present))});
-        document["paths"][format!("/v1/messages/{INSTANCE}/{name}")] = json!({"post": operation});
-    }
 }

@@ -6,6 +6,7 @@
 
 mod route;
 mod schema;
+mod typed_paths;
 
 use std::sync::LazyLock;
 
@@ -115,20 +116,16 @@ async fn index(headers: HeaderMap) -> Response {
 }
 
 async fn openapi(State(api): State<Api>) -> Response {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| openapi_document().to_string().into());
+    static DOCUMENT: LazyLock<Bytes> =
+        LazyLock::new(|| typed_paths::added_to(openapi_document(), &[]).to_string().into());
     let own = api.node.event_types().list();
     if own.is_empty() {
         return ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.clone()).into_response();
     }
-    let building = crate::response::large_json(move || {
-        let mut document = openapi_document();
-        event_types::describe(&mut document, &own);
-        document
-    });
-    building.await
+    crate::response::large_json(move || typed_paths::added_to(openapi_document(), &own)).await
 }
 
-/// The OpenAPI document of the listener, as it is served at `/openapi.json` while there are no event types.
+/// The OpenAPI document of the listener's routes. At `/openapi.json`, it also has a path for each message type and helper.
 pub fn openapi_document() -> Value {
     let mut schemas = common_schemas();
     let mut paths = Map::new();

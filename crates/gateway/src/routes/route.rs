@@ -35,7 +35,7 @@ use super::schema;
 use crate::api::Api;
 use crate::client::Client;
 
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 
 /// Errors that any request can cause before it reaches its handler.
 const ALWAYS: [Reason; 6] = [

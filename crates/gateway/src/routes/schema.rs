@@ -98,7 +98,9 @@ impl<'a> Notation<'a> {
             "time" => json!({"type": "string", "format": "date-time"}),
             "binary" => json!({"type": "string", "format": "binary"}),
             "count" => json!({"type": "integer", "minimum": 0}),
-            "boolean" | "number" | "null" | "object" => json!({"type": word}),
+            // Generators make a type without fields of a bare object.
+            "object" => json!({"type": "object", "additionalProperties": true}),
+            "boolean" | "number" | "null" => json!({"type": word}),
             name => json!({"$ref": format!("#/components/schemas/{name}")}),
         }
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use bellwether::catalogue::{Broadcast, all_types};
 use bellwether_gateway::openapi_document;
 use bellwether_tests::Answer;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::server::TestServer;
 
@@ -139,6 +140,45 @@ async fn exactly_the_parameters_and_fields_of_requests_are_described() {
                 assert_eq!(described, known, "{method} {path}: {answer:?}");
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn each_type_and_helper_takes_the_fields_that_its_path_describes() {
+    let (server, mut client) = TestServer::with_client().await;
+    server.node.integration().enable();
+    let document = client.get("/openapi.json").await.json();
+    let body_of = |path: &str| {
+        let body = &document["paths"][path]["post"]["requestBody"]["content"]["application/json"];
+        document
+            .pointer(&body["schema"]["$ref"].as_str().expect(path)[1..])
+            .unwrap()
+    };
+    for of in all_types().filter(|of| of.instance.has_typed_messages()) {
+        let body = body_of(&format!("/v1/messages/{}/{}", of.instance, of.tag));
+        assert_eq!(body["title"], of.name);
+        assert_eq!(undescribed(body, &of.example()), None, "{}", of.name);
+    }
+    for helper in Broadcast::NAMES {
+        let (path, mut call) = (format!("/v1/broadcast/{helper}"), json!({}));
+        let body = body_of(&path);
+        // Each of the four words of an enumeration.
+        for nth in 0..4 {
+            for name in body["required"].as_array().unwrap().iter().filter_map(Value::as_str) {
+                let field = &body["properties"][name];
+                call[name] = match field["type"].as_str() {
+                    Some("object") => json!({}),
+                    Some("array") => json!(["a"]),
+                    _ => field["enum"][nth].as_str().unwrap_or("started").into(),
+                };
+            }
+            let answer = client.post(&path, "", call.to_string()).await;
+            assert_eq!(answer.status, 200, "{call}: {answer:?}");
+        }
+        call["nosuch"] = 1.into();
+        let answer = client.post(&path, "", call.to_string()).await;
+        let described = body["properties"].as_object().unwrap().keys().map(String::as_str);
+        assert_eq!(BTreeSet::from_iter(described), known_names(&answer.body), "{helper}");
     }
 }
 

@@ -21,6 +21,11 @@ async fn every_response_matches_the_openapi_document() {
     for path in LEFT_OUT {
         command.args(["--exclude-path", path]);
     }
+    // The paths of single types and helpers all have the same two handlers, so those for health stand for the others.
+    command.args([
+        "--exclude-path-regex",
+        "^/v1/(messages|broadcast)/(?!\\{|health_update|health/component)",
+    ]);
     command.args([
         "--checks",
         "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,\
