@@ -40,12 +40,35 @@ defmodule Bellwether.PageTest do
   end
 
   test "the page about Elixir runs as it is printed" do
-    url = http(one())
-    page = File.read!("../../manual/languages/elixir.md") |> String.replace("http://127.0.0.1:7480", url)
-    [_dependency | blocks] = Regex.scan(~r/^```elixir\n(.*?)^```/ms, page, capture: :all_but_first)
+    node = one()
+    page = File.read!("../../manual/languages/elixir.md") |> String.replace("http://127.0.0.1:7480", http(node))
+    [_dependency, [fleet], [shop]] = Regex.scan(~r/^```elixir\n(.*?)^```/ms, page, capture: :all_but_first)
     host = Bellwether.Test.Host.start()
     printed = "ExUnit.start(autorun: false); ExUnit.CaptureIO.capture_io(fn -> Code.eval_string(source) end)"
-    assert Bellwether.Test.Host.run(host, printed, source: Enum.join(blocks)) == "seen 1\nbilled 1\n"
+    assert Bellwether.Test.Host.run(host, printed, source: shop) == "seen 1\nbilled 1\n"
+
+    following = """
+    caller = self()
+
+    spawn(fn ->
+      {:ok, output} = StringIO.open("")
+      send(caller, Process.register(output, :output))
+      Process.group_leader(self(), output)
+      Code.eval_string(source)
+    end)
+
+    receive do: (true -> :ok)
+    """
+
+    Bellwether.Test.Host.run(host, following, source: fleet)
+    output = fn -> Bellwether.Test.Host.run(host, "elem(StringIO.contents(Process.whereis(:output)), 1)") end
+
+    for text <- ["component_health_updated", "the shop is open", "the bank is slow"],
+        do: eventually(fn -> output.() =~ text end, output)
+
+    # Other languages read the log entry.
+    logged = fn -> command(node, ~w(tail logging --since 1h --until now --event log_entry --format json)) end
+    eventually(fn -> logged.() =~ ~s("message":"the shop is open") end, logged)
   end
 
   defp run(["elixir", "config " <> _ = source], env, _node) do
