@@ -1,13 +1,22 @@
-"""A client outlasts a condition that passes: nats_passing.py URL disk FOLDER, or nats_passing.py URL token SHORT LONG"""
+"""A client outlasts a condition that passes: nats_passing.py URL disk FOLDER, or nats_passing.py URL token PROGRAM SECRET"""
 
 import asyncio
 import contextlib
+import subprocess
 import sys
 from pathlib import Path
 
 import nats
 
 url, condition, *arguments = sys.argv[1:]
+lifetimes = iter(["3s"])
+
+
+def new_token() -> str:
+    program, secret = arguments
+    rights = ["--allow-publish", "events:t", "--allow-subscribe", "events:t"]
+    command = [program, "token", "new", "--name", "shop", *rights, "--expires", next(lifetimes, "1h")]
+    return subprocess.check_output(command, env={"SECRET_KEY_BASE": secret}, text=True).strip()
 
 
 async def main() -> None:
@@ -17,9 +26,8 @@ async def main() -> None:
     async def on_back() -> None:
         is_back.set()
 
-    client = nats.NATS()
-    token = (lambda: arguments[client.is_reconnecting]) if condition == "token" else None
-    await client.connect(url, token=token, error_cb=errors.put, reconnected_cb=on_back, reconnect_time_wait=0.1)
+    token = new_token if condition == "token" else None
+    client = await nats.connect(url, token=token, error_cb=errors.put, reconnected_cb=on_back, reconnect_time_wait=0.1)
     events = await client.subscribe("events.t")
 
     async def check_served() -> None:

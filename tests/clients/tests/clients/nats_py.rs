@@ -1,6 +1,5 @@
 //! Tests with nats-py, the Python client of NATS.
 
-use bellwether_tests::program::Finished;
 use bellwether_tests::{Lab, SmallDisk};
 
 use crate::nats_nodes::{start_three, url};
@@ -97,11 +96,7 @@ async fn a_client_whose_token_expires_returns_with_a_new_one() {
     let lab = Lab::default();
     let config = lab.write("a.toml", "[access]\nanonymous = [\"look\"]\n");
     let node = lab.node("a").with_nats().config(&config).start().await;
-    let token = async |lifetime: &str| {
-        let rights = "--allow-publish events:t --allow-subscribe events:t";
-        let mut command = node.command(&format!("token new --name shop {rights} --expires {lifetime}"));
-        Finished::of(command.env("SECRET_KEY_BASE", lab.secret())).await.stdout
-    };
-    let (long, short) = (token("1h").await, token("6s").await);
-    python("nats_passing.py", &[&url(&node), "token", short.trim(), long.trim()]).await;
+    let command = node.command("token");
+    let program = command.as_std().get_program().to_str().unwrap();
+    python("nats_passing.py", &[&url(&node), "token", program, lab.secret()]).await;
 }
