@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
                 "json" | "text" => self.compare(&at, block, &printed),
                 "toml" => self.configure(&at, &block.code).await,
                 // Documentation tests compile Rust; the others run with the tests of clients.
-                "rust" | "python" | "js" | "go" | "elixir" | "syslog-ng" | "rsyslog" => {}
+                "rust" | "python" | "js" | "ts" | "go" | "elixir" | "syslog-ng" | "rsyslog" => {}
                 // A part of Prometheus' configuration; `scripts/check-deploy` checks the whole.
                 "yaml" => {}
                 other => self.report(&at, &format!("no test knows examples in `{other}`")),
