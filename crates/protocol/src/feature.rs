@@ -48,6 +48,10 @@ named! {
         FirstJoin = "first-join",
         /// As a home, ends the alerts that a former home has raised about its streams.
         KeptAlerts = "kept-alerts",
+        /// Opens [tunnels](crate::carrying) when it lacks a link, and knows stand-ins.
+        Tunnels = "tunnels",
+        /// Accepts tunnels on TCP. It depends on a setting.
+        Carries = "carries",
     }
 }
 
@@ -67,7 +71,9 @@ impl Features {
     /// The features of this program on a lasting node.
     pub fn all() -> Self {
         let all = Self::from_names(Feature::ALL.map(Feature::name));
-        all.without(Feature::Ephemeral).without(Feature::FirstJoin)
+        all.without(Feature::Ephemeral)
+            .without(Feature::FirstJoin)
+            .without(Feature::Carries)
     }
 
     /// The features of this program on an ephemeral node. Without those for copies, released nodes skip it, too.

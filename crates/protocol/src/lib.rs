@@ -18,6 +18,7 @@
 pub mod acks;
 pub mod address;
 pub mod backoff;
+pub mod carrying;
 pub mod catch_up;
 pub mod conflict;
 pub mod control;

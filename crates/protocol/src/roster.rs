@@ -300,6 +300,12 @@ impl Roster {
         unlinked.collect()
     }
 
+    /// Whether a link is missing with a node that runs, as its gossip or its link in the other direction shows.
+    pub fn lacks_link(&self) -> bool {
+        let is_one_way = |row: &Row| row.inbound != row.outbound && row.state == MemberState::Alive && !row.leaving;
+        self.rows.values().any(is_one_way) || !self.unlinked().is_empty()
+    }
+
     /// Whether the first join is complete: every node that gossip names, and every member, is linked in both
     /// directions, and gossip has named no new node for a while (it takes a node for live only once it has seen its
     /// heartbeat rise twice). A member that cannot be linked in both directions delays it by 5 s at most.
