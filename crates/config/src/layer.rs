@@ -253,6 +253,13 @@ layer! {
         /// Milliseconds that a stopping node may take beyond `drain_timeout_ms` while a stream that needs it is copied to
         /// another node, 0 to 3600000. Under systemd, the default is 300000.
         copy_timeout_ms: u64 = 30000 => copy_timeout { range: within(0, 3_600_000, "milliseconds"), };
+
+        /// Whether this node carries the links of nodes that cannot reach each other over UDP, true or false. It then also
+        /// listens on TCP, at the address and port of `listen`. Set it on two seeds; the other nodes need no setting.
+        carry: bool = false => carries {
+            at_restart: true,
+            flag: flag("carry", "", "Also listen on TCP, and carry the links of nodes behind NAT or without UDP; for seeds"),
+        };
     ]
 }
 

@@ -174,6 +174,8 @@ pub struct Config {
     /// Whether the node comes and goes without notice: it gets no streams, copies or votes, and the others forget it when it
     /// is gone. Default false.
     pub is_ephemeral: bool,
+    /// Whether the node also listens on TCP, and carries the links of nodes that cannot reach each other over UDP. Default false.
+    pub carries: bool,
     /// Log filter in the syntax of `tracing`, such as `info,bellwether_mesh=debug`. Only the program that runs the node
     /// uses it; the node itself does not. Default `None`: the program decides.
     pub log: Option<String>,
@@ -231,6 +233,7 @@ impl Config {
             copy_timeout: DEFAULT_COPY_TIMEOUT,
             stream_votes: false,
             is_ephemeral: false,
+            carries: false,
             log: None,
             instances: Instance::ALL.map(InstanceSettings::default_for),
             endpoints: Vec::new(),

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::{Epoch, NodeId, Source};
+use bellwether_protocol::carrying::{PROBE_AFTER, is_stand_in};
 use bellwether_protocol::control::{FromAcceptor, Hello, MAX_FRAME, WIRE_VERSION, Welcome};
+use bellwether_protocol::feature::Feature;
 use bellwether_protocol::interest::InterestError;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::link_problem::DialFailure;
@@ -18,7 +20,7 @@ use crate::close::Close;
 use crate::control_stream::{self, ControlError};
 use crate::dial_limits::Dial;
 use crate::endpoint::ConnectError;
-use crate::identity::{Identity, UnrelatedNode, certified_node};
+use crate::identity::{Identity, UnrelatedNode, certified_features, certified_node};
 use crate::links::Link;
 use crate::shared::Shared;
 use crate::writer::SendError;
@@ -90,6 +92,19 @@ pub(crate) fn dial<'a>(
             Err(err) => Err(refusal(shared, &connection).unwrap_or(err)),
         }
     })
+}
+
+/// Returns once the peer of a carried link answers a handshake at its own address.
+pub(crate) async fn answers_directly(shared: &Shared, link: &Link, node: &NodeId) {
+    let (mut wait, interval) = PROBE_AFTER;
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut wait, interval)).await;
+        let turn = shared.dial_limits.begin_absent().await;
+        let probe = Box::pin(connect(shared, (link, link.address), Some(node), Lane::Urgent, turn));
+        if let Ok((connection, _)) = probe.await {
+            return Close::Gone.close(&connection);
+        }
+    }
 }
 
 /// Opens a connection. Also returns whether it has the parameters for a large mesh.
@@ -173,12 +188,18 @@ pub(crate) async fn exchange_hello(
 ) -> Result<(SendStream, RecvStream, Welcome), LinkError> {
     let (mut send, mut recv) = connection.open_bi().await?;
     send.set_priority(100).ok();
+    let advertise = match shared.advertise() {
+        own if is_stand_in(own) && !certified_features(connection).has(Feature::Tunnels) => {
+            shared.carrying.direct_address()
+        }
+        own => own,
+    };
     let hello = Hello {
         wire_version: WIRE_VERSION,
         cluster: shared.cluster.clone(),
         node: shared.own.node.to_string(),
         epoch: shared.own.epoch.0,
-        advertise: shared.advertise().to_string(),
+        advertise: advertise.to_string(),
         link,
         lane: lane as u8,
         joined: shared.is_established(),

@@ -1,4 +1,4 @@
-//! QUIC endpoints of a node: listening sockets, and sockets to dial from.
+//! QUIC endpoints of a node: listening sockets, sockets to dial from, and those of carried connections.
 
 mod congestion;
 mod dialing;
@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use bellwether_lock::Mutex;
 use bellwether_protocol::address::canonical;
+use bellwether_protocol::carrying::{self, is_stand_in};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::source_ports::{SourcePort, SourcePorts};
 use quinn::{
-    ClientConfig, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, Incoming, ServerConfig, VarInt,
+    AsyncUdpSocket, ClientConfig, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, Incoming,
+    ServerConfig, VarInt,
 };
 use quinn_proto::HashedConnectionIdGenerator;
 
@@ -51,6 +53,8 @@ pub(crate) struct QuicEndpoints {
     /// Taken out when the node stops, because dropping the last handle frees the port.
     servers: Mutex<Vec<Endpoint>>,
     clients: Mutex<DialingEndpoints>,
+    /// For each lane, the endpoint that dials and accepts through tunnels; none before the first tunnel.
+    carried: Mutex<Vec<Endpoint>>,
     ports: Mutex<SourcePorts>,
     failures: SendFailures,
     wakeups: WakeupSchedule,
@@ -69,7 +73,12 @@ impl QuicEndpoints {
         let failures = SendFailures::default();
         let bind = |address| {
             let socket = MeshSocket::new(sockets.socket(address)?, failures.clone());
-            listener(&identity, socket.listening(unauthenticated.clone()), wakeups)
+            listener(
+                &identity,
+                socket.listening(unauthenticated.clone()),
+                MAX_PACKET,
+                wakeups,
+            )
         };
         let first = bind(listen)?;
         let address = first.local_addr()?;
@@ -81,6 +90,7 @@ impl QuicEndpoints {
             listen: Mutex::new(listen),
             servers: Mutex::new(servers),
             clients: Mutex::default(),
+            carried: Mutex::default(),
             ports: Mutex::default(),
             failures,
             wakeups: wakeups.clone(),
@@ -117,6 +127,27 @@ impl QuicEndpoints {
         Ok(())
     }
 
+    /// Opens the endpoints of carried connections and returns them; none if they are open, or the node is stopping.
+    pub(crate) fn open_carried(&self, socket: impl Fn(Lane) -> Arc<dyn AsyncUdpSocket>) -> io::Result<Vec<Endpoint>> {
+        let mut carried = self.carried.lock();
+        if !carried.is_empty() || self.servers().is_empty() {
+            return Ok(Vec::new());
+        }
+        let open = |lane| {
+            let socket = MeshSocket::new(socket(lane), self.failures.clone());
+            listener(&self.identity(), socket, carrying::MAX_PACKET, &self.wakeups)
+        };
+        *carried = Lane::ALL.into_iter().map(open).collect::<io::Result<_>>()?;
+        Ok(carried.clone())
+    }
+
+    pub(crate) fn has_carried_connections(&self) -> bool {
+        self.carried
+            .lock()
+            .iter()
+            .any(|endpoint| endpoint.open_connections() > 0)
+    }
+
     /// Records that a node has started at an address.
     pub(crate) fn on_peer_running(&self, address: SocketAddr) {
         self.ports.lock().on_peer_running(canonical(address));
@@ -133,7 +164,8 @@ impl QuicEndpoints {
 
     /// Uses this identity to dial and accept new connections. Existing ones stay up.
     pub(crate) fn replace_identity(&self, identity: Identity) {
-        for server in self.servers() {
+        let carried = self.carried.lock();
+        for server in self.servers().iter().chain(&*carried) {
             server.set_server_config(Some(server_config(&identity)));
         }
         *self.identity.lock() = Arc::new(identity);
@@ -144,7 +176,7 @@ impl QuicEndpoints {
         self.identity().trusts(connection)
     }
 
-    fn identity(&self) -> Arc<Identity> {
+    pub(crate) fn identity(&self) -> Arc<Identity> {
         self.identity.lock().clone()
     }
 
@@ -207,15 +239,24 @@ impl QuicEndpoints {
         configure: impl FnOnce(&mut ClientConfig),
     ) -> Result<Handshake<'_>, ConnectError> {
         let to = canonical(to);
-        let port = self.ports.lock().next(to, lane);
-        let (port, client) = self.endpoint_for(lane, to, port)?;
+        let (path, client) = if is_stand_in(to) {
+            let carried = self.carried.lock().get(lane as usize).cloned();
+            (
+                None,
+                carried.ok_or_else(|| io::Error::other("it has no tunnel to a carrier"))?,
+            )
+        } else {
+            let port = self.ports.lock().next(to, lane);
+            let (port, client) = self.endpoint_for(lane, to, port)?;
+            (Some((to, lane, port)), client)
+        };
         let (crypto, unrelated) = self.identity().client();
         let mut config = ClientConfig::new(crypto);
         configure(&mut config);
         Ok(Handshake {
             connecting: client.connect_with(config, in_zone(&self.listen(), to), name)?,
             unrelated,
-            path: (to, lane, port),
+            path,
             ports: &self.ports,
         })
     }
@@ -252,7 +293,8 @@ impl QuicEndpoints {
     pub(crate) async fn close(&self, code: VarInt, reason: &[u8]) {
         let servers = std::mem::take(&mut *self.servers.lock());
         let clients = self.clients.lock().take_all();
-        let all: Vec<&Endpoint> = servers.iter().chain(&clients).collect();
+        let carried = std::mem::take(&mut *self.carried.lock());
+        let all: Vec<&Endpoint> = servers.iter().chain(&clients).chain(&carried).collect();
         all.iter().for_each(|endpoint| endpoint.close(code, reason));
         for endpoint in all {
             endpoint.wait_idle().await;
@@ -280,7 +322,8 @@ impl QuicEndpoints {
 pub(crate) struct Handshake<'a> {
     connecting: quinn::Connecting,
     unrelated: Arc<OnceLock<UnrelatedNode>>,
-    path: (SocketAddr, Lane, SourcePort),
+    /// `None` for a carried connection, which says nothing about ports.
+    path: Option<(SocketAddr, Lane, SourcePort)>,
     ports: &'a Mutex<SourcePorts>,
 }
 
@@ -291,8 +334,8 @@ impl Handshake<'_> {
         if !matches!(
             connected,
             Err(ConnectionError::TimedOut | ConnectionError::LocallyClosed)
-        ) {
-            let (to, lane, port) = self.path;
+        ) && let Some((to, lane, port)) = self.path
+        {
             self.ports.lock().on_answer(to, lane, port);
         }
         connected.map_err(|err| (err, self.unrelated.get().cloned()))
@@ -315,12 +358,17 @@ fn in_zone(listen: &[SocketAddr], mut to: SocketAddr) -> SocketAddr {
     to
 }
 
-fn listener(identity: &Identity, socket: MeshSocket, wakeups: &WakeupSchedule) -> io::Result<Endpoint> {
+fn listener(
+    identity: &Identity,
+    socket: MeshSocket,
+    max_packet: u16,
+    wakeups: &WakeupSchedule,
+) -> io::Result<Endpoint> {
     let mut config = EndpointConfig::new(Arc::new(identity.reset_key.clone()));
     let cid_key = identity.cid_key;
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(cid_key)));
     config.min_reset_interval(RESET_INTERVAL);
-    endpoint(config, Some(server_config(identity)), MAX_PACKET, socket, wakeups)
+    endpoint(config, Some(server_config(identity)), max_packet, socket, wakeups)
 }
 
 /// Listens on a second address, with the port of the `first` one, if this host has it. `protocol` names the listener in

@@ -1,6 +1,7 @@
-//! What the mesh needs of its host: UDP sockets, and the host's addresses.
+//! What the mesh needs of its host: UDP sockets, TCP for tunnels, and the host's addresses.
 
 mod interfaces;
+mod tcp;
 
 use std::fmt;
 use std::io;
@@ -13,6 +14,7 @@ use quinn::AsyncUdpSocket;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use self::interfaces::{interfaces, temporary_addresses};
+pub use self::tcp::{TcpConnection, TcpPort};
 use crate::probe::is_closed;
 use crate::tokio_socket::TokioSocket;
 
@@ -59,9 +61,22 @@ pub trait SocketFactory: Send + Sync + fmt::Debug {
     fn is_closed(&self, _address: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(std::future::ready(false))
     }
+
+    /// Listens on TCP, for a node that carries. By default, the host has no TCP.
+    ///
+    /// # Errors
+    /// The error of the operating system.
+    fn listen_tcp(&self, _bind: SocketAddr) -> io::Result<Box<dyn TcpPort>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Connects to a carrier. By default, the host has no TCP.
+    fn connect_tcp(&self, _to: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn TcpConnection>>> {
+        Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
+    }
 }
 
-/// Real UDP sockets on the current tokio runtime.
+/// Real sockets on the current tokio runtime.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UdpSockets;
 
@@ -81,6 +96,14 @@ impl SocketFactory for UdpSockets {
 
     fn is_closed(&self, address: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(is_closed(address))
+    }
+
+    fn listen_tcp(&self, bind: SocketAddr) -> io::Result<Box<dyn TcpPort>> {
+        tcp::listen(bind)
+    }
+
+    fn connect_tcp(&self, to: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn TcpConnection>>> {
+        Box::pin(tcp::connect(to))
     }
 
     /// Leaves out temporary addresses: other hosts know a node by the stable one.

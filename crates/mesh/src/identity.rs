@@ -28,13 +28,17 @@ use rustls::time_provider::TimeProvider;
 use rustls::{RootCertStore, version::TLS13};
 
 use self::certificate::{Authority, certificate_chain, name_of};
-pub(crate) use self::certificate::{COMMON_NAME, certified_domain, certified_features, certified_node, certified_zone};
+pub(crate) use self::certificate::{
+    COMMON_NAME, certified_domain, certified_features, certified_node, certified_zone, node_and_zone,
+};
 use self::peer_verifier::PeerVerifier;
 pub(crate) use self::peer_verifier::UnrelatedNode;
 use self::trusted::Trusted;
 
 /// Protocol name and major version, agreed in the TLS handshake.
 const ALPN: &[u8] = b"bellwether/1";
+/// Protocol name and major version of tunnels.
+const TUNNEL_ALPN: &[u8] = b"bellwether-tunnel/1";
 /// Time at which certificates are verified, as time since 1970: in 2026. They do not expire, so the clock does not
 /// matter: on a host without a battery, it begins in 1970.
 const VALID_AT: Duration = Duration::from_secs(1_767_225_600);
@@ -42,6 +46,7 @@ const VALID_AT: Duration = Duration::from_secs(1_767_225_600);
 /// TLS identity of a node, with which it dials and accepts connections.
 pub(crate) struct Identity {
     pub(crate) server: Arc<QuicServerConfig>,
+    tunnel_server: Arc<rustls::ServerConfig>,
     client: rustls::ClientConfig,
     server_verifier: Arc<WebPkiServerVerifier>,
     trusted: Arc<Trusted>,
@@ -90,8 +95,12 @@ impl Identity {
         let server_verifier = server_verifier.map_err(|_| IdentityError::NoKey)?;
         let client_verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build();
         let trusted = Arc::new(Trusted::new(client_verifier.map_err(|_| IdentityError::NoKey)?));
+        let server = server_config(&provider, trusted.clone(), leaf.clone(), &key)?;
+        let mut tunnel_server = server.clone();
+        tunnel_server.alpn_protocols = vec![TUNNEL_ALPN.to_vec()];
         Ok(Self {
-            server: server_config(&provider, trusted.clone(), leaf.clone(), &key)?,
+            server: Arc::new(QuicServerConfig::try_from(server).map_err(|_| IdentityError::NoKey)?),
+            tunnel_server: Arc::new(tunnel_server),
             client: client_config(&provider, server_verifier.clone(), leaf, &key)?,
             server_verifier,
             trusted,
@@ -113,6 +122,16 @@ impl Identity {
         (Arc::new(config), unrelated)
     }
 
+    pub(crate) fn tunnel_server(&self) -> Arc<rustls::ServerConfig> {
+        self.tunnel_server.clone()
+    }
+
+    pub(crate) fn tunnel_client(&self) -> Arc<rustls::ClientConfig> {
+        let mut config = self.client.clone();
+        config.alpn_protocols = vec![TUNNEL_ALPN.to_vec()];
+        Arc::new(config)
+    }
+
     /// Server name for dialing a node; `None` stands for a node whose id is not known.
     pub(crate) fn server_name(node: Option<&NodeId>) -> String {
         node.map_or_else(|| COMMON_NAME.to_owned(), name_of)
@@ -122,7 +141,12 @@ impl Identity {
     /// keyring may have been replaced since the handshake.
     pub(crate) fn trusts(&self, connection: &Connection) -> bool {
         let leaf = certificate_chain(connection).and_then(|chain| chain.into_iter().next());
-        leaf.is_some_and(|leaf| self.trusted.has(&leaf, UnixTime::since_unix_epoch(VALID_AT)))
+        leaf.is_some_and(|leaf| self.trusts_certificate(&leaf))
+    }
+
+    /// Whether a certificate was issued by an authority that is trusted now.
+    pub(crate) fn trusts_certificate(&self, leaf: &CertificateDer<'_>) -> bool {
+        self.trusted.has(leaf, UnixTime::since_unix_epoch(VALID_AT))
     }
 }
 
@@ -141,7 +165,7 @@ fn server_config(
     verifier: Arc<dyn ClientCertVerifier>,
     leaf: CertificateDer<'static>,
     key: &KeyPair,
-) -> Result<Arc<QuicServerConfig>, IdentityError> {
+) -> Result<rustls::ServerConfig, IdentityError> {
     let mut config = rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(FixedTime))
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
@@ -150,9 +174,7 @@ fn server_config(
     // No resumption, so that the removal of a secret takes effect at once.
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(Arc::new(
-        QuicServerConfig::try_from(config).map_err(|_| IdentityError::NoKey)?,
-    ))
+    Ok(config)
 }
 
 fn client_config(

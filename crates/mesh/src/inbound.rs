@@ -12,6 +12,7 @@ use bellwether_broker::Scope;
 use bellwether_message::{KeyId, Source, ZoneName};
 use bellwether_protocol::acks::{AWAITED_FOR, Acks};
 use bellwether_protocol::address::canonical;
+use bellwether_protocol::carrying::is_stand_in;
 use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VERSION, Welcome};
 use bellwether_protocol::copies::COPY_REQUEST;
 use bellwether_protocol::feature::Feature;
@@ -27,7 +28,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::hello::{ValidHello, read_hello};
-use self::pending::{PendingHellos, PendingPermit};
+pub(crate) use self::pending::{PendingHellos, PendingPermit};
 use self::streams::receive;
 use crate::close::{Close, is_given_up};
 use crate::control_stream::{self, ControlError};
@@ -68,7 +69,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, pending: Arc
             let _ = incoming.retry();
             continue;
         }
-        let is_of_member = shared.has_member(|member| member.address.ip() == address.ip());
+        let is_of_member = is_stand_in(address) || shared.has_member(|member| member.address.ip() == address.ip());
         let Some(permit) = pending.try_acquire(address.ip(), is_of_member) else {
             shared.unauthenticated.record(address, "too_many");
             incoming.refuse();
@@ -137,10 +138,8 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         false => Scope::Mesh,
     };
     let features = certified_features(&connection);
-    if let Err(close) = shared
-        .admit(&hello.source, hello.advertise, hello.joined, features)
-        .await
-    {
+    let origin = shared.carrying.switch.origin_of(&connection).unwrap_or(hello.advertise);
+    if let Err(close) = shared.admit(&hello.source, origin, hello.joined, features).await {
         if close != Close::OwnDial {
             tracing::debug!(peer = %hello.source, %address, reason = close.name(), "refused a link");
         }
@@ -253,6 +252,9 @@ impl Inbound<'_> {
         let now = shared.started.elapsed();
         shared.lives.on_linked(source, address, self.connection, now);
         shared.update(|roster, now| roster.on_linked(Direction::In, source, address, &self.hello.program_version, now));
+        shared
+            .carrying
+            .on_linked(Direction::In, source, address, self.connection);
         shared.links.on_peer_running(source, address);
         tracing::debug!(peer = %source, %address, "inbound link is up");
         let guard = DownGuard(self);

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::Source;
+use bellwether_protocol::carrying::is_stand_in;
 use bellwether_protocol::known_members::KnownMember;
 use bellwether_protocol::link_problem::LinkProblem;
 use bellwether_protocol::member::MemberState;
@@ -115,7 +116,7 @@ impl Shared {
         let living = members
             .into_iter()
             .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
-            .filter(|member| !self.lives.is_ephemeral(&member.node));
+            .filter(|member| !self.lives.is_ephemeral(&member.node) && !is_stand_in(member.address));
         let living: Vec<_> = living
             .map(|member| KnownMember {
                 zone: self.in_other_zone(&member.node).map(|other| other.zone().clone()),

@@ -29,6 +29,7 @@ mod metrics;
 mod unauthenticated;
 
 mod blocking;
+mod carrying;
 mod catch_up;
 mod close;
 mod confirmation;
@@ -61,10 +62,11 @@ mod later_version;
 mod testing;
 
 pub use self::blocking::{READ_AGAIN_AFTER, on_disk, on_thread};
+pub use self::carrying::TunnelFigures;
 pub use self::confirmation::Outcome;
 pub use self::copies::CopySettings;
 pub use self::endpoint::bind_second;
-pub use self::host::{SocketFactory, UdpSockets};
+pub use self::host::{SocketFactory, TcpConnection, TcpPort, UdpSockets};
 pub use self::identity::IdentityError;
 pub use self::keys::MemberKeys;
 pub use self::lives::{ForgetError, NoticeFiles};
@@ -83,6 +85,7 @@ pub use self::subscription::{
 pub use self::supervisor::Supervisor;
 pub use self::unauthenticated::UnauthenticatedPeers;
 pub use self::work_stream::{NoWorkStream, WorkReader, WorkStream, WorkStreamClosed, WorkWriter};
+pub use bellwether_protocol::carrying::is_stand_in;
 pub use bellwether_protocol::conflict::REPORTED_FOR as DUPLICATE_REPORTED_FOR;
 pub use bellwether_protocol::feature::{Feature, Features};
 pub use bellwether_protocol::known_members::KnownMember;

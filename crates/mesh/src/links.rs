@@ -101,6 +101,15 @@ impl Links {
         }
     }
 
+    /// Records that tunnels lead to the nodes at these addresses: links to them that are not up dial at once.
+    pub(crate) fn on_tunnels_to(&self, addresses: &[SocketAddr]) {
+        let table = self.table.lock();
+        let links = addresses.iter().filter_map(|address| table.by_address.get(address));
+        links
+            .filter(|link| !link.is_up())
+            .for_each(|link| link.dial_now.notify_one());
+    }
+
     /// Stops the links to a node that has left for good. They would otherwise go on dialing for some seconds.
     pub(crate) fn on_left_for_good(&self, node: &NodeId) {
         let is_meant =
@@ -254,6 +263,8 @@ impl Links {
         for link in self.table.lock().by_address.values() {
             let mut state = link.lock();
             match state.session.upgrade() {
+                // Guests in different networks may have the same address.
+                Some(session) if session.peer.node != source.node && session.is_carried() => {}
                 Some(session) if session.peer.node != source.node && link.address == address => session.redial.cancel(),
                 Some(session) if session.peer.node == source.node && session.peer.epoch < source.epoch => {
                     session.redial.cancel();

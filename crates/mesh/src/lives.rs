@@ -356,6 +356,14 @@ impl Mesh {
             let life = |node| MemberLife::of(node, row(node), state.notices.get(node), registrar.traits(node));
             names.into_iter().filter_map(life).collect()
         };
+        let (carriers, mut carried) = (self.carriers(), self.carried());
+        for member in &mut all {
+            member.carries = carriers.contains(&member.node);
+            member.carried_by = carried
+                .remove(&member.node)
+                .filter(|_| member.life.runs())
+                .unwrap_or_default();
+        }
         for member in all.iter_mut().filter(|_| self.shared.zones.is_some()) {
             member.zone = self.zone_of(&member.node).or(member.zone.take());
             let features = self.shared.in_other_zone(&member.node).and_then(|other| other.features);

@@ -21,7 +21,7 @@ use bellwether_protocol::roster::Gossiped;
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
 use tokio::sync::{mpsc, watch};
 
-pub(crate) use self::message::GossipMessage;
+pub(crate) use self::message::{GossipMessage, without_stand_ins};
 use self::rounds::{RoundTrips, Rounds};
 use self::silent::Silent;
 use self::transport::{Inbox, LinkSocket, LinkTransport, SendGossip, State};

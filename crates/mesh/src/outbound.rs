@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bellwether_protocol::backoff::Backoff;
+use bellwether_protocol::carrying::{StandIn, WayChoice};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::roster::Direction;
 use quinn::ConnectionError;
@@ -11,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::close::Close;
-use crate::dial::{LinkError, dial};
+use crate::dial::{LinkError, answers_directly, dial};
 use crate::dial_limits::Dial;
 use crate::identity::certified_features;
 use crate::links::{Command, Link};
@@ -25,11 +26,12 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// Dials, serves, and dials again, until the link is stopped.
 pub(crate) async fn run(shared: Arc<Shared>, link: Arc<Link>, mut commands: mpsc::Receiver<Command>) {
     let mut backoff = Backoff::default();
+    let mut way = WayChoice::default();
     let mut was_up = false;
     loop {
         let ended = tokio::select! {
             () = link.stop.cancelled() => return,
-            ended = serve(&shared, &link, &mut commands) => ended,
+            ended = serve(&shared, &link, &mut way, &mut commands) => ended,
         };
         match ended {
             Ended::Lost { after } => {
@@ -96,14 +98,21 @@ async fn turn<'a>(shared: &'a Shared, link: &Link) -> Dial<'a> {
     }
 }
 
-async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Receiver<Command>) -> Ended {
+async fn serve(
+    shared: &Arc<Shared>,
+    link: &Arc<Link>,
+    way: &mut WayChoice,
+    commands: &mut mpsc::Receiver<Command>,
+) -> Ended {
     let turn = turn(shared, link).await;
     let number = shared.links.next_attempt();
     // Once a node is gone, another member may get its address.
     let expected = link.expected().filter(|node| shared.roster.lock().is_running(node));
+    let switch = &shared.carrying.switch;
+    let stand_in = way.next(switch.node_at(link.address, link.expected().as_ref()));
     let dialed = match dial(
         shared,
-        (link, link.address),
+        (link, stand_in.map_or(link.address, StandIn::address)),
         expected.as_ref(),
         Lane::Urgent,
         number,
@@ -126,7 +135,8 @@ async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Rece
         return Ended::OtherZone;
     }
     let (joined, features) = (dialed.welcome.joined, certified_features(&dialed.connection));
-    if let Err(close) = shared.admit(&peer, link.address, joined, features).await {
+    let origin = switch.origin_of(&dialed.connection).unwrap_or(link.address);
+    if let Err(close) = shared.admit(&peer, origin, joined, features).await {
         Close::Gone.close(&dialed.connection);
         tracing::debug!(%peer, address = %link.address, reason = close.name(), "dropped a link");
         return Ended::NotUp;
@@ -141,7 +151,11 @@ async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Rece
         roster.on_linked(Direction::Out, peer, link.address, &program_version, now);
         roster.on_round_trip(peer, session.round_trip());
     });
-    tracing::debug!(%peer, address = %link.address, "outbound link is up");
+    shared
+        .carrying
+        .on_linked(Direction::Out, peer, link.address, &dialed.connection);
+    way.on_up(stand_in);
+    tracing::debug!(%peer, address = %link.address, is_carried = session.is_carried(), "outbound link is up");
     let guard = DownGuard {
         shared,
         session: &session,
@@ -149,6 +163,10 @@ async fn serve(shared: &Arc<Shared>, link: &Arc<Link>, commands: &mut mpsc::Rece
     let ended = tokio::select! {
         ended = ControlLoop::new(shared, &session).run(dialed.send, dialed.recv, commands) => ended,
         () = session.redial.cancelled() => Err(LinkError::Redial),
+        () = answers_directly(shared, link, &peer.node), if stand_in.is_some() => {
+            way.on_probe_answered();
+            Ok(())
+        }
     };
     let reason = dialed.connection.close_reason();
     if reason == Some(ConnectionError::Reset) {

@@ -101,6 +101,16 @@ impl AddressKeeper {
                 shared.dial_all_now();
             }
             shared.set_address_problem(problem);
+            let address = shared
+                .carrying
+                .address_to_advertise(&shared.own.node, shared.started.elapsed());
+            if address != shared.advertise() {
+                match address == self.current.advertise {
+                    true => tracing::info!(%address, "no other node has this node's address any more"),
+                    false => tracing::info!(%address, "another node has this node's address: advertising a stand-in"),
+                }
+                shared.advertise_anew(address);
+            }
         }
     }
 
@@ -146,21 +156,27 @@ impl AddressKeeper {
             "the network of this host has changed: the node takes another address"
         );
         self.current = chosen;
-        shared.advertise.send_replace(chosen.advertise);
-        shared.update(|roster, now| roster.on_moved(chosen.advertise, now));
-        // Peers learn the address from the hello of a link. Links from the listening port have not been closed.
-        for session in shared.links.sessions() {
-            session.redial.cancel();
-        }
-        if let Some(zones) = &shared.zones {
-            zones.exchange_now();
-        }
-        shared.dial_all_now();
+        shared.carrying.on_moved(chosen.advertise);
+        shared.advertise_anew(chosen.advertise);
         Ok(())
     }
 }
 
 impl Shared {
+    /// Has the other nodes dial this node at another address.
+    fn advertise_anew(self: &Arc<Self>, address: SocketAddr) {
+        self.advertise.send_replace(address);
+        self.update(|roster, now| roster.on_moved(address, now));
+        // Peers learn the address from the hello of a link. Links from the listening port have not been closed.
+        for session in self.links.sessions() {
+            session.redial.cancel();
+        }
+        if let Some(zones) = &self.zones {
+            zones.exchange_now();
+        }
+        self.dial_all_now();
+    }
+
     /// Records why other hosts cannot reach this node, and logs a change.
     pub(crate) fn set_address_problem(&self, problem: Option<NoAddress>) {
         if std::mem::replace(&mut *self.address_problem.lock(), problem.clone()) == problem {

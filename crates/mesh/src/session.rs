@@ -10,6 +10,7 @@ use bellwether_lock::Mutex;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, Pattern, Source};
 use bellwether_protocol::acks::AWAITED_FOR;
+use bellwether_protocol::carrying::is_stand_in;
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::member::{Member, MemberState};
@@ -152,6 +153,11 @@ impl Session {
         &self.connection
     }
 
+    /// Whether its connections go through tunnels.
+    pub(crate) fn is_carried(&self) -> bool {
+        is_stand_in(self.connection.remote_address())
+    }
+
     pub(crate) async fn closed(&self) {
         self.connection.closed().await;
     }
@@ -254,13 +260,17 @@ impl Session {
                 let turn = self.turn_of_lane(shared).await;
                 dial(shared, (&self.link, to), Some(&self.peer.node), lane, self.number, turn).await
             };
-            let mut dialed = dial(self.link.address).await;
+            let address = match self.is_carried() {
+                true => self.connection.remote_address(),
+                false => self.link.address,
+            };
+            let mut dialed = dial(address).await;
             // The peer runs, so silence may mean that its answers do not reach this port. Further dials take others.
             for _ in 1..SourcePort::KINDS {
                 if !matches!(dialed, Err(LinkError::NoAnswer)) {
                     break;
                 }
-                dialed = dial(self.link.address).await;
+                dialed = dial(address).await;
             }
             // A balancer leads each lane to any node, whose certificate then has the wrong name.
             if matches!(dialed, Err(LinkError::Connection(_)))

@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use self::member_log::MemberLog;
 use crate::away::Absences;
+use crate::carrying::{self, Carrying};
 use crate::clocks::Clocks;
 use crate::close::is_for_good;
 use crate::copies::{self, Copies};
@@ -83,6 +84,7 @@ pub(crate) struct Shared {
     /// See [`Mesh::watch_reach`](crate::Mesh::watch_reach).
     pub(crate) reach_changed: watch::Sender<()>,
     pub(crate) links: Links,
+    pub(crate) carrying: Carrying,
     pub(crate) dial_limits: DialLimits,
     /// `None` if no instance has copies.
     pub(crate) copies: Option<Copies>,
@@ -145,6 +147,7 @@ impl Shared {
             for tick in (0..TICKS_PER_CHECK).cycle() {
                 let delay = interval.tick().await.elapsed();
                 shared.tick(delay, tick == 0);
+                carrying::tick(&shared);
             }
         });
         copies::start(self);

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bellwether_protocol::carrying::is_stand_in;
+
 use crate::log_budget::LogBudget;
 
 /// Minimum time between two warnings.
@@ -39,6 +41,10 @@ impl UnauthenticatedPeers {
     }
 
     pub(crate) fn record(&self, address: SocketAddr, reason: &str) {
+        // Only nodes with the secret have tunnels. A carrier that has stalled delivers handshakes that are long over.
+        if is_stand_in(address) {
+            return;
+        }
         let refused = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
         if self.warnings.allows() {
             tracing::warn!(

@@ -111,6 +111,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets whether the node also listens on TCP, and carries the links of nodes that cannot reach each other over UDP.
+    /// Default: no.
+    pub fn carry(mut self, carries: bool) -> Self {
+        self.config.carries = carries;
+        self
+    }
+
     /// Sets what fails together with the node, such as its availability zone or rack. Default: nothing.
     pub fn domain(mut self, domain: impl Into<String>) -> Self {
         self.config.domain = Some(domain.into());

@@ -141,6 +141,12 @@ pub struct MemberLife {
     /// Whether it has the setting `ephemeral`; `ephemeral` in JSON.
     #[serde(rename = "ephemeral")]
     pub is_ephemeral: bool,
+    /// Whether it has the setting `carry`. Known only within its zone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub carries: bool,
+    /// The carriers of its links with this node; empty if both links are direct. An end of the links may be among them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub carried_by: Vec<NodeId>,
     /// Whether it may be a voter of streams.
     #[serde(skip)]
     pub may_vote: bool,
@@ -170,6 +176,8 @@ impl MemberLife {
             zone: notice.and_then(|notice| notice.zone.clone()),
             domain: traits.and_then(|traits| traits.domain.clone()),
             is_ephemeral: traits.is_some_and(|traits| traits.is_ephemeral),
+            carries: false,
+            carried_by: Vec::new(),
             may_vote: may_vote.or(notice.map(|notice| notice.may_vote)).unwrap_or(false),
         })
     }

@@ -66,7 +66,10 @@ impl LinkProblem {
         let (name, text) = match failure {
             DialFailure::NoAnswer => (
                 "no_answer",
-                format!("no answer from {address}: does a node run there, and do firewalls let UDP pass?"),
+                format!(
+                    "no answer from {address}: does a node run there, and do firewalls let UDP pass? If they cannot, \
+                     start the seeds with --carry"
+                ),
             ),
             DialFailure::NoSocket(error) => ("no_socket", format!("this host cannot send to {address}: {error}")),
             DialFailure::OtherSecret => (
@@ -110,7 +113,7 @@ impl LinkProblem {
                 "not_dialed_back",
                 format!(
                     "the node at {address} does not reach this one at {own}: check `advertise`, and whether firewalls \
-                     let UDP pass"
+                     let UDP pass; behind NAT, start the seeds with --carry"
                 ),
             ),
         };

@@ -102,10 +102,13 @@ pub(super) fn name_of(node: &NodeId) -> String {
 
 /// Returns the node id in the certificate that the other end has proven to own.
 pub(crate) fn certified_node(connection: &Connection) -> Option<NodeId> {
-    let chain = certificate_chain(connection)?;
-    let leaf = EndEntityCert::try_from(chain.first()?).ok()?;
-    let id = leaf.valid_dns_names().find_map(|name| name.strip_suffix(ID_SUFFIX))?;
-    NodeId::new(id).ok()
+    NodeId::new(&label(certificate_chain(connection)?.first()?, ID_SUFFIX)?).ok()
+}
+
+/// The node id and the zone in a certificate.
+pub(crate) fn node_and_zone(leaf: &CertificateDer<'_>) -> Option<(NodeId, Option<ZoneName>)> {
+    let zone = label(leaf, ZONE_SUFFIX).and_then(|zone| ZoneName::new(&zone).ok());
+    Some((NodeId::new(&label(leaf, ID_SUFFIX)?).ok()?, zone))
 }
 
 /// The zone in the certificate that the other end has proven to own. A node that names one answers requests about zones.
@@ -119,9 +122,15 @@ pub(crate) fn certified_domain(connection: &Connection) -> Option<ZoneName> {
 }
 
 fn certified_label(connection: &Connection, suffix: &str) -> Option<ZoneName> {
-    let chain = certificate_chain(connection)?;
-    let leaf = EndEntityCert::try_from(chain.first()?).ok()?;
-    ZoneName::new(leaf.valid_dns_names().find_map(|name| name.strip_suffix(suffix))?).ok()
+    ZoneName::new(&label(certificate_chain(connection)?.first()?, suffix)?).ok()
+}
+
+/// The first name in a certificate with this suffix, without the suffix.
+fn label(leaf: &CertificateDer<'_>, suffix: &str) -> Option<String> {
+    let leaf = EndEntityCert::try_from(leaf).ok()?;
+    leaf.valid_dns_names()
+        .find_map(|name| name.strip_suffix(suffix))
+        .map(str::to_owned)
 }
 
 /// The features in the certificate that the other end has proven to own.

@@ -21,14 +21,14 @@ pub(crate) struct PendingHellos {
 }
 
 /// Counts one connection as pending until it is dropped.
-pub(super) struct PendingPermit {
+pub(crate) struct PendingPermit {
     pending: Arc<PendingHellos>,
     address: IpAddr,
 }
 
 impl PendingHellos {
     /// Admits a connection from this address; `None` if too many are pending.
-    pub(super) fn try_acquire(self: &Arc<Self>, address: IpAddr, is_of_member: bool) -> Option<PendingPermit> {
+    pub(crate) fn try_acquire(self: &Arc<Self>, address: IpAddr, is_of_member: bool) -> Option<PendingPermit> {
         let mut by_address = self.by_address.lock();
         let all: usize = by_address.values().sum();
         let limit = if is_of_member { MAX_PENDING } else { MAX_PENDING / 2 };

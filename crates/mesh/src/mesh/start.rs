@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::Mesh;
 use crate::away::Absences;
+use crate::carrying::{self, Carrying};
 use crate::copies::{Copies, CopySettings};
 use crate::dial_limits::DialLimits;
 use crate::endpoint::QuicEndpoints;
@@ -74,6 +75,8 @@ pub struct MeshSettings {
     pub stream_votes: bool,
     /// Whether the node comes and goes without notice, and keeps nothing for others. Default: no.
     pub is_ephemeral: bool,
+    /// Whether the node also listens on TCP, and carries the links of nodes that UDP does not reach. Default: no.
+    pub carries: bool,
     /// What fails together with the node, such as its rack. Default: none.
     pub domain: Option<ZoneName>,
     /// Where the node keeps which members have stopped or are down. Default: in memory.
@@ -102,6 +105,7 @@ impl MeshSettings {
             work_streams: None,
             stream_votes: false,
             is_ephemeral: false,
+            carries: false,
             domain: None,
             notices: NoticeFiles {
                 disk: Arc::new(OsDisk),
@@ -141,6 +145,10 @@ impl Mesh {
                 true => features.with(Feature::FirstJoin),
                 false => features,
             };
+            let features = match settings.carries {
+                true => features.with(Feature::Carries),
+                false => features,
+            };
             let bind = |address| {
                 let place = (settings.zone.as_ref(), settings.domain.as_ref());
                 let identity = Identity::new(&settings.keyring, &own.node, &settings.cluster, place, features)?;
@@ -154,6 +162,9 @@ impl Mesh {
             };
             let (endpoints, keeper, address_problem) = listen(&settings, &sockets, bind).await?;
             let advertise = keeper.current.advertise;
+            let address = keeper.current.listen;
+            let tcp_port = settings.carries.then(|| sockets.listen_tcp(address)).transpose();
+            let tcp_port = tcp_port.map_err(|source| MeshError::Carry { address, source })?;
             let known_members = KnownMembers::new(own.node.clone(), settings.known_members);
             let has_joined = settings.seeds.is_empty() && known_members.expected().next().is_none();
             let (gossip_inbox, inbox) = mpsc::channel(INBOX);
@@ -190,6 +201,7 @@ impl Mesh {
                 reach_changed: watch::Sender::default(),
                 broker,
                 links: Links::default(),
+                carrying: Carrying::new(&own, advertise, sockets),
                 dial_limits: DialLimits::default(),
                 copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
                 supervisor,
@@ -254,6 +266,11 @@ impl Mesh {
                 .supervisor
                 .spawn_forever("absences", this.clone().note_absences());
             this.shared.spawn_tasks(Arc::new(gossip), settings.seeds, keeper);
+            if let Some(port) = tcp_port {
+                tracing::info!(%address, "carrying for other nodes, on TCP");
+                let accept = carrying::accept(this.shared.clone(), address, port);
+                this.shared.supervisor.spawn_forever("accept tunnels", accept);
+            }
             Ok(this)
         })
     }
@@ -334,4 +351,12 @@ pub enum MeshError {
     /// Gossip did not start.
     #[error("gossip did not start: {0:#}")]
     Gossip(anyhow::Error),
+    /// The TCP port of a carrier cannot be opened.
+    #[error("cannot listen on {address} (TCP), which `carry` needs; choose another port with --listen")]
+    Carry {
+        /// The address to listen on.
+        address: SocketAddr,
+        /// The cause.
+        source: io::Error,
+    },
 }

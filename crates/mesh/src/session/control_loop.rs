@@ -21,6 +21,7 @@ use crate::control_stream;
 use crate::dial::LinkError;
 use crate::endpoint::KEEP_ALIVE;
 use crate::links::Command;
+use crate::membership::without_stand_ins;
 use crate::shared::Shared;
 use crate::writer::FeedWriter;
 
@@ -232,6 +233,10 @@ async fn send_gossip(shared: Arc<Shared>, session: Arc<Session>) -> Result<(), L
     };
     loop {
         while let Some(message) = link.next_gossip() {
+            let message = match session.features.has(Feature::Tunnels) {
+                true => message,
+                false => without_stand_ins(message),
+            };
             let message = match &mut last {
                 Some(last) => last.encode(message),
                 None => message,

@@ -349,6 +349,7 @@ fn mesh_settings(config: &Config, ring: Arc<KeyRing>) -> MeshSettings {
     settings.gossip_interval = config.gossip_interval;
     settings.domain = config.domain.as_deref().and_then(|domain| domain.parse().ok());
     (settings.stream_votes, settings.is_ephemeral) = (config.stream_votes, config.is_ephemeral);
+    settings.carries = config.carries;
     settings.program_version = config.version.to_owned();
     settings
 }
