@@ -90,6 +90,7 @@ impl NodeContext {
             let own = Impairment {
                 cannot_write: refuses_copies(&self),
                 unlinked: links.lasting(mesh.unlinked().into_iter().map(|other| other.node), self.uptime()),
+                carried: mesh.carried().into_keys().collect(),
             };
             if std::mem::replace(&mut could_not_write, own.cannot_write) != own.cannot_write {
                 of_others.send_modify(|_| {});
@@ -137,9 +138,11 @@ impl NodeContext {
             }
             while let Some((node, failing)) = asked.next().await {
                 if let Some(epoch) = failing.filter(|_| !self.impairments.cannot_write(&node)) {
-                    let (cannot_write, unlinked) = (true, BTreeSet::new());
-                    self.impairments
-                        .on_impaired(Impaired(node, epoch, Impairment { cannot_write, unlinked }));
+                    let said = Impairment {
+                        cannot_write: true,
+                        ..Impairment::default()
+                    };
+                    self.impairments.on_impaired(Impaired(node, epoch, said));
                 }
             }
         };
@@ -191,5 +194,16 @@ pub(super) fn add_impairments(node: &NodeContext, placement: &mut Placement) {
             placement.going.entry(other.clone()).or_insert(Going::Unwritable);
         }
         placement.unlinked.insert(other.clone(), said.unlinked.clone());
+        placement.carried.insert(other.clone(), said.carried.clone());
+    }
+    if let Some(carried) = node
+        .mesh
+        .as_ref()
+        .map(Mesh::carried)
+        .filter(|carried| !carried.is_empty())
+    {
+        placement
+            .carried
+            .insert(node.own().clone(), carried.into_keys().collect());
     }
 }

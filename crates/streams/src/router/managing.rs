@@ -30,7 +30,7 @@ pub(crate) enum Former {
 pub(crate) enum NewHome {
     /// A user has named this node. Only then is a stream created before the node has joined.
     Named,
-    /// At this node, unless it is ephemeral, is about to go, or cannot write.
+    /// At this node, unless it is ephemeral, is about to go, cannot write, or reaches the voters only through carriers.
     Here,
     /// Like `Here`, but a node that may not vote prefers one that may.
     Voter,
@@ -121,6 +121,11 @@ impl Router {
     /// The node that is to keep a new stream in place of this one, if there is one.
     fn other_home(&self, id: StreamId, new_home: NewHome) -> Option<NodeId> {
         let placement = self.node.placement(id);
+        if new_home != NewHome::Named
+            && let Some(home) = placement.directly_linked_home(self.node.own())
+        {
+            return Some(home.clone());
+        }
         let goes = placement.going.contains_key(self.node.own());
         let prefers_voter = goes || (new_home == NewHome::Voter && !placement.home_may_vote);
         let mut prospects = placement.prospects.iter().filter(|_| new_home != NewHome::Named);

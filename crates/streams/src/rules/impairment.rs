@@ -23,6 +23,9 @@ pub(crate) struct Impairment {
     pub(crate) cannot_write: bool,
     /// The running nodes of its zone with which it has no link.
     pub(crate) unlinked: BTreeSet<NodeId>,
+    /// The nodes with which a link goes through carriers.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) carried: BTreeSet<NodeId>,
 }
 
 /// Since when each link of this node has been missing.
@@ -57,7 +60,8 @@ impl Beliefs {
         self.0.is_empty() && *own == Impairment::default()
     }
 
-    /// The `members` that are to be told now. Missing links matter only to a node that `keeps_streams`.
+    /// The `members` that are to be told now. Missing links matter only to a node that `keeps_streams`; carried
+    /// links also to their other ends, which may have to choose another home for a new stream.
     pub(crate) fn due(
         &mut self,
         own: &Impairment,
@@ -69,7 +73,11 @@ impl Beliefs {
         let is_due = |(node, _): &(&NodeId, &Epoch)| match self.0.get(*node) {
             Some((_, Belief::Known(told))) => told != own,
             Some((_, Belief::Unknown(again_at))) => now >= *again_at,
-            None => own.cannot_write || (!own.unlinked.is_empty() && keeps_streams(node)),
+            None => {
+                own.cannot_write
+                    || own.carried.contains(*node)
+                    || (*own != Impairment::default() && keeps_streams(node))
+            }
         };
         let due = Vec::from_iter(members.iter().filter(is_due).take(TOLD_AT_ONCE));
         for (node, epoch) in &due {

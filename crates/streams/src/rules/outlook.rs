@@ -40,6 +40,8 @@ pub struct Outlook {
     pub domains: BTreeMap<NodeId, ZoneName>,
     /// The running nodes with which a member says that it has no link.
     pub unlinked: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// The nodes with which a member says that a link is carried.
+    pub carried: BTreeMap<NodeId, BTreeSet<NodeId>>,
     /// Number of the other members that may vote and are expected to stay, also if they are absent.
     pub lasting_voters: usize,
 }
@@ -58,7 +60,7 @@ pub enum Leave {
     Needed,
 }
 
-/// A holder that has to make way, because it has no link with another holder or its domain has most copies, and the
+/// A holder that has to make way, because it has no direct link with another copy or its domain has most copies, and the
 /// candidates that would be better.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Crowding {
@@ -76,10 +78,17 @@ impl Outlook {
 
     /// The number of `nodes` that have no link with `node`. They could not elect a home together with it.
     fn missing_links<'a>(&self, node: &NodeId, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
-        let misses = |one: &NodeId, other: &NodeId| self.unlinked.get(one).is_some_and(|all| all.contains(other));
         nodes
             .into_iter()
-            .filter(|other| misses(node, other) || misses(other, node))
+            .filter(|other| either_names(&self.unlinked, node, other))
+            .count()
+    }
+
+    /// The number of `nodes` whose link with `node` is carried. One death could take a voter, and the way between two others.
+    fn carried_links<'a>(&self, node: &NodeId, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
+        nodes
+            .into_iter()
+            .filter(|other| either_names(&self.carried, node, other))
             .count()
     }
 
@@ -98,7 +107,11 @@ impl Outlook {
             return None;
         }
         let missing_without = |holder: &NodeId, node: &NodeId| {
-            self.missing_links(node, stream.holders.iter().filter(|other| *other != holder))
+            let others = stream.holders.iter().filter(|other| *other != holder);
+            (
+                self.missing_links(node, others.clone()),
+                self.carried_links(node, others.chain([&stream.home])),
+            )
         };
         let replaced = |holder: &NodeId, is_better: &dyn Fn(&NodeId) -> bool| {
             let free = self.pool(stream).iter().filter(|node| !stream.holders.contains(node));
@@ -112,7 +125,7 @@ impl Outlook {
             .holders
             .iter()
             .find_map(|holder| match missing_without(holder, holder) {
-                0 => None,
+                (0, 0) => None,
                 missing => replaced(holder, &|node| missing_without(holder, node) < missing),
             });
         if unlinked.is_some() {
@@ -143,6 +156,12 @@ impl Outlook {
             stream.copies()
         }
     }
+}
+
+/// Whether one of two nodes has named the other.
+pub(super) fn either_names(said: &BTreeMap<NodeId, BTreeSet<NodeId>>, one: &NodeId, other: &NodeId) -> bool {
+    let names = |one, other| said.get(one).is_some_and(|all| all.contains(other));
+    names(one, other) || names(other, one)
 }
 
 /// A stream with all that its home knows of the copies and the members, at one moment.
@@ -259,6 +278,7 @@ impl Situation<'_> {
                 (
                     !outlook.may_vote.contains(node),
                     unlinked,
+                    outlook.carried_links(node, taken.iter().copied()),
                     neighbours,
                     !has_files.0,
                     !has_files.1,

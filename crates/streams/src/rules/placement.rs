@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bellwether_message::{NodeId, ZoneName};
 
-use crate::rules::outlook::{Going, Outlook};
+use crate::rules::outlook::{Going, Outlook, either_names};
 use crate::rules::{COPIES_FOR_FAILOVER, Definition};
 
 /// A member in the zone of the home that runs, stays, and can keep copies.
@@ -25,11 +25,12 @@ pub(crate) struct Placement {
     pub(crate) home_may_vote: bool,
     /// In the order in which they are asked. It differs from stream to stream, so that copies are spread.
     pub(crate) prospects: Vec<Prospect>,
-    /// See [`Outlook`] for these four.
+    /// See [`Outlook`] for these five.
     pub(crate) lasting_voters: usize,
     pub(crate) going: BTreeMap<NodeId, Going>,
     pub(crate) domains: BTreeMap<NodeId, ZoneName>,
     pub(crate) unlinked: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    pub(crate) carried: BTreeMap<NodeId, BTreeSet<NodeId>>,
 }
 
 impl Placement {
@@ -71,7 +72,27 @@ impl Placement {
             going: self.going,
             domains: self.domains,
             unlinked: self.unlinked,
+            carried: self.carried,
             lasting_voters: self.lasting_voters,
+        }
+    }
+
+    /// A better home for a new stream than this node, `own`, if that is not among three voters with direct links.
+    pub(crate) fn directly_linked_home(&self, own: &NodeId) -> Option<&NodeId> {
+        let carried = self.carried.get(own)?;
+        // The other end of a carried link tells this node of all its carried links. Until then, it may have any.
+        let is_known = |node: &&NodeId| !carried.contains(*node) || self.carried.contains_key(*node);
+        let voters = self.prospects.iter().filter(|prospect| prospect.may_vote);
+        let voters = voters.map(|prospect| &prospect.node).filter(is_known);
+        let are_direct = |one: &NodeId, other: &NodeId| one != other && !either_names(&self.carried, one, other);
+        let has_partners = |home: &NodeId| {
+            let near = Vec::from_iter(voters.clone().filter(|voter| are_direct(home, voter)));
+            near.iter().any(|one| near.iter().any(|other| are_direct(one, other)))
+        };
+        if has_partners(own) {
+            None
+        } else {
+            voters.clone().find(|voter| has_partners(voter))
         }
     }
 
