@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bellwether_message::NodeId;
 use bellwether_protocol::feature::Feature;
+use bellwether_protocol::member::{Member, MemberState};
 
 use crate::mesh::Mesh;
 
@@ -40,6 +41,19 @@ impl Mesh {
             .iter()
             .map(|(node, peer)| (node.clone(), peer.carriers.clone()))
             .collect()
+    }
+
+    /// The carrier that was the last to lead to all these members, if it is not alive. It may be one of them.
+    pub fn lost_carrier_of<'a>(&self, members: impl IntoIterator<Item = &'a NodeId>) -> Option<NodeId> {
+        let carried = self.carried();
+        let mut of_each = members.into_iter().map(|member| carried.get(member));
+        let first = of_each
+            .next()?
+            .filter(|first| of_each.all(|other| other == Some(*first)))?;
+        let [carrier] = &first[..] else { return None };
+        let is_alive =
+            |row: &Member| row.node == *carrier && matches!(row.state, MemberState::Own | MemberState::Alive);
+        (!self.shared.has_member(is_alive)).then(|| carrier.clone())
     }
 
     /// Metrics of the tunnels.

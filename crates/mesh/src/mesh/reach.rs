@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bellwether_message::NodeId;
+use bellwether_protocol::feature::Feature;
 use bellwether_protocol::member::{Member, MemberState};
 use bellwether_protocol::roster::Unlinked;
 use tokio::sync::watch;
@@ -40,6 +41,17 @@ impl Mesh {
         let members = self.shared.all_members().borrow();
         let is_away = |member: &Member| matches!(member.state, MemberState::Own | MemberState::Down);
         members.iter().all(is_away) && (members.len() > 1 || is_missing_any)
+    }
+
+    /// Whether this node is ephemeral, and reaches a member that does not reach it: a laptop behind a router.
+    pub fn is_unreachable_ephemeral(&self) -> bool {
+        self.own_features().has(Feature::Ephemeral) && self.shared.has_member(|row| row.outbound && !row.inbound)
+    }
+
+    /// Whether a link from any member of this zone is up.
+    pub fn is_dialed(&self) -> bool {
+        self.shared
+            .has_member(|row| row.state != MemberState::Own && row.inbound)
     }
 
     /// Notified when the [unreached](Self::unreached) nodes change, when [`is_cut_off`](Self::is_cut_off) changes, and when subscriptions

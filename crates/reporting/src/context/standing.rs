@@ -59,7 +59,7 @@ impl Context {
         };
         let is_offline = self
             .mesh()
-            .is_some_and(|mesh| mesh.is_ephemeral(self.id()) && mesh.is_cut_off());
+            .is_some_and(|mesh| mesh.is_ephemeral(self.id()) && (mesh.is_cut_off() || mesh.is_unreachable_ephemeral()));
         !(is_adrift || is_offline || self.doubts_itself())
     }
 }

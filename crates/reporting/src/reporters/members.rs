@@ -3,6 +3,7 @@
 //! [`ClusterWatch`] decides which changes to report, and which node reports them. This module feeds it events and
 //! publishes the results.
 
+mod guests;
 mod messages;
 mod pages;
 mod sides;
@@ -22,6 +23,7 @@ use bellwether_problems::{Kind, Problem};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
+use self::guests::GuestPages;
 use self::messages::{cluster_health, cluster_membership, read_report};
 use self::pages::{GroupPage, SidePage};
 use self::witnesses::Witnesses;
@@ -128,6 +130,7 @@ struct Reporter {
     witnesses: Witnesses,
     side_page: SidePage,
     group_page: GroupPage,
+    guest_pages: GuestPages,
     started_at: Instant,
 }
 
@@ -146,6 +149,7 @@ impl Reporter {
             witnesses: Witnesses::default(),
             side_page: SidePage::default(),
             group_page: GroupPage::new(mesh),
+            guest_pages: GuestPages::default(),
             started_at: Instant::now(),
         }
     }
@@ -342,13 +346,15 @@ impl Reporter {
             match effect {
                 Effect::Announce(announcement) => {
                     let has_failed = announcement.change == Change::Failed;
-                    let is_in_group = has_failed && self.losses.together().contains(&announcement.node);
+                    let of_carrier = guests::paged_as(node, &announcement.node);
+                    let is_in_group =
+                        has_failed && of_carrier.is_none() && self.losses.together().contains(&announcement.node);
                     has_group |= is_in_group;
                     Self::announce(
                         node,
                         &announcement,
                         Audience::Mesh,
-                        is_in_group.then(|| self.group_page.key()),
+                        is_in_group.then(|| self.group_page.key()).or(of_carrier),
                     );
                 }
                 Effect::Membership(membership) => {

@@ -41,9 +41,12 @@ pub(super) async fn watch_links(node: ReportersPart, mesh: Mesh) {
             }
             _ => turn(LivingMembers::of(&node).rank(), LINK_PERIOD),
         };
-        let troubled = unlinked.iter().map(|other| other.node.clone());
+        // An ephemeral node that can only dial out may be a laptop that was taken home.
+        let is_excused = |other: &Unlinked| other.inbound && mesh.is_ephemeral(&other.node);
+        let reported = unlinked.iter().filter(|other| !is_excused(other));
+        let troubled = reported.map(|other| other.node.clone());
         reporter.check((troubled, &linked), wait, |peers| {
-            link_alert(node.id(), peers, &unlinked)
+            link_alert(node.id(), peers, &unlinked, &mesh.carriers())
         });
     }
 }
@@ -99,7 +102,7 @@ impl Reporter {
     ) {
         let (node, now) = (&self.node, self.node.uptime());
         self.troubles.update(troubled, well, now);
-        if node.doubts_itself() {
+        if node.doubts_itself() || node.mesh().is_some_and(Mesh::is_unreachable_ephemeral) {
             return self.troubles.start_over(now);
         }
         let peers = self.troubles.peers();
@@ -142,7 +145,7 @@ fn is_restarting(node: &ReportersPart, peer: &NodeId) -> bool {
 }
 
 /// Both ends of a single link use the same key. `None` if gossip does not name the peer at the moment.
-fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked]) -> Option<Problem> {
+fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked], carriers: &[NodeId]) -> Option<Problem> {
     let (subject, message) = match peers {
         [peer] => {
             let other = unlinked.iter().find(|other| other.node == *peer)?;
@@ -153,6 +156,13 @@ fn link_alert(own: &NodeId, peers: &[NodeId], unlinked: &[Unlinked]) -> Option<P
             let message = format!("{own} lacks links with {peers}, although all run: allow UDP between them");
             (own.to_string(), message)
         }
+    };
+    let message = match carriers {
+        [] => format!("{message}, or start the seeds with --carry"),
+        _ => format!(
+            "{message}, or TCP to {}; upgrade nodes of 0.4.0 or earlier, which are not carried",
+            named(carriers)
+        ),
     };
     Some(Problem::new(Kind::LinkMissing, subject, message).context(json!({"nodes": listed(own, peers)})))
 }

@@ -16,11 +16,20 @@ impl Keeper {
         if let Some(key) = side.filter(|_| blames_others(problem.kind)) {
             return Cause::Paged(key);
         }
+        if let Some(carrier) = self.lost_carrier(problem) {
+            return self.loss_of(Kind::NodeFailure, &carrier);
+        }
         let of_node = |node| {
             let causes = problem.kind.row().explained_by.iter();
             causes.map(|kind| self.loss_of(*kind, node)).max().unwrap_or_default()
         };
         Cause::of_all(problem.nodes.iter().map(of_node))
+    }
+
+    /// If the problem is a missing link: the lost carrier of all links that this node lacks.
+    fn lost_carrier(&self, problem: &Problem) -> Option<NodeId> {
+        let mesh = self.node.mesh().filter(|_| problem.kind == Kind::LinkMissing)?;
+        mesh.lost_carrier_of(mesh.unlinked().iter().map(|other| &other.node))
     }
 
     /// Whether an alert of this kind says why a node does not answer.

@@ -78,10 +78,15 @@ impl Reporter {
     fn on_smaller_side(&mut self, node: &ReportersPart, lost: Epochs) {
         let side = self.lasting.iter().filter(|member| member.state != Liveness::Down);
         let side: Vec<NodeId> = side.map(|member| member.node.clone()).collect();
-        node.standing.side.lock().key = SidePage::key_of(&side);
-        self.side_page.on_verdict(node, side);
+        let mut new = self.missed.add(unreported(node, lost.clone()));
+        if let Some(carrier) = self.guest_pages.on_cut_off(node, &lost) {
+            node.standing.side.lock().key = Some(key(NODE_FAILURE, carrier.as_str()));
+            new.remove(&carrier);
+        } else {
+            node.standing.side.lock().key = SidePage::key_of(&side);
+            self.side_page.on_verdict(node, side);
+        }
         lost.keys().for_each(|member| self.watch.dismiss_failure(member));
-        let new = self.missed.add(unreported(node, lost));
         self.tell_locally(node, Change::Failed, new);
     }
 
@@ -93,9 +98,10 @@ impl Reporter {
             return;
         }
         let down = down_members(mesh, node.id());
-        let back = self
+        let mut back = self
             .missed
             .update(&self.lasting, |member| down.contains_key(member), now);
+        self.guest_pages.on_back(node, &mut back);
         self.tell_locally(node, Change::Recovered, back);
         match self.missed.is_smaller_side() {
             true => self.side_page.raise_if_due(node, self.missed.members()),
@@ -129,6 +135,7 @@ impl Reporter {
             self.end_side_page(node, mesh);
         }
         self.group_page.check(node);
+        self.guest_pages.check(node);
     }
 
     fn end_side_page(&mut self, node: &ReportersPart, mesh: &Mesh) {
