@@ -27,7 +27,8 @@ list_routes! {
     /// They are listed until they are forgotten.
     /// 200 MemberLife[] - all of them, by name
     /// MemberLife = {node address: text, epoch: count, state: 'alive'|'stopping'|'stopped'|'down'|'retiring',
-    ///   since? back_by?: time, zone?: text (fra1), domain?: text (eu-central-1a), ephemeral: boolean}
+    ///   since? back_by?: time, zone?: text (fra1), domain?: text (eu-central-1a), ephemeral: boolean,
+    ///   carries?: boolean, carried_by?: text[]}
     GET "/v1/lives" lives = lives;
 
     /// The other zones, and the lines to them

@@ -6,6 +6,7 @@
 //! nodes are passed on by both ends of the line (`way`). `directory` finds the zones, and `leaving` lets a node stop
 //! without loss.
 
+mod apart;
 mod directory;
 mod keeper;
 mod leaving;

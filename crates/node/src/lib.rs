@@ -160,7 +160,7 @@ pub mod status {
         TopicCount,
     };
     #[doc(inline)]
-    pub use bellwether_mesh::{GossipFigures, Lane, LaneFigures, LinkFigures, MemberState, SeedStatus};
+    pub use bellwether_mesh::{GossipFigures, Lane, LaneFigures, LinkFigures, MemberState, SeedStatus, TunnelFigures};
     #[doc(inline)]
     pub use bellwether_message::{ZoneName, views::OtherZone};
     #[doc(inline)]

@@ -45,6 +45,13 @@ impl Node {
             Some(problem) => format!("an address: {problem}"),
             None if self
                 .mesh()
+                .is_some_and(|mesh| mesh.has_joined() && mesh.is_unreachable_ephemeral() && !mesh.is_dialed()) =>
+            {
+                "a link from any member: this node receives nothing; allow UDP to it, or start the seeds with --carry"
+                    .to_owned()
+            }
+            None if self
+                .mesh()
                 .is_none_or(|mesh| mesh.has_joined() || mesh.is_first_to_start()) =>
             {
                 match self.streams_state().filling() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bellwether_mesh::{GossipFigures, LaneFigures, LinkFigures, Member, Mesh};
+use bellwether_mesh::{GossipFigures, LaneFigures, LinkFigures, Member, MemberState, Mesh, TunnelFigures};
 use bellwether_message::views::report::NodeReport;
 use bellwether_message::{Draft, Instance, NodeId, Topic};
 use bellwether_problems::own::Drops;
@@ -23,6 +23,10 @@ const EVENT: &str = "node_snapshot";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which drops are counted while nobody wants snapshots, so that the first snapshot knows which are recent.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval at which other zones are asked which zones they have never reached, while snapshots are wanted.
+const ZONES_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum number of such pairs of zones in a snapshot. Further pairs are left out.
+const MAX_ZONES_APART: usize = 32;
 
 /// The state of a node at one moment. Totals count from the node's start, so that the difference of two snapshots of
 /// one epoch gives a rate.
@@ -51,6 +55,11 @@ impl Node {
     /// Measurements of the links that this node dialed and that are up, by peer. Empty without a mesh.
     pub fn links(&self) -> Vec<LinkFigures> {
         self.mesh().map(Mesh::links).unwrap_or_default()
+    }
+
+    /// Metrics of the tunnels of carried links.
+    pub fn tunnels(&self) -> TunnelFigures {
+        self.mesh().map(Mesh::tunnels).unwrap_or_default()
     }
 
     /// Gossip messages sent and received since the node started.
@@ -118,6 +127,7 @@ pub(crate) async fn publish_on_request(node: Node) {
     };
     let mut ticks = node.interval(INTERVAL);
     let (mut drops, mut counted_at) = (Drops::default(), Duration::ZERO);
+    let (mut zones_apart, mut zones_due_at) = (Vec::new(), Duration::ZERO);
     loop {
         ticks.tick().await;
         let is_wanted_elsewhere = |mesh: &Mesh| mesh.has_interested_peer(Instance::Diagnostics, topic.as_str());
@@ -134,13 +144,26 @@ pub(crate) async fn publish_on_request(node: Node) {
         if !is_wanted {
             continue;
         }
+        if let Some(mesh) = node.mesh().filter(|_| node.uptime() >= zones_due_at) {
+            zones_due_at = node.uptime() + ZONES_INTERVAL;
+            zones_apart = mesh.zones_apart().await.into_iter().take(MAX_ZONES_APART).collect();
+        }
         let snapshot = node.snapshot();
         let own_problems = Some(node.own_problems(&snapshot, &drops));
         let ongoing_alerts = node.alerts().count_ongoing();
+        let mut carried = node.mesh().map(Mesh::carried).unwrap_or_default();
+        carried.retain(|peer, _| {
+            snapshot
+                .members
+                .iter()
+                .any(|row| row.node == *peer && row.state != MemberState::Down)
+        });
         match serde_json::to_string(&NodeReport {
             snapshot,
             own_problems,
             ongoing_alerts,
+            carried,
+            zones_apart: zones_apart.clone(),
         }) {
             Ok(json) => {
                 let draft = Draft::new(topic.clone(), EVENT).json(json);

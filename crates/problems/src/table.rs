@@ -79,8 +79,8 @@ table! {
         .doctor(Check::Links, Level::Critical, "without a link no messages are exchanged, although both nodes are alive")
         .prometheus(&["LinkDown", "LinkHalfUp"])
         .remedy("bellwetherlinkdown",
-            "allow UDP between them (firewall, security group, NAT); can others dial the address in `advertise`, and is \
-             the secret the same on both?");
+            "allow UDP between them, or start the seeds with --carry and allow TCP to them; can others dial the address in \
+             `advertise`, and is the secret the same on both?");
     /// A running node does not confirm the subscriptions of another node.
     BusInstanceUnavailable = "bus_instance_unavailable": Row::new(Condition, Member, Critical, "rule").after_seconds(10)
         .explained_by(LOSSES)
@@ -331,6 +331,10 @@ table! {
             "only the smallest packets that QUIC needs get through, so the same messages take more packets")
         .remedy("problems-without-an-alert",
             "allow larger UDP packets on that path (tunnels, VPN, firewalls that drop ICMP), or raise its MTU");
+    /// Links between other nodes depend on one carrier.
+    SingleCarrier = "single_carrier": Row::without_alert(Mesh, Warning, SETUP)
+        .doctor(Check::Links, Level::Warning, "while that carrier is away, these nodes get no messages of each other")
+        .remedy("problems-without-an-alert", "start a second seed with --carry, and allow TCP to its port");
     /// Members of a mesh with zones have no zone.
     ZoneNotSet = "zone_not_set": Row::without_alert(Mesh, Warning, SETUP)
         .doctor(Check::Zones, Level::Warning,

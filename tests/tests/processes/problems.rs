@@ -83,6 +83,7 @@ fn scene_of(kind: Kind) -> (&'static str, Scene) {
         LinkMissing => scene!(networks::a_pair_is_cut),
         BusInstanceUnavailable | NotChecked => scene!(networks::answers_are_late),
         AddressLost => scene!(networks::an_address_is_gone),
+        SingleCarrier => scene!(networks::one_node_carries),
         PacketsSmall => scene!(networks::only_small_packets_pass),
         Restoring => scene!(networks::copies_come_back_slowly),
         ZoneUnreachable | ZoneDuplicateNames => scene!(networks::a_zone_is_dead_and_another_has_a_twin),

@@ -22,11 +22,13 @@ const MEMBERS_FOR_PEOPLE: Columns = Columns("NODE STATE PROBLEMS ADDRESS IN OUT 
 /// The columns of `members --all`.
 const ALL_MEMBERS: Columns = Columns("NODE ZONE EPOCH ADDRESS STATE IN OUT VERSION");
 /// Further columns of `members` on a terminal, each with its field. A column is shown if any member has the field.
-const IF_ANY: [(&str, &str); 4] = [
+const IF_ANY: [(&str, &str); 6] = [
     ("TAGS", "tags"),
     ("SINCE", "since"),
     ("DOMAIN", "domain"),
     ("EPHEMERAL", "ephemeral"),
+    ("CARRIES", "carries"),
+    ("CARRIED_BY", "carried_by"),
 ];
 const ZONES: Columns =
     Columns("ZONE STATE NODES UP=nodes_up RELAY REMOTE=remote_relay RTT_US=round_trip_us AWAY_MS PROBLEM");
@@ -62,11 +64,20 @@ impl Members {
             let members = self.node.send(&client, Method::Get, "/v1/members", "").await?;
             let hosts = self.hosts(&client).await?;
             let mut rows: Vec<Value> = members.parse()?;
+            let roster = facts::roster_of(&client, members.parse().unwrap_or_default()).await;
+            // The present members are of use without it.
+            let roster = if self.with_absent {
+                roster?
+            } else {
+                roster.unwrap_or_default()
+            };
             if self.with_absent {
-                add_absent(&mut rows, &facts::roster_of(&client, members.parse()?).await?);
+                add_absent(&mut rows, &roster);
             }
+            add_carriers(&mut rows, &roster.lives.all);
             if self.node.format() == Format::Json {
                 let is_unchanged = !self.with_absent
+                    && !roster.lives.all.iter().any(|life| life.carries)
                     && self.tags.parameter().is_none()
                     && hosts.hosts.values().all(|host| host.tags.is_empty());
                 self.add_tags(&mut rows, &hosts, |tags| (!tags.is_empty()).then(|| json!(tags)));
@@ -89,15 +100,12 @@ impl Members {
                 None => MEMBERS,
             };
             let is_alone = rows.len() == 1;
-            // The table is of use without them.
             let Roster {
                 members,
                 lives,
                 joining,
                 seeds,
-            } = facts::roster_of(&client, members.parse().unwrap_or_default())
-                .await
-                .unwrap_or_default();
+            } = roster;
             let shown: Vec<&ListedLife> = match self.all {
                 true => lives.all.iter().collect(),
                 false => lives.near().collect(),
@@ -166,6 +174,18 @@ impl Members {
 
 fn row_of<'a>(rows: &'a mut [Value], life: &ListedLife) -> Option<&'a mut Value> {
     rows.iter_mut().find(|row| row["node"] == life.node.as_str())
+}
+
+fn add_carriers(rows: &mut [Value], lives: &[ListedLife]) {
+    for life in lives {
+        let Some(row) = row_of(rows, life) else { continue };
+        if life.carries {
+            row["carries"] = true.into();
+        }
+        if !life.carried_by.is_empty() {
+            row["carried_by"] = json!(life.carried_by);
+        }
+    }
 }
 
 /// What an operator has to do about an absent member, or when it is expected back.
@@ -239,6 +259,10 @@ fn with_further_columns(columns: Columns, rows: &[Value]) -> Columns {
 fn mark_parting(rows: &mut [Value], lives: &[&ListedLife], now: Timestamp) -> Vec<String> {
     let mut notes = Vec::new();
     for life in lives {
+        if !life.carried_by.is_empty() {
+            let carriers = Vec::from_iter(life.carried_by.iter().map(ToString::to_string)).join(", ");
+            notes.push(format!("a link with {} is carried by {carriers}", life.node));
+        }
         match row_of(rows, life) {
             Some(row) if life.is_parting() && row["state"] == "alive" => row["state"] = life.state.name().into(),
             Some(row) if life.is_parting() && row["state"] == "self" => {

@@ -2,7 +2,7 @@
 //! link, as measured by QUIC.
 
 use bellwether::members::{Life, MemberLife};
-use bellwether::status::OtherZone;
+use bellwether::status::{OtherZone, TunnelFigures};
 use bellwether::{GossipFigures, LaneFigures, MemberState, Node, Timestamp};
 
 use super::exposition::{Exposition, Metric, metrics};
@@ -42,6 +42,17 @@ const LANES: [Metric<LaneFigures>; 6] = metrics! {
     bellwether_lane_congestion_window_bytes: |lane| lane.congestion_window_bytes;
     /// Largest UDP payload known to reach the peer.
     bellwether_lane_mtu_bytes: |lane| lane.mtu_bytes;
+};
+
+const TUNNELS: [Metric<TunnelFigures>; 4] = metrics! {
+    /// Open tunnels with carriers and guests; each lane has its own.
+    bellwether_tunnels: |tunnels| tunnels.tunnels;
+    /// Nodes that have a tunnel to this carrier.
+    bellwether_guests: |tunnels| tunnels.guests;
+    /// Bytes that this carrier has passed from one guest to another.
+    bellwether_carried_bytes_total: |tunnels| tunnels.forwarded_bytes;
+    /// Packets dropped by the full queue of a tunnel; their data is sent again.
+    bellwether_tunnel_dropped_packets_total: |tunnels| tunnels.dropped_packets;
 };
 
 const ZONES: [Metric<OtherZone>; 6] = metrics! {
@@ -103,6 +114,16 @@ fn write_lives(node: &Node, lives: &[MemberLife], out: &mut Exposition) {
     );
 }
 
+fn write_carrying(node: &Node, lives: &[MemberLife], out: &mut Exposition) {
+    let carried = lives.iter().flat_map(|peer| {
+        let labels = |carrier| format!("peer=\"{}\",carrier=\"{carrier}\"", peer.node);
+        peer.carried_by.iter().map(move |carrier| (labels(carrier), 1))
+    });
+    let help = "A carrier of the link from a peer, or to it; always 1.";
+    out.family("bellwether_link_carried", help, carried);
+    out.singles(&TUNNELS, &node.tunnels());
+}
+
 pub(super) fn write_members(node: &Node, out: &mut Exposition) {
     let build = format!("node=\"{}\",version=\"{}\"", node.id(), node.version());
     let help = "The version of the program; always 1.";
@@ -132,6 +153,9 @@ pub(super) fn write_members(node: &Node, out: &mut Exposition) {
     out.family("bellwether_interest_unconfirmed", help, interest);
     out.singles(&GOSSIP, &node.gossip());
     out.singles(&NODE, node);
+    if lives.iter().any(|member| member.carries) {
+        write_carrying(node, &lives, out);
+    }
     if node.zone_of(node.id()).is_some() {
         write_zones(node.other_zones(), out);
     }

@@ -142,7 +142,12 @@ fn schemas_have_the_fields_of_the_types() {
         }
         if schema == "Snapshot" {
             // It is published beside the fields of the type, which cannot grow.
-            assert!(described.remove("own_problems") && described.remove("ongoing_alerts"));
+            assert!(
+                described.remove("own_problems")
+                    && described.remove("ongoing_alerts")
+                    && described.remove("carried")
+                    && described.remove("zones_apart")
+            );
         }
         assert!(!fields.is_empty(), "{schema}");
         assert_eq!(described, fields, "{schema}");

@@ -259,6 +259,7 @@ impl Mesh {
             // Before the first link: a node that refuses the question counts as one of an earlier release.
             this.start_catch_ups();
             this.start_lives();
+            this.answer_about_zones();
             this.shared
                 .supervisor
                 .spawn_forever("reach", this.clone().announce_reach());

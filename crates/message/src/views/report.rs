@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::views::{Selector, Snapshot};
-use crate::{NodeId, Severity, Timestamp};
+use crate::{NodeId, Severity, Timestamp, ZoneName};
 
 /// A snapshot as it is published. [`Snapshot`] itself cannot get further fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -19,6 +19,12 @@ pub struct NodeReport<State = Snapshot> {
     /// Number of the known alerts above `info` that are not over. `None` from those releases, and from a node that collects no
     /// alerts or has not read them yet.
     pub ongoing_alerts: Option<usize>,
+    /// The running peers with which a link is carried, each with the carriers that lead to it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub carried: BTreeMap<NodeId, Vec<NodeId>>,
+    /// Some pairs of other zones that have never reached each other.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub zones_apart: Vec<[ZoneName; 2]>,
 }
 
 /// A problem that a node has found with itself. Later releases may have further kinds.

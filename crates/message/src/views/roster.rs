@@ -99,6 +99,10 @@ pub struct ListedLife {
     pub domain: Option<String>,
     #[serde(default, rename = "ephemeral")]
     pub is_ephemeral: bool,
+    #[serde(default)]
+    pub carries: bool,
+    #[serde(default)]
+    pub carried_by: Vec<NodeId>,
 }
 
 impl ListedLife {

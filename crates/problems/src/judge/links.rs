@@ -17,6 +17,7 @@ const PROBED_AFTER_MS: u64 = 60_000;
 
 pub(super) fn find(facts: &Facts, found: &mut Vec<Problem>) {
     missing_links(facts, found);
+    single_carriers(facts, found);
     found.extend(small_packets(facts));
     if let Some(own) = facts.own_snapshot() {
         zones(own, found);
@@ -90,6 +91,38 @@ fn seen_by<'a>(facts: &'a Facts, of: &'a Snapshot, asked: Option<&NodeId>) -> BT
             .map(|row| (&row.member.node, &row.member))
             .collect(),
         false => of.members.iter().map(|member| (&member.node, member)).collect(),
+    }
+}
+
+/// A link with the carrier itself needs no second carrier.
+fn single_carriers(facts: &Facts, found: &mut Vec<Problem>) {
+    let mut links: BTreeMap<&NodeId, BTreeSet<[&NodeId; 2]>> = BTreeMap::new();
+    for report in facts.current_reports() {
+        let node = &report.snapshot.node;
+        for (peer, carriers) in &report.carried {
+            if let [carrier] = &carriers[..]
+                && ![node, peer].contains(&carrier)
+            {
+                links
+                    .entry(carrier)
+                    .or_default()
+                    .insert([node.min(peer), node.max(peer)]);
+            }
+        }
+    }
+    for (carrier, links) in links {
+        let pairs = shortened(links.iter().map(|[one, other]| format!("{one} and {other}")), ", ");
+        let mut words = format!("only {carrier} carries the links between {pairs}");
+        let dependent = facts.lists.streams.iter().flatten().filter(|stream| {
+            let voters = stream.failover.iter().flat_map(|failover| &failover.voters);
+            let votes = |node: &&NodeId| voters.clone().any(|voter| voter.node == node.as_str());
+            links.iter().any(|ends| ends.iter().all(votes))
+        });
+        let streams = shortened(dependent.map(|stream| stream.known_as().1), ", ");
+        if !streams.is_empty() {
+            words += &format!("; so the failover of {streams} depends on {carrier}");
+        }
+        found.push(Problem::new(Kind::SingleCarrier, carrier, words).nodes([carrier.clone()]));
     }
 }
 

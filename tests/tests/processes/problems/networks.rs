@@ -25,6 +25,20 @@ pub(super) async fn a_pair_is_cut(mut stage: Stage) {
     check(&mut stage, "link_missing:a:b", async |_| net.heal()).await;
 }
 
+pub(super) async fn one_node_carries(mut stage: Stage) {
+    let Some(net) = on_hosts(&mut stage) else { return };
+    stage.configure("w", "carry = true");
+    net.cut("a", "b");
+    stage.join("w a b").await;
+    check(&mut stage, "single_carrier:w", async |stage| {
+        net.heal();
+        // A carried link tries the direct way only every 30 s.
+        stage.stop("a").await;
+        stage.join("a").await;
+    })
+    .await;
+}
+
 pub(super) async fn a_line_is_narrow(mut stage: Stage) {
     let Some(net) = on_hosts(&mut stage) else { return };
     stage.configure("w a", "zone = 'here'");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use bellwether::host::{NoAddress, PathState, SocketFactory, UdpSockets, examine_path, host_network};
+use bellwether::host::{NoAddress, PathState, SocketFactory, UdpSockets, examine_path, host_network, is_stand_in};
 use bellwether::{Config, remembered_members};
 use bellwether_client::Member;
 use bellwether_message::views::roster::{Joining, ListedLife, Liveness, Lives, Seed};
@@ -39,7 +39,13 @@ pub(super) async fn check_address(config: &Config) -> (Finding, Option<SocketAdd
 
 /// The address of a running node.
 pub(super) fn address_in_use(address: SocketAddr) -> Finding {
-    Finding::ok(ADDRESS, format!("other nodes dial {address}"))
+    match is_stand_in(address) {
+        true => Finding::ok(
+            ADDRESS,
+            "another node has the same address, so other nodes dial this node through carriers",
+        ),
+        false => Finding::ok(ADDRESS, format!("other nodes dial {address}")),
+    }
 }
 
 /// Keeps one result about the address. The running node knows it better than the settings of this shell, which add why
@@ -108,13 +114,14 @@ pub(super) fn unanswered(
         sought.extend(address.map(|address| (address, format!("{} at {address}", member.node))));
     }
     let mut seen = excused;
-    sought.retain(|(address, _)| seen.insert(*address));
+    sought.retain(|(address, _)| !is_stand_in(*address) && seen.insert(*address));
     sought.truncate(MAX_PROBED);
     sought
 }
 
 /// Probes addresses from the node's own one, and returns a result for each cause of silence.
 pub(super) async fn check_paths(from: Option<IpAddr>, sought: Vec<(SocketAddr, String)>) -> Vec<Finding> {
+    let from = from.filter(|ip| !is_stand_in((*ip, 0).into()));
     let probe = |(address, name)| tokio::spawn(async move { (name, examine_path(from, address).await) });
     let running: Vec<_> = sought.into_iter().map(probe).collect();
     let mut paths = Vec::new();
@@ -157,7 +164,7 @@ fn evaluate(paths: &[(String, PathState)]) -> Vec<Finding> {
             .why("the host is there, but a firewall at either end or on the way drops the packets")
             .advice(
                 "allow UDP to and from the port of the nodes (7400 by default) on both hosts and in between; does \
-                 `listen` name the network that leads there?",
+                 `listen` name the network that leads there? If UDP cannot pass, start the seeds with --carry",
             ),
         Finding::new("packet_size", Verdict::Warning, narrow)
             .why("QUIC needs UDP packets of 1200 bytes that are not fragmented, and no link comes up without them")

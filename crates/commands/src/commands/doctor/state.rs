@@ -20,13 +20,16 @@ const MANY_MEMBERS: usize = 10;
 pub(super) fn describe(check: Check, facts: &Facts, judgement: &Judgement) -> Option<String> {
     Some(match check {
         Check::Members => members(facts, judgement.members),
-        Check::Links => match facts.snapshots().count() {
-            0 | 1 => "there is no other node to link with".to_owned(),
-            count if count < judgement.members.all => {
-                format!("the {count} nodes that answer are linked with each other in both directions")
-            }
-            count => format!("all {count} nodes are linked with each other in both directions"),
-        },
+        Check::Links => {
+            let linked = match facts.snapshots().count() {
+                0 | 1 => "there is no other node to link with".to_owned(),
+                count if count < judgement.members.all => {
+                    format!("the {count} nodes that answer are linked with each other in both directions")
+                }
+                count => format!("all {count} nodes are linked with each other in both directions"),
+            };
+            linked + &carried_links(facts)
+        }
         Check::Names => "no name was used twice in the last minutes".to_owned(),
         Check::Alerts => "no alert is open".to_owned(),
         Check::Versions => {
@@ -44,7 +47,7 @@ pub(super) fn describe(check: Check, facts: &Facts, judgement: &Judgement) -> Op
             0 => "there are no work groups".to_owned(),
             count => format!("work groups without problems: {count}"),
         },
-        Check::Zones => zones(facts.own_snapshot()?)?,
+        Check::Zones => zones(facts.own_snapshot()?)? + &zones_apart(facts),
         Check::Streams => {
             let streams = facts.lists.streams.as_ref()?;
             let buckets = streams.iter().filter(|stream| stream.bucket.is_some()).count();
@@ -75,6 +78,24 @@ pub(super) fn members(facts: &Facts, MemberCount { up, all }: MemberCount) -> St
         .near()
         .filter(|life| life.state != LifeState::Alive && !life.is_missed(lives.at));
     shortened([count].into_iter().chain(excused.map(describe)), "; ")
+}
+
+/// Names the carried links as the end of a sentence; empty if there are none.
+fn carried_links(facts: &Facts) -> String {
+    let links = facts.reports.iter().flat_map(|(node, report)| {
+        report.carried.iter().map(move |(peer, carriers)| {
+            format!(
+                "{} and {} by {}",
+                node.min(peer),
+                node.max(peer),
+                shortened(carriers, " ")
+            )
+        })
+    });
+    match shortened(BTreeSet::from_iter(links), ", ") {
+        none if none.is_empty() => none,
+        links => format!("; carried: {links}"),
+    }
 }
 
 fn packets(facts: &Facts) -> String {
@@ -112,6 +133,15 @@ fn stored(instances: &[InstanceInfo]) -> String {
     match stored[..] {
         [] => "all instances are kept in memory".to_owned(),
         _ => format!("on disk: {}", stored.join("; ")),
+    }
+}
+
+/// Names the other zones that cannot meet as the end of a sentence; empty if there are none.
+fn zones_apart(facts: &Facts) -> String {
+    let pairs = BTreeSet::from_iter(facts.reports.values().flat_map(|report| &report.zones_apart));
+    match shortened(pairs.iter().map(|[one, other]| format!("{one} and {other}")), ", ") {
+        none if none.is_empty() => none,
+        pairs => format!("; no messages pass between {pairs} (for that, one side must let UDP in)"),
     }
 }
 
