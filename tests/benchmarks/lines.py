@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sites import alert_p99, command, connect, host, inside, read, run, start
@@ -34,6 +34,8 @@ AHEAD = 1500
 WARM_UP = 5
 # From <linux/if_tun.h>: the request that names a device, and its flags for bare IP packets.
 TUNSETIFF, BARE_TUN = 0x400454CA, 0x1001
+# The place of the protocol in the header of IPv4.
+IP_PROTOCOL = 9
 
 
 @dataclass(frozen=True)
@@ -47,6 +49,8 @@ class Line:
     late: float = 0
     # What crosses the line beside the flood: "tcp" or "alerts".
     beside: str = ""
+    # Whether the line drops all UDP, so that the first server has to carry.
+    is_carried: bool = False
 
 
 LINES = {
@@ -69,7 +73,7 @@ def relay(devices: list[int], line: Line) -> None:
         wait = max(on_the_way[0][0] - time.monotonic(), 0) if on_the_way else None
         for device in select.select(devices, [], [], wait)[0]:
             packet, now = os.read(device, 1 << 16), time.monotonic()
-            if busy_until[device] - now > line.buffer:
+            if busy_until[device] - now > line.buffer or (line.is_carried and packet[IP_PROTOCOL] == socket.IPPROTO_UDP):
                 continue
             busy_until[device] = max(busy_until[device], now) + len(packet) * 8 / BITS_PER_SECOND
             if random.random() >= line.lost:
@@ -144,9 +148,10 @@ def measure(program: str, column: str, line: Line, seconds: int) -> str:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         sites = create_sites(stack, line)
         for number, site in enumerate(sites):
+            carry = ["--carry"] if line.is_carried and system == "mesh" and number == 0 else []
             with inside(site):
-                start(stack, command(system, program, folder, number, 0))
-        time.sleep(4)
+                start(stack, command(system, program, folder, number, 0) + carry)
+        time.sleep(8 if line.is_carried else 4)
         flows = [flood(stack, sites, subject), *([tcp_flow(stack, sites)] if line.beside == "tcp" else [])]
         alerts = connect(stack, sites[0], 0, None), connect(stack, sites[1], 0, "alerts.t")
         time.sleep(WARM_UP)
@@ -165,14 +170,16 @@ def main() -> None:
     parser.add_argument("program")
     parser.add_argument("--seconds", type=int, default=15)
     parser.add_argument("--only", default="", help="the lines whose names contain this text")
+    parser.add_argument("--carried", action="store_true", help="block UDP, so that the links go through tunnels")
     options = parser.parse_args()
     columns = ["events", "audit", "logging", *(["NATS"] if shutil.which("nats-server") else [])]
     print("| share of the line |", " | ".join(name if name == "NATS" else f"`{name}`" for name in columns), "|")
     print("|" + " --- |" * (len(columns) + 1))
     for name, line in LINES.items():
         if options.only in name:
+            chosen = replace(line, is_carried=options.carried)
             with ProcessPoolExecutor(len(columns)) as pool:
-                cells = [pool.submit(measure, options.program, column, line, options.seconds) for column in columns]
+                cells = [pool.submit(measure, options.program, column, chosen, options.seconds) for column in columns]
                 print(f"| {name} |", " | ".join(cell.result() for cell in cells), "|", flush=True)
 
 

@@ -41,6 +41,8 @@ const TASKS_PER_WORKLOAD: u64 = 24;
 const TASKS_PER_COPY: u64 = 10;
 /// Highest number of tasks of a node for each zone: as a reader, as a relay, and for the relays of that zone.
 const TASKS_PER_ZONE: u64 = 48;
+/// Highest number of tasks for a node in a mesh with two carriers: three endpoints, and both ends of three tunnels to each.
+const TASKS_PER_GUEST: u64 = 25;
 /// Time within which the tasks of stopped and killed nodes end. quinn keeps a closing connection for three probe
 /// time-outs, which have grown if the peer did not answer.
 const TASKS_END_WITHIN: Duration = Duration::from_secs(60);
@@ -151,6 +153,7 @@ async fn finish(world: &Arc<World>) -> Duration {
         bound: TASKS_PER_PAIR * nodes.pow(2)
             + (TASKS_PER_NODE + TASKS_PER_COPY * copies) * nodes
             + TASKS_PER_ZONE * nodes * world.plan.zones.len() as u64
+            + TASKS_PER_GUEST * nodes * u64::from(!world.plan.carriers().is_empty())
             + TASKS_PER_WORKLOAD * workloads * nodes
             + TASKS_PER_STREAM * u64::from(world.plan.stream.is_some() || world.plan.scene.is_some()),
     });

@@ -300,6 +300,6 @@ impl Fault {
 }
 
 /// Returns the hosts of nodes, with those that may replace them.
-fn hosts_of(nodes: &[usize]) -> Hosts {
+pub(crate) fn hosts_of(nodes: &[usize]) -> Hosts {
     Hosts::of(nodes.iter().flat_map(|node| [*node, node + REPLACEMENT]))
 }

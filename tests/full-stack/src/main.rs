@@ -38,7 +38,8 @@ struct Arguments {
     #[arg(long, default_value_t = REACHES_ALL, conflicts_with = "seed")]
     seeds: u64,
     /// First seed; from 1000000 on, the nodes are in zones; from 2000000 on, they run buckets, queues and processes; from
-    /// 3000000 on, they elect the homes of streams; from 4000000 on, voters fail in an exact order
+    /// 3000000 on, they elect the homes of streams; from 4000000 on, voters fail in an exact order; from 5000000 on,
+    /// UDP is blocked on some paths, and two nodes carry
     #[arg(long, default_value_t = 1, conflicts_with = "seed")]
     from: u64,
     /// Number of seeds to run at the same time

@@ -3,6 +3,7 @@
 mod condition;
 mod packets;
 mod socket;
+mod tcp;
 
 pub use self::condition::{Condition, Hosts, Impairment};
 pub use self::packets::{Packets, Totals};
@@ -78,6 +79,7 @@ struct State {
     conditions: BTreeMap<u64, Vec<Condition>>,
     next_condition: u64,
     bound: BTreeMap<SocketAddr, Arc<Mailbox>>,
+    listening: Vec<tcp::Listening>,
     next_port: BTreeMap<usize, u16>,
     in_flight: BTreeMap<(Instant, u64), InFlight>,
     /// Datagrams that have reached a host where they are [held](Impairment::Held).
@@ -98,6 +100,12 @@ struct State {
     packets: Packets,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Transport {
+    Udp,
+    Tcp,
+}
+
 #[derive(Debug)]
 struct InFlight {
     from: SocketAddr,
@@ -114,6 +122,7 @@ impl SimNet {
             conditions: BTreeMap::new(),
             next_condition: 0,
             bound: BTreeMap::new(),
+            listening: Vec::new(),
             next_port: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             held: Vec::new(),
@@ -277,7 +286,7 @@ impl State {
             to.set_port(to.port().wrapping_sub(self.nat_offset));
         }
         let before = self.in_flight.first_key_value().map(|(due, _)| *due);
-        let copies = self.copies(from, to, bytes.len()).unwrap_or_default();
+        let copies = self.copies(Transport::Udp, from, to, bytes.len()).unwrap_or_default();
         self.packets
             .record(clock::elapsed_micros(), from, to, bytes.len(), copies.len());
         if is_inside == [true, false] && from.port() != PORT {
@@ -303,6 +312,11 @@ impl State {
         holding.any(|each| each.is_on(datagram.from, datagram.to))
     }
 
+    fn is_cut(&self, from: SocketAddr, to: SocketAddr) -> bool {
+        let mut conditions = self.conditions.values().flatten();
+        conditions.any(|each| matches!(each.impairment, Impairment::Cut) && each.is_on(from, to))
+    }
+
     fn passes_nat(&mut self, from: SocketAddr, to: SocketAddr) -> bool {
         match [from, to].map(|address| self.behind_nat.has(host_of(address))) {
             [true, false] => drop(self.mapped_at.insert((from, to), Instant::now())),
@@ -318,7 +332,7 @@ impl State {
     }
 
     /// Returns the arrival time of each copy of a datagram; `None` if it is lost.
-    fn copies(&mut self, from: SocketAddr, to: SocketAddr, len: usize) -> Option<Vec<Instant>> {
+    fn copies(&mut self, transport: Transport, from: SocketAddr, to: SocketAddr, len: usize) -> Option<Vec<Instant>> {
         if len > self.path.mtu || !self.passes_nat(from, to) {
             return None;
         }
@@ -328,7 +342,8 @@ impl State {
         for condition in self.conditions.values().flatten().filter(|each| each.is_on(from, to)) {
             match condition.impairment {
                 Impairment::Cut => lost = true,
-                Impairment::Held => {}
+                Impairment::NoUdp => lost |= transport == Transport::Udp,
+                Impairment::Held => lost |= transport == Transport::Tcp,
                 Impairment::Distant { delay_ms: more } => delay_ms += more,
                 Impairment::Rough {
                     loss,

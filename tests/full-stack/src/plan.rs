@@ -1,5 +1,6 @@
 //! Plans: everything that a seed determines before its run begins.
 
+mod carriers;
 mod cuts;
 mod elections;
 mod workloads;
@@ -11,7 +12,7 @@ use bellwether::{Instance, InstanceSettings, NodeId};
 pub use self::workloads::{WorkloadKind, WorkloadPlan};
 use crate::elections::Round;
 use crate::fault::{Fault, FaultPlan, REPLACEMENT};
-use crate::net::Path;
+use crate::net::{Condition, Path};
 use crate::outage::Outage;
 use crate::rng::Rng;
 use crate::scenes::Scene;
@@ -26,8 +27,10 @@ pub const FIRST_WITH_ZONES: u64 = 1_000_000;
 pub const FIRST_WITH_WORKLOADS: u64 = 2_000_000;
 /// The first seed with [elections](crate::elections).
 pub const FIRST_WITH_ELECTIONS: u64 = 3_000_000;
-/// The first seed with a [scene](crate::scenes). All later seeds have one, too.
+/// The first seed with a [scene](crate::scenes).
 pub const FIRST_WITH_SCENES: u64 = 4_000_000;
+/// The first seed with blocked links and carriers. All later seeds have them, too.
+pub const FIRST_WITH_CARRIERS: u64 = 5_000_000;
 /// In one of this many seeds with zones, a zone is behind NAT.
 const NAT_EVERY: u64 = 4;
 /// Sizes of their zones.
@@ -64,6 +67,8 @@ pub struct Plan {
     pub zones: Vec<Vec<usize>>,
     /// The numbers of the nodes that can only dial out: none, or those of the last zone.
     pub behind_nat: Vec<usize>,
+    /// The paths on which UDP never passes. If there are any, some nodes [carry](Self::carriers).
+    pub blocked: Vec<Condition>,
     /// The instance that all nodes keep on disk, if any.
     pub on_disk: Option<Instance>,
     /// Number of other nodes that keep a copy of it.
@@ -185,7 +190,8 @@ impl Plan {
             FIRST_WITH_ZONES..FIRST_WITH_WORKLOADS => Self::with_zones(seed).with_busy_cut(),
             FIRST_WITH_WORKLOADS..FIRST_WITH_ELECTIONS => Self::with_workloads(seed),
             FIRST_WITH_ELECTIONS..FIRST_WITH_SCENES => Self::with_elections(seed),
-            FIRST_WITH_SCENES.. => Self::with_scene(seed),
+            FIRST_WITH_SCENES..FIRST_WITH_CARRIERS => Self::with_scene(seed),
+            FIRST_WITH_CARRIERS.. => Self::with_carriers(seed),
         }
     }
 
@@ -291,6 +297,7 @@ impl Plan {
             seed,
             zones: Vec::new(),
             behind_nat: Vec::new(),
+            blocked: Vec::new(),
             stream,
             workloads: None,
             elections: Vec::new(),

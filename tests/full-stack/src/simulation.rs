@@ -64,6 +64,7 @@ async fn run(plan: Plan, directory: &Path, keep_packets: bool) -> Simulated {
     clock::begin();
     let net = SimNet::new(plan.seed, plan.path, keep_packets);
     net.put_behind_nat(Hosts::of(plan.behind_nat.iter().copied()));
+    net.impose(plan.blocked.clone());
     tokio::spawn(net.clone().run());
     let world = World::new(plan, net, directory);
     let view_within = driver::run(&world).await;

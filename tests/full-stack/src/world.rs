@@ -181,6 +181,7 @@ impl World {
             .gossip_interval(self.plan.gossip_interval)
             .drain_timeout(self.plan.drain_timeout)
             .stream_votes(self.plan.has_votes())
+            .carry(self.plan.carriers().contains(&plan.number))
             .host(Host {
                 sockets: Arc::new(sockets.clone()),
                 clock: clock::of(host),

@@ -4,6 +4,8 @@
 
 #[path = "fleet/advice.rs"]
 mod advice;
+#[path = "fleet/carriers.rs"]
+mod carriers;
 #[path = "fleet/crowd.rs"]
 mod crowd;
 #[path = "fleet/hosts.rs"]
@@ -370,6 +372,17 @@ async fn shops_that_never_reach_each_other_are_no_incident_but_a_lost_shop_is() 
     assert_eq!(
         apart.map(|zone| zone.zone.to_string()).collect::<Vec<_>>(),
         ["s3", "s4", "s5"]
+    );
+
+    let snapshots = [Pattern::new("$bw:snapshot:n1").unwrap()];
+    let mut snapshots = fleet
+        .node(1)
+        .subscribe_at_once(Instance::Diagnostics, snapshots)
+        .unwrap();
+    let snapshot = next_text(&mut snapshots, fleet.node(2)).await;
+    assert!(
+        snapshot.contains(r#""zones_apart":[["s2","s3"],["s2","s4"],"#),
+        "{snapshot}"
     );
 
     // The hub is restarted before it has raised the alert.

@@ -47,6 +47,8 @@ pub struct Condition {
 pub enum Impairment {
     /// Datagrams are lost.
     Cut,
+    /// Datagrams are lost, but TCP passes. All other impairments also apply to its segments.
+    NoUdp,
     /// Datagrams wait in the buffer of their receiver, and arrive all at once afterwards.
     Held,
     /// Datagrams may be lost, duplicated or delayed.

@@ -8,21 +8,28 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bellwether::host::{HostAddress, SocketFactory};
+use bellwether::host::{HostAddress, SocketFactory, TcpConnection, TcpPort};
 use bellwether_lock::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
-use super::SimNet;
+use super::{SimNet, tcp};
 
 /// Capacity of a socket's receive buffer in datagrams. More are dropped. A kernel's buffer holds some megabytes.
 const MAILBOX: usize = 4096;
 
 /// The sockets of one epoch of a node, which are killed together.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct HostSockets {
-    net: SimNet,
+    pub(super) net: SimNet,
     host: Arc<Mutex<HostState>>,
+}
+
+/// Without the network, which refers to the hosts that listen on TCP.
+impl fmt::Debug for HostSockets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.host.fmt(f)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +75,17 @@ impl HostSockets {
         self.change(|host| (host.has_one_address, host.address) = (true, address));
     }
 
+    pub(super) fn place_of(&self, bound: SocketAddr) -> Option<SocketAddr> {
+        self.host.lock().place_of(bound)
+    }
+
+    /// The address from which the host connects.
+    pub(super) fn ip(&self) -> Option<IpAddr> {
+        let host = self.host.lock();
+        host.address
+            .or_else(|| Some(host.place_of(host.sockets.first()?.0)?.ip()))
+    }
+
     fn change(&self, change: impl FnOnce(&mut HostState)) {
         let mut host = self.host.lock();
         let places = |host: &HostState| -> Vec<_> {
@@ -100,6 +118,14 @@ impl SocketFactory for HostSockets {
             address: bind,
             mailbox,
         }))
+    }
+
+    fn listen_tcp(&self, bind: SocketAddr) -> io::Result<Box<dyn TcpPort>> {
+        Ok(tcp::listen(self, bind))
+    }
+
+    fn connect_tcp(&self, to: SocketAddr) -> tcp::Boxed<'static, Box<dyn TcpConnection>> {
+        Box::pin(tcp::connect(self.clone(), to))
     }
 
     fn addresses(&self) -> Vec<HostAddress> {

@@ -117,6 +117,7 @@ impl Plan {
             nodes: established.iter().copied().chain(newcomer).map(node).collect(),
             zones,
             behind_nat: Vec::new(),
+            blocked: Vec::new(),
             on_disk: None,
             copies: 0,
             gossip_interval: Duration::from_millis(rng.within(4, 20) * 50),

@@ -60,6 +60,9 @@ pub(crate) struct Machine {
     pub(crate) follows_seed: bool,
     pub(crate) domain: Option<String>,
     pub(crate) is_ephemeral: bool,
+    pub(crate) carries: bool,
+    /// The last byte of the address that it advertises, if that is not its own.
+    pub(crate) advertises: Option<usize>,
     pub(crate) gossip_interval: Option<Duration>,
     /// The host whose name its node has, if that is another host.
     pub(crate) clone_of: Option<usize>,
@@ -138,6 +141,7 @@ impl Fleet {
             .data_dir(data_dir)
             .stream_votes(true)
             .ephemeral(machine.is_ephemeral)
+            .carry(machine.carries)
             .disk(Arc::new(machine.disk.clone()))
             .integration(|reports| {
                 // Health and metrics are those of the real machine.
@@ -149,6 +153,9 @@ impl Fleet {
             });
         if !machine.follows_seed {
             builder = builder.listen("0.0.0.0:7400".parse().unwrap());
+        }
+        if let Some(at) = machine.advertises {
+            builder = builder.advertise(address_of(at));
         }
         if let Some(seed) = machine.seed {
             builder = builder.seed(address_of(seed).ip().to_string());

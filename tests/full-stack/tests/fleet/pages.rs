@@ -22,7 +22,7 @@ const NONE: [&str; 0] = [];
 
 /// An on-call service that all hosts reach, also those that are cut off. Every node sends to it, which is the worst case.
 #[derive(Default)]
-struct Pager {
+pub(crate) struct Pager {
     /// The incidents that each host has opened.
     known: BTreeMap<usize, Vec<Incident>>,
     /// The key of each incident that has ever been opened, by its id.
@@ -31,7 +31,7 @@ struct Pager {
 
 impl Pager {
     /// Lets time pass. Returns the keys of all pages so far.
-    async fn after(&mut self, fleet: &Fleet, time: Duration) -> Vec<&str> {
+    pub(crate) async fn after(&mut self, fleet: &Fleet, time: Duration) -> Vec<&str> {
         for _ in 0..time.as_secs() * 2 {
             sleep(SECOND / 2).await;
             self.look(fleet);
