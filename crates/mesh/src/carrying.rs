@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bellwether_lock::Mutex;
 use bellwether_message::Source;
+use bellwether_protocol::carrying::StandIn;
 use tokio::sync::watch;
 
 pub(crate) use self::carrier::accept;
@@ -48,5 +49,15 @@ impl Carrying {
     /// This node's address for direct links, even while it advertises its stand-in.
     pub(crate) fn direct_address(&self) -> SocketAddr {
         *self.address.borrow()
+    }
+
+    /// The address of a member for the next start, or for another zone, where its stand-in would mean nothing. `None` if no
+    /// tunnel leads to that stand-in.
+    pub(crate) fn host_address(&self, advertised: SocketAddr) -> Option<SocketAddr> {
+        match StandIn::at(advertised) {
+            None => Some(advertised),
+            Some(own) if own == self.switch.own => Some(self.direct_address()),
+            Some(_) => self.switch.origin_of(advertised),
+        }
     }
 }

@@ -138,7 +138,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, permit: PendingPermit) {
         false => Scope::Mesh,
     };
     let features = certified_features(&connection);
-    let origin = shared.carrying.switch.origin_of(&connection).unwrap_or(hello.advertise);
+    let origin = shared.carrying.switch.origin_of(address).unwrap_or(hello.advertise);
     if let Err(close) = shared.admit(&hello.source, origin, hello.joined, features).await {
         if close != Close::OwnDial {
             tracing::debug!(peer = %hello.source, %address, reason = close.name(), "refused a link");

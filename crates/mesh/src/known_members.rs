@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bellwether_message::Source;
-use bellwether_protocol::carrying::is_stand_in;
 use bellwether_protocol::known_members::KnownMember;
 use bellwether_protocol::link_problem::LinkProblem;
 use bellwether_protocol::member::MemberState;
@@ -116,14 +115,16 @@ impl Shared {
         let living = members
             .into_iter()
             .filter(|member| !matches!(member.state, MemberState::Own | MemberState::Down))
-            .filter(|member| !self.lives.is_ephemeral(&member.node) && !is_stand_in(member.address));
+            .filter(|member| !self.lives.is_ephemeral(&member.node));
         let living: Vec<_> = living
-            .map(|member| KnownMember {
-                zone: self.in_other_zone(&member.node).map(|other| other.zone().clone()),
-                node: member.node,
-                epoch: member.epoch,
-                address: member.address,
-                has_left: false,
+            .filter_map(|member| {
+                Some(KnownMember {
+                    zone: self.in_other_zone(&member.node).map(|other| other.zone().clone()),
+                    node: member.node,
+                    epoch: member.epoch,
+                    address: self.carrying.host_address(member.address)?,
+                    has_left: false,
+                })
             })
             .collect();
         let left: Vec<_> = self.roster.lock().left().collect();

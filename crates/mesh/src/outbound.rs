@@ -135,7 +135,9 @@ async fn serve(
         return Ended::OtherZone;
     }
     let (joined, features) = (dialed.welcome.joined, certified_features(&dialed.connection));
-    let origin = switch.origin_of(&dialed.connection).unwrap_or(link.address);
+    let origin = switch
+        .origin_of(dialed.connection.remote_address())
+        .unwrap_or(link.address);
     if let Err(close) = shared.admit(&peer, origin, joined, features).await {
         Close::Gone.close(&dialed.connection);
         tracing::debug!(%peer, address = %link.address, reason = close.name(), "dropped a link");

@@ -11,7 +11,6 @@ use bellwether_lock::Mutex;
 use bellwether_message::{NodeId, Source};
 use bellwether_protocol::carrying::{Guest, MAX_GUESTS, Route, StandIn, TunnelFrame};
 use bellwether_protocol::lane::Lane;
-use quinn::Connection;
 use tokio::time::Instant;
 
 use super::socket::Inbox;
@@ -177,9 +176,9 @@ impl Switch {
         best.map(|(stand_in, _)| stand_in)
     }
 
-    /// The [origin](Guest::origin) of the peer of a carried connection. Unlike its stand-in, that outlasts a restart.
-    pub(crate) fn origin_of(&self, connection: &Connection) -> Option<SocketAddr> {
-        let (peer, table) = (StandIn::at(connection.remote_address())?, self.table.lock());
+    /// The [origin](Guest::origin) of the node with a stand-in. Unlike the stand-in, that outlasts a restart.
+    pub(crate) fn origin_of(&self, stand_in: SocketAddr) -> Option<SocketAddr> {
+        let (peer, table) = (StandIn::at(stand_in)?, self.table.lock());
         table
             .reachable()
             .find(|(stand_in, _)| *stand_in == peer)

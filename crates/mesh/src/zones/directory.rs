@@ -68,7 +68,7 @@ impl Zones {
 
     fn known(&self, shared: &Shared) -> Vec<KnownZone> {
         let (mut directory, now) = (self.directory.lock(), shared.started.elapsed());
-        directory.on_contact(&self.own, shared.advertise(), now);
+        directory.on_contact(&self.own, shared.carrying.direct_address(), now);
         directory.known(now)
     }
 

@@ -23,6 +23,7 @@ use super::relay::Relay;
 use super::way::{Pipe, Way, decode_request, pass_on};
 use super::{Zones, directory, leaving};
 use crate::close::Close;
+use crate::host::any_port_for;
 use crate::inbound::Asker;
 use crate::replay::{AnswerError, refuse};
 use crate::shared::Shared;
@@ -283,7 +284,11 @@ fn own_listing(shared: &Shared, zones: &Zones, reader: &ZoneName) -> Listing {
                 MemberState::Suspect => ListedState::Suspect,
                 MemberState::Down => ListedState::Down,
             },
-            address: member.address.to_string(),
+            address: shared
+                .carrying
+                .host_address(member.address)
+                .unwrap_or(any_port_for(member.address))
+                .to_string(),
             version: member.version,
             features,
             keys: keys.map(|keys| keys.iter().map(|key| key.0).collect()),

@@ -189,7 +189,7 @@ async fn guests_with_the_address_of_a_member_advertise_stand_ins_and_a_clone_is_
     fleet.stop(1).await;
     let remembered = std::fs::read_to_string(fleet.folder.path().join("1/members.json")).unwrap();
     assert!(
-        remembered.contains("n2") && !remembered.contains("100::"),
+        remembered.contains("10.0.0.4:7400") && !remembered.contains("100::"),
         "{remembered}"
     );
 }
