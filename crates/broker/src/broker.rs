@@ -63,6 +63,8 @@ pub struct Broker {
     scope: SubscriptionScope,
     /// When the subscriptions made through this handle begin, if they [catch up](Self::catching_up).
     catches_up_since: Option<Duration>,
+    /// Whether the replays made through this handle [read history](Self::reading_history).
+    reads_history: bool,
 }
 
 #[derive(Debug)]
@@ -123,6 +125,7 @@ impl Broker {
             client: None,
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
+            reads_history: false,
         }
     }
 
@@ -136,6 +139,7 @@ impl Broker {
             client: None,
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
+            reads_history: false,
         }
     }
 
@@ -148,6 +152,7 @@ impl Broker {
             client,
             scope: SubscriptionScope::Mesh,
             catches_up_since: None,
+            reads_history: false,
         }
     }
 

@@ -52,6 +52,8 @@ named! {
         Tunnels = "tunnels",
         /// Accepts tunnels on TCP. It depends on a setting.
         Carries = "carries",
+        /// Keeps [history](crate::history), and answers requests for it. It depends on a setting.
+        History = "history",
     }
 }
 

@@ -30,6 +30,7 @@ pub mod frame;
 pub mod frame_buffer;
 pub mod gossip_bounds;
 pub mod gossip_changes;
+pub mod history;
 pub mod incoming_feed;
 pub mod interest;
 pub mod known_members;

@@ -35,6 +35,8 @@ pub(crate) struct Exchange {
     pub(super) store: OnceLock<Arc<dyn FeedStore>>,
     /// Feeds of earlier epochs that were written when these stopped, although the instance is in memory.
     pub(super) kept: OnceLock<Arc<dyn FeedStore>>,
+    /// What was written to disk behind the publishers of an instance in memory.
+    pub(super) history: OnceLock<Arc<dyn FeedStore>>,
     pub(super) progress: watch::Sender<StoredProgress>,
     /// First seq that replays take from this feed; see [`Broker::own_from`](super::Broker::own_from).
     pub(super) own_from: AtomicU64,
@@ -66,6 +68,7 @@ impl Exchange {
             clock,
             store: OnceLock::new(),
             kept: OnceLock::new(),
+            history: OnceLock::new(),
             progress: watch::Sender::default(),
             own_from: AtomicU64::new(1),
             keys: PublishedKeys::default(),

@@ -91,6 +91,43 @@ impl Broker {
         kept.filter(|kept| kept.newest_epoch().is_some())
     }
 
+    /// Lets replays read messages that have left the backlog from `history`. The instance stays in memory.
+    pub fn attach_history(&self, instance: Instance, history: Arc<dyn FeedStore>) {
+        // Set once, when the node starts.
+        let _ = self.exchange(instance).history.set(history);
+    }
+
+    /// Returns this broker for replays that read history, or do not. By default they do not.
+    #[must_use]
+    pub fn reading_history(&self, reads_history: bool) -> Self {
+        Self {
+            reads_history,
+            ..self.clone()
+        }
+    }
+
+    /// Whether the replays made through this handle read history.
+    pub fn reads_history(&self) -> bool {
+        self.reads_history
+    }
+
+    /// Whether a replay through this handle may have to wait for the disk with the history, which also has the copies.
+    pub fn history_may_block(&self) -> bool {
+        let mut disks = self
+            .inner
+            .exchanges
+            .iter()
+            .filter_map(|of| of.history.get().or(of.store.get()));
+        self.reads_history && disks.any(|files| files.may_block())
+    }
+
+    /// The [history](Self::attach_history) of an instance in memory, if this handle reads history and the disk answers.
+    pub fn history(&self, instance: Instance) -> Option<&Arc<dyn FeedStore>> {
+        let history = self.exchange(instance).history.get();
+        history
+            .filter(|history| self.reads_history && self.store(instance).is_none() && !history.metrics().is_unreadable)
+    }
+
     /// Records that the messages of this node's feed up to `seq` are on disk, and that the disk takes more.
     pub fn set_stored(&self, instance: Instance, seq: u64) {
         let exchange = self.exchange(instance);

@@ -174,7 +174,8 @@ impl ReplayCursor {
             self.stored = None;
             return Ok(None);
         }
-        let Some(store) = broker.store(self.instance) else {
+        let history = broker.history(self.instance);
+        let Some(store) = broker.store(self.instance).or(history) else {
             return Ok(Some((read.oldest - 1, GapCause::BacklogOverrun)));
         };
         out.clear();
@@ -182,6 +183,14 @@ impl ReplayCursor {
             self.stored = store.open(self.source.epoch, self.next);
         }
         let missing = self.fetch_stored(out)?;
+        let first_found = out.first().map_or(u64::MAX, Envelope::seq);
+        if history.is_some() && first_found > read.oldest {
+            // History has a hole here, and the backlog goes on before it does.
+            out.clear();
+            self.stored = None;
+            let read = broker.read_feed(self.instance, self.next, READ_MESSAGES, out);
+            return Ok(Some((read.oldest - 1, GapCause::BacklogOverrun)));
+        }
         if missing.is_none() && out.is_empty() {
             // A message leaves the backlog only once it is on disk, so its file has been deleted.
             self.stored = None;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 
 use bellwether_broker::{Broker, FeedStore};
 use bellwether_message::{Envelope, Epoch, Instance, Pattern, Timestamp};
@@ -34,9 +35,7 @@ impl ReplayCursor {
         }
         let through = through.min(broker.head(instance));
         let mut this = Self::at_first(source, instance, patterns, through);
-        // Only a part of the earlier epochs is kept, so a search by time or count could miss messages without a gap.
-        let kept = || broker.kept(instance).filter(|_| matches!(start, ReplayStart::Seq(_)));
-        match broker.store(instance).or_else(kept) {
+        match store_for(broker, instance, (from, start)) {
             Some(store) => this.seek_stored(broker, &**store, (from, start), is_awaited)?,
             None => match start {
                 ReplayStart::Seq(seq) if from == this.source.epoch => this.next = seq.max(1),
@@ -127,8 +126,16 @@ impl ReplayCursor {
                 self.seeking = Some(Seeking::Time(time));
                 let oldest = broker.backlog_extent(self.instance).oldest;
                 let oldest = oldest.max(broker.own_from(self.instance));
-                // If it is not on disk, it can only be one that was published some milliseconds ago.
-                store.find_time(from, time)?.unwrap_or((present, oldest))
+                let found = store.find_time(from, time)?;
+                match found {
+                    // If it is not on disk, it can only be one that was published some milliseconds ago.
+                    _ if broker.store(self.instance).is_some() => found.unwrap_or((present, oldest)),
+                    Some(found) if found.0 < present => found,
+                    _ if !broker.may_have_evicted_since(self.instance, time) => (present, oldest),
+                    Some((_, seq)) => (present, seq.min(oldest)),
+                    // History ends before that time, so the messages from its end up to the backlog are a gap.
+                    None => (present, store.head().map_or(1, |(last, _)| last + 1).min(oldest)),
+                }
             }
         };
         let stored = store.open(epoch, seq).filter(|feed| feed.source().epoch < present);
@@ -183,4 +190,23 @@ impl ReplayCursor {
         };
         Ok(earlier.or_else(|| Some((present, *found.front()?))))
     }
+}
+
+/// The files in which a replay of this node's feeds begins, if there are any.
+fn store_for(broker: &Broker, instance: Instance, (from, start): (Epoch, ReplayStart)) -> Option<&Arc<dyn FeedStore>> {
+    let history = broker.history(instance);
+    broker.store(instance).or_else(|| match start {
+        ReplayStart::Last(_) => None,
+        // Only a part of the earlier epochs is kept, so a search there could miss messages without a gap.
+        ReplayStart::Time(_) => history,
+        ReplayStart::Seq(seq) => {
+            // What a stop has kept has no holes, so history is read only if it begins earlier.
+            let begin = |store: &Arc<dyn FeedStore>| {
+                let epoch = store.open(from, seq)?.source().epoch;
+                store.oldest().max(Some((epoch, 1))).max(Some((from, seq)))
+            };
+            let both = broker.kept(instance).into_iter().chain(history);
+            both.min_by_key(|store| begin(store).unwrap_or((Epoch(u64::MAX), 0)))
+        }
+    })
 }
