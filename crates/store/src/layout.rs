@@ -18,7 +18,7 @@ pub fn folder(data_dir: &Path, instance: Instance, node: &NodeId) -> PathBuf {
     folder_in(&data_dir.join(FEEDS), instance, node)
 }
 
-fn folder_in(feeds: &Path, instance: Instance, node: &NodeId) -> PathBuf {
+pub(crate) fn folder_in(feeds: &Path, instance: Instance, node: &NodeId) -> PathBuf {
     feeds.join(instance.name()).join(node.as_str())
 }
 
@@ -75,7 +75,7 @@ pub fn misplaced(disk: &dyn Disk, data_dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn folders_in(disk: &dyn Disk, feeds: &Path) -> io::Result<Vec<(Instance, NodeId)>> {
+pub(crate) fn folders_in(disk: &dyn Disk, feeds: &Path) -> io::Result<Vec<(Instance, NodeId)>> {
     let mut folders = Vec::new();
     for instance in Instance::ALL {
         let names = match disk.list_folders(&feeds.join(instance.name())) {

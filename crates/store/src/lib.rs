@@ -25,6 +25,7 @@ mod disk_health;
 mod file_name;
 mod format;
 mod groups;
+pub mod history;
 mod journal;
 pub mod kept;
 pub mod layout;

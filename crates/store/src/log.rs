@@ -31,7 +31,7 @@ pub(crate) use self::pruning::DELETED_AT_ONCE;
 pub use self::report::{CopyMetrics, FeedInfo};
 
 /// Epoch of the source of a copy: later than every epoch that its writer can have had.
-const COPIED: Epoch = Epoch(u64::MAX);
+pub(crate) const COPIED: Epoch = Epoch(u64::MAX);
 /// Name of the file that tests whether a folder can be written. A crash may leave it.
 const WRITABLE: &str = ".bellwether-writable";
 
@@ -71,6 +71,8 @@ pub(crate) struct State {
     behind: Vec<NodeId>,
     /// When reading first failed since messages were last read.
     failed_at: Option<Instant>,
+    /// Whether the files are [history](crate::history): they are not synced, and may have holes between them.
+    is_history: bool,
 }
 
 /// One file.
@@ -161,6 +163,37 @@ impl FeedLog {
         Ok(this)
     }
 
+    /// A log of [history](crate::history) with these files. Does not touch the disk. As in a copy, a feed may have had more
+    /// messages unless its end is marked.
+    pub(crate) fn of_history(
+        disk: Arc<dyn Disk>,
+        folder: PathBuf,
+        source: Arc<Source>,
+        files: &[(String, u64)],
+    ) -> Self {
+        let segment =
+            |(name, bytes): &(String, u64)| file_name::parse(name).map(|place| (place, Segment::new(place, *bytes)));
+        let files = (files.iter().filter_map(segment).collect(), Vec::new());
+        let this = Self::new(disk, folder, source, files, Lost::ALL_COPIED);
+        this.state().is_history = true;
+        this
+    }
+
+    pub(crate) fn is_history(&self) -> bool {
+        self.state().is_history
+    }
+
+    /// Notes the time of the first messages in a log that was empty.
+    pub(crate) fn on_added(&self, time: Timestamp) {
+        if self.file_count() == 1 {
+            self.state().metrics.oldest.get_or_insert(time);
+        }
+    }
+
+    pub(crate) fn set_unreadable(&self, is_unreadable: bool) {
+        self.state().metrics.is_unreadable = is_unreadable;
+    }
+
     /// Whether another node has written the feeds.
     pub(crate) fn is_copy(&self) -> bool {
         self.source().epoch == COPIED
@@ -223,6 +256,7 @@ impl FeedLog {
                 metrics: StoreFigures::default(),
                 behind: Vec::new(),
                 failed_at: None,
+                is_history: false,
             }),
             changes: watch::Sender::new(()),
             damage_found: Notify::new(),

@@ -97,7 +97,7 @@ impl FeedReader {
     }
 
     fn open_file(&mut self, segment: Segment) -> io::Result<()> {
-        let before = match self.log.is_first(&segment) {
+        let before = match self.log.is_first(&segment) || self.log.is_history() {
             true => GapCause::BacklogOverrun,
             false => GapCause::Storage,
         };
@@ -142,6 +142,9 @@ impl FeedReader {
         }
         if let Some(next) = next {
             self.open = None;
+            if self.log.is_history() {
+                self.miss(next.first - 1, GapCause::BacklogOverrun);
+            }
             self.miss_damaged(&segment, next.first - 1)?;
         }
         Ok(next.is_some())

@@ -35,7 +35,7 @@ impl From<InstanceSettings> for Retention {
 
 /// Measures the age of messages. By the wall clock alone, all of them would be too old as soon as it is set forward by
 /// mistake, even for a moment. So their age counts from a time that the clock has also shown before.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct AgeClock {
     /// The earliest time that the wall clock has shown in the interval before the present one, or at an earlier start
     /// of the node; `None` if neither is known.
@@ -61,7 +61,7 @@ impl AgeClock {
         self.limits_at(Instant::now(), retention, now)
     }
 
-    fn limits_at(&mut self, at: Instant, retention: Retention, now: Timestamp) -> Retention {
+    pub(crate) fn limits_at(&mut self, at: Instant, retention: Retention, now: Timestamp) -> Retention {
         if retention.age.is_zero() {
             return retention;
         }

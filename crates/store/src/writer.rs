@@ -301,6 +301,9 @@ impl FeedWriter {
         let written = file.file.write_at(&self.buffer, file.segment.bytes);
         written.map_err(fail("write"))?;
         on_written();
+        if self.log.is_history() {
+            return Ok(());
+        }
         let is_copy_early = is_planted(Planted::CopyReportedBeforeSync) && self.log.is_copied(file.segment.epoch);
         if !is_planted(Planted::StoredBeforeSync) && !is_copy_early {
             let synced = file.file.sync().map_err(fail(SYNC));
@@ -350,6 +353,10 @@ pub struct WriteError {
 impl WriteError {
     pub(crate) fn new(step: &'static str, path: PathBuf, source: io::Error) -> Self {
         Self { step, path, source }
+    }
+
+    pub(crate) fn into_source(self) -> io::Error {
+        self.source
     }
 
     /// Whether there is no space left. It can be tried again when there is.

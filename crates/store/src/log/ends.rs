@@ -84,7 +84,7 @@ impl FeedLog {
 
     /// Finds where the messages of a file end, which is read from the file when it is first asked for. `None` if
     /// nothing in it can be read.
-    pub(super) fn find_end(&self, segment: &Segment) -> io::Result<Option<SegmentEnd>> {
+    pub(crate) fn find_end(&self, segment: &Segment) -> io::Result<Option<SegmentEnd>> {
         if segment.end.is_some() {
             return Ok(segment.end);
         }

@@ -63,7 +63,15 @@ impl FeedStore for FeedLog {
             if latest_in(feed)?.is_some_and(|latest| latest >= time) {
                 let index = feed.partition_point(|segment| !reaches(segment));
                 // From seq 1 on, the reader reports messages that were deleted before the first file.
-                let place = |segment: &Segment| (segment.epoch, if index == 0 { 1 } else { segment.first });
+                let place = |segment: &Segment| match index.checked_sub(1).and_then(|before| feed.get(before)) {
+                    None => (segment.epoch, 1),
+                    // The time may lie in a hole between the two files.
+                    Some(before) if self.is_history() => (
+                        segment.epoch,
+                        self.end_of(before).map_or(before.first, |end| end.last + 1),
+                    ),
+                    Some(_) => (segment.epoch, segment.first),
+                };
                 return Ok(feed.get(index).map(place));
             }
         }

@@ -110,9 +110,12 @@ impl FeedLog {
         Ok(true)
     }
 
-    fn oldest_expired(&self, retention: &Retention, now: Timestamp) -> Option<Segment> {
+    /// The oldest file, if it is no longer to be kept. Only history gives up its last file.
+    pub(crate) fn oldest_expired(&self, retention: &Retention, now: Timestamp) -> Option<Segment> {
         let segments = self.all_segments();
-        let (oldest, newer) = segments.split_first().filter(|(_, newer)| !newer.is_empty())?;
+        let (oldest, newer) = segments
+            .split_first()
+            .filter(|(_, newer)| !newer.is_empty() || self.is_history())?;
         let newer_messages = match retention.messages {
             0 => 0,
             _ => {

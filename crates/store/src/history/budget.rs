@@ -1,0 +1,171 @@
+//! How much of a disk history may take, and which files make room.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bellwether_message::{NodeId, Timestamp};
+
+use super::Key;
+use super::folder::start_of;
+use crate::disk::DiskSpace;
+use crate::log::{FeedLog, Segment};
+
+const KIB: u64 = 1024;
+const MIB: u64 = 1024 * KIB;
+
+/// History leaves five sixteenths of the disk free, up to this size. That is two and a half times the reserve of streams, which
+/// count their disk as short of space below twice their reserve.
+const MAX_LEFT_FREE: u64 = 640 * MIB;
+
+/// Each file is charged with a block of the disk, or with this share of the budget if that is more. So their number is bounded.
+const MAX_FILES: u64 = 65_536;
+const BLOCK_BYTES: u64 = 4 * KIB;
+
+/// The free space is looked at before others can have used it up at this rate, in bytes per millisecond.
+const FILLED_PER_MS: u64 = MIB;
+
+/// The last minutes of a feed: its newest files, up to this number, as far as they reach into this time before its end.
+const LAST_MINUTES: (usize, Duration) = (3, Duration::from_secs(5 * 60));
+
+/// A host counts as gone once it has added nothing for this long.
+const GONE_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Budget {
+    /// In bytes: the setting or a tenth of the disk, whichever is less.
+    pub(super) limit: u64,
+    free: u64,
+    left_free: u64,
+}
+
+/// A file that may have to make room.
+#[derive(Debug)]
+pub(super) struct File {
+    pub(super) key: Key,
+    pub(super) segment: Segment,
+    latest: Timestamp,
+    has_last_minutes: bool,
+}
+
+impl Budget {
+    pub(super) fn new(max_bytes: u64, space: Option<DiskSpace>) -> Self {
+        let (capacity, free) = space.map_or((u64::MAX, u64::MAX), |space| (space.capacity, space.free));
+        Self {
+            limit: max_bytes.min(capacity / 10),
+            free,
+            left_free: MAX_LEFT_FREE.min(capacity / 16 * 5),
+        }
+    }
+
+    /// What a number of files with these bytes in all count against the limit.
+    pub(super) fn cost(&self, bytes: u64, files: usize) -> u64 {
+        bytes + files as u64 * BLOCK_BYTES.max(self.limit / MAX_FILES)
+    }
+
+    /// Whether `needed` more would fit if all files were deleted, which have `bytes` together.
+    pub(super) fn can_take(&self, needed: u64, bytes: u64) -> bool {
+        needed <= self.limit && self.left_free + needed <= self.free.saturating_add(bytes)
+    }
+
+    /// How much has to be deleted before `needed` is added to files that cost `used`.
+    pub(super) fn excess(&self, used: u64, needed: u64) -> u64 {
+        let lacking = (self.left_free + needed).saturating_sub(self.free);
+        (used + needed).saturating_sub(self.limit).max(lacking)
+    }
+
+    /// The size at which a file ends: small enough that the last minutes of all `folders` fit into half of the budget.
+    pub(super) fn file_bytes(&self, folders: usize) -> u64 {
+        (self.limit / (8 * folders as u64).max(64)).clamp(16 * KIB, 8 * MIB)
+    }
+
+    pub(super) fn check_after(&self) -> Duration {
+        Duration::from_millis(self.free.saturating_sub(self.left_free) / FILLED_PER_MS)
+    }
+
+    /// Chooses the files to delete for an `excess`, and some more, so that this is not needed for each write. In `files`, those of
+    /// a folder follow each other, the oldest first.
+    ///
+    /// First go the files before the last minutes, then the last minutes of running hosts, and then those of hosts that are gone.
+    /// These have up to half of the budget to themselves. Beyond that, the hosts that went first count together as one host:
+    /// otherwise a fleet of short jobs would leave no history to any other.
+    pub(super) fn victims(&self, files: Vec<File>, excess: u64, now: Timestamp) -> Vec<File> {
+        let mut ends: BTreeMap<NodeId, Timestamp> = BTreeMap::new();
+        for file in &files {
+            let end = ends.entry(file.key.1.clone()).or_insert(file.latest);
+            *end = file.latest.max(*end);
+        }
+        let end_of = |file: &File| ends.get(&file.key.1).copied().unwrap_or(now);
+        let (last, earlier): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.has_last_minutes);
+        let (mut gone, running): (Vec<_>, Vec<_>) =
+            last.into_iter().partition(|file| now.since(end_of(file)) > GONE_AFTER);
+        gone.sort_by_key(|file| (end_of(file), file.latest));
+        let surplus = self.take(&mut gone, |all| all.saturating_sub(self.limit / 2));
+        let mut order = self.largest_first(self.by_host(earlier).into_iter().chain([surplus]));
+        order.extend(self.largest_first(self.by_host(running)));
+        order.extend(gone);
+        self.take(&mut order, |_| excess + self.limit / 64)
+    }
+
+    /// Takes the first files, up to a cost that depends on the cost of all.
+    fn take(&self, files: &mut Vec<File>, wanted: impl FnOnce(u64) -> u64) -> Vec<File> {
+        let mut left = wanted(self.cost_of(files));
+        let is_taken = |file: &mut File| {
+            let after = left.saturating_sub(self.cost(file.segment.bytes, 1));
+            std::mem::replace(&mut left, after) > 0
+        };
+        files.extract_if(.., is_taken).collect()
+    }
+
+    /// The files of each host, in the order in which that host gives them up.
+    fn by_host(&self, files: Vec<File>) -> Vec<Vec<File>> {
+        let mut hosts: BTreeMap<NodeId, BTreeMap<_, Vec<File>>> = BTreeMap::new();
+        for file in files {
+            hosts
+                .entry(file.key.1.clone())
+                .or_default()
+                .entry(file.key.0)
+                .or_default()
+                .push(file);
+        }
+        hosts
+            .into_values()
+            .map(|instances| self.largest_first(instances.into_values()))
+            .collect()
+    }
+
+    /// Merges lists of files: the next file is always the first of the list that costs most.
+    fn largest_first(&self, lists: impl IntoIterator<Item = Vec<File>>) -> Vec<File> {
+        let mut all = Vec::new();
+        for list in lists {
+            let mut rest = self.cost_of(&list);
+            for file in list {
+                let cost = self.cost(file.segment.bytes, 1);
+                all.push((Reverse(rest), file));
+                rest -= cost;
+            }
+        }
+        all.sort_by_key(|(rest, _)| *rest);
+        all.into_iter().map(|(_, file)| file).collect()
+    }
+
+    fn cost_of(&self, files: &[File]) -> u64 {
+        self.cost(files.iter().map(|file| file.segment.bytes).sum(), files.len())
+    }
+}
+
+impl File {
+    /// The files of a folder, the oldest first.
+    pub(super) fn all_of(key: &Key, log: &FeedLog) -> Vec<Self> {
+        let (segments, (files, minutes)) = (log.all_segments(), LAST_MINUTES);
+        let latest = |segment: &Segment| segment.end.map_or(start_of(segment.epoch), |end| end.latest);
+        let since = segments.last().map(|newest| latest(newest).before(minutes));
+        let file = |(nth, segment): (usize, &Segment)| Self {
+            key: key.clone(),
+            segment: *segment,
+            latest: latest(segment),
+            has_last_minutes: nth + files >= segments.len() && Some(latest(segment)) >= since,
+        };
+        segments.iter().enumerate().map(file).collect()
+    }
+}

@@ -1,0 +1,221 @@
+//! Writes the history of one writer in one instance.
+//!
+//! If the writer has configured a retention, the name of an empty file notes it: `SECONDS-BYTES-MESSAGES.retain`. So a copy obeys
+//! it also after the writer's death and the holder's restart.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bellwether_message::{Epoch, Source, Timestamp};
+use bellwether_protocol::history::{Addition, Limits};
+
+use super::MAX_AGE;
+use crate::disk::Disk;
+use crate::format::Link;
+use crate::log::{FeedLog, Segment};
+use crate::retention::{AgeClock, Retention};
+use crate::writer::{FeedWriter, Group};
+
+/// A file ends once it has this share of a limit: after a day, by default. Only whole files are deleted.
+const FILES_PER_LIMIT: u32 = 7;
+
+/// With no link before it, a feed that does not begin with seq 1 would be read as one that continues the previous epoch.
+const AFTER_HOLE: Link = [u8::MAX; 32];
+
+const NOTE_SUFFIX: &str = ".retain";
+
+#[derive(Debug)]
+pub(super) struct Folder {
+    pub(super) log: FeedLog,
+    pub(super) clock: AgeClock,
+    /// The bytes of the files, and their number.
+    pub(super) size: (u64, usize),
+    limits: Limits,
+    open: Option<OpenFile>,
+}
+
+/// The file that is appended to. It has no file descriptor in between: a node may hold the copies of hundreds of hosts.
+#[derive(Debug)]
+struct OpenFile {
+    writer: FeedWriter,
+    place: (Epoch, u64),
+    began: Timestamp,
+}
+
+impl Folder {
+    /// Lists the files. The folder is created with the first of them.
+    pub(super) fn open(disk: Arc<dyn Disk>, path: PathBuf, source: Arc<Source>, clock: AgeClock) -> io::Result<Self> {
+        let files = match disk.list(&path) {
+            Err(err) if err.kind() == ErrorKind::NotFound => Vec::new(),
+            files => files?,
+        };
+        let log = FeedLog::of_history(disk, path, source, &files);
+        Ok(Self {
+            size: (log.bytes(), log.file_count()),
+            limits: files.iter().find_map(|(name, _)| parse_note(name)).unwrap_or_default(),
+            log,
+            clock,
+            open: None,
+        })
+    }
+
+    /// See [`HistoryFiles::add`](super::HistoryFiles::add).
+    pub(super) fn add(&mut self, addition: &Addition, file_bytes: u64, now: Timestamp) -> io::Result<u64> {
+        let &Addition {
+            first, last, latest, ..
+        } = addition;
+        let (stream, frames) = (&addition.stream, &addition.frames);
+        let place = (stream.source.epoch, first);
+        self.forget_pruned()?;
+        let newest = self.log.segment_at(place.0, u64::MAX);
+        let end = newest.map_or(Ok(None), |newest| self.log.find_end(&newest))?;
+        let next = end.map_or(newest.map_or(1, |newest| newest.first), |end| end.last + 1);
+        let follows = end.is_some() && first == next;
+        if first < next || addition.is_end() && !follows {
+            return Ok(next);
+        }
+        let open = self.open.take().zip(newest).filter(|(open, newest)| {
+            let is_full = newest.bytes >= file_bytes || self.has_its_share(newest, now.since(open.began));
+            follows && open.place == newest.place() && (!is_full || addition.is_end())
+        });
+        let mut open = match open {
+            Some((open, _)) => open,
+            None => {
+                self.log.disk().create_folder(self.log.folder())?;
+                let mut writer = FeedWriter::new(self.log.clone(), RandomState::new().hash_one(()));
+                let link = if first == 1 { Link::default() } else { AFTER_HOLE };
+                writer.continue_from(link, end.map_or(latest, |end| end.latest));
+                OpenFile {
+                    writer,
+                    place,
+                    began: now,
+                }
+            }
+        };
+        self.set_limits(addition.limits)?;
+        if let Err(err) = open.writer.append(
+            &Group {
+                stream,
+                first,
+                last,
+                latest,
+                frames,
+            },
+            u64::MAX,
+        ) {
+            // A file that was only begun would count against no budget.
+            let _ = self.delete(&Segment::new(place, 0));
+            return Err(err.into_source());
+        }
+        open.writer.close();
+        (self.open, self.size) = (Some(open), (self.log.bytes(), self.log.file_count()));
+        self.log.on_added(latest);
+        Ok(last + 1)
+    }
+
+    /// Forgets the oldest files, as far as `store prune` has deleted them beside the running node.
+    fn forget_pruned(&mut self) -> io::Result<()> {
+        while let Some(file) = self.log.first_segment()
+            && !self.log.disk().exists(&self.log.path(&file))?
+        {
+            self.log.forget(&file);
+        }
+        self.size = (self.log.bytes(), self.log.file_count());
+        Ok(())
+    }
+
+    fn has_its_share(&self, file: &Segment, age: Duration) -> bool {
+        let (retention, files) = (self.retention(), u64::from(FILES_PER_LIMIT));
+        let messages = file.end.map_or(0, |end| (end.last + 1).saturating_sub(file.first));
+        age >= retention.age / FILES_PER_LIMIT
+            || file.bytes >= retention.bytes / files
+            || retention.messages > 0 && messages > retention.messages / files
+    }
+
+    fn retention(&self) -> Retention {
+        let or_unlimited = |limit| if limit == 0 { u64::MAX } else { limit };
+        Retention {
+            bytes: or_unlimited(self.limits.bytes),
+            age: Duration::from_secs(or_unlimited(self.limits.age_s)).min(MAX_AGE),
+            messages: self.limits.messages,
+        }
+    }
+
+    pub(super) fn set_limits(&mut self, limits: Limits) -> io::Result<()> {
+        if limits == self.limits {
+            return Ok(());
+        }
+        let note = |Limits { age_s, bytes, messages }| {
+            self.log
+                .folder()
+                .join(format!("{age_s}-{bytes}-{messages}{NOTE_SUFFIX}"))
+        };
+        if limits != Limits::default() {
+            self.log.disk().create(&note(limits))?;
+        }
+        self.remove_file(&note(self.limits))?;
+        self.limits = limits;
+        Ok(())
+    }
+
+    pub(super) fn expire(&mut self, at: Instant, now: Timestamp) -> io::Result<()> {
+        self.forget_pruned()?;
+        let retention = self.retention();
+        let retention = self.clock.limits_at(at, retention, now);
+        // If no file can be read, only the start of the epoch tells an age.
+        let unreadable = |log: &FeedLog| {
+            let is_old = |file: &Segment| now.since(start_of(file.epoch)) > retention.age;
+            log.first_segment()
+                .filter(|file| is_old(file) && matches!(log.find_end(file), Ok(None)))
+        };
+        while let Some(file) = self
+            .log
+            .oldest_expired(&retention, now)
+            .or_else(|| unreadable(&self.log))
+        {
+            self.delete(&file)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a file, also a damaged one: the budget holds whatever a power failure has left.
+    pub(super) fn delete(&mut self, file: &Segment) -> io::Result<()> {
+        self.remove_file(&self.log.path(file))?;
+        self.log.forget(file);
+        self.size = (self.log.bytes(), self.log.file_count());
+        Ok(())
+    }
+
+    /// Removes the folder, which has no messages any more.
+    pub(super) fn remove(&mut self) -> io::Result<()> {
+        self.set_limits(Limits::default())?;
+        self.log.disk().remove_folder(self.log.folder())
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        match self.log.disk().remove(path) {
+            Err(err) if err.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+}
+
+/// An epoch is at least the time of its start in milliseconds.
+pub(super) fn start_of(epoch: Epoch) -> Timestamp {
+    Timestamp::from_millis(i64::try_from(epoch.0).unwrap_or(i64::MAX))
+}
+
+fn parse_note(name: &str) -> Option<Limits> {
+    let mut numbers = name
+        .strip_suffix(NOTE_SUFFIX)?
+        .split('-')
+        .map(|number| number.parse().ok());
+    Some(Limits {
+        age_s: numbers.next()??,
+        bytes: numbers.next()??,
+        messages: numbers.next()??,
+    })
+}
