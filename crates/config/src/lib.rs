@@ -97,6 +97,7 @@ const DEFAULT_CLUSTER: &str = "bellwether";
 const DEFAULT_GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_COPY_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_HISTORY_BYTES: u64 = 1 << 30;
 
 /// The complete configuration of a node: parsed and validated, with defaults filled in.
 ///
@@ -168,6 +169,11 @@ pub struct Config {
     /// How much longer a stopping node may take while a stream that needs it is copied to another node, at most 1 h.
     /// Default 30 s.
     pub copy_timeout: Duration,
+    /// Size in bytes of the history that `bellwether start` keeps; 0: none. An embedded node keeps none. Default 1 GiB.
+    pub history_bytes: u64,
+    /// Whether the node is one that keeps history.
+    #[doc(hidden)]
+    pub keeps_history: bool,
     /// Whether the node takes part in electing the homes of streams with two or more copies. Default true from
     /// [`Config::resolve`], and otherwise false.
     pub stream_votes: bool,
@@ -231,6 +237,8 @@ impl Config {
             gossip_interval: DEFAULT_GOSSIP_INTERVAL,
             drain_timeout: DEFAULT_DRAIN_TIMEOUT,
             copy_timeout: DEFAULT_COPY_TIMEOUT,
+            history_bytes: DEFAULT_HISTORY_BYTES,
+            keeps_history: false,
             stream_votes: false,
             is_ephemeral: false,
             carries: false,

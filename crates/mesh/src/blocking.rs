@@ -103,7 +103,7 @@ pub(crate) async fn read_feed<T: Send + 'static>(
     let store = instance.and_then(|instance| broker.store(instance).or_else(|| broker.kept(instance)));
     let has_none = |metrics: StoreFigures| metrics.bytes == 0 && metrics.copied_bytes == 0;
     // The nodes of a new mesh ask each other for alerts all at once, when nothing is stored yet.
-    if store.is_none_or(|store| !store.may_block() || has_none(store.metrics())) {
+    if !broker.history_may_block() && store.is_none_or(|store| !store.may_block() || has_none(store.metrics())) {
         return read(broker);
     }
     let broker = broker.clone();

@@ -17,6 +17,7 @@ use bellwether_protocol::control::{FromAcceptor, FromDialer, MAX_FRAME, WIRE_VER
 use bellwether_protocol::copies::COPY_REQUEST;
 use bellwether_protocol::feature::Feature;
 use bellwether_protocol::feed_reader::ReceiveError;
+use bellwether_protocol::history::HISTORY_REQUEST;
 use bellwether_protocol::interest::InterestAnnouncer;
 use bellwether_protocol::lane::Lane;
 use bellwether_protocol::roster::Direction;
@@ -33,6 +34,7 @@ use self::streams::receive;
 use crate::close::{Close, is_given_up};
 use crate::control_stream::{self, ControlError};
 use crate::copies::{self, MAX_COPY_STREAMS};
+use crate::history;
 use crate::identity::certified_features;
 use crate::questions::{self, MAX_QUESTIONS, QUESTION};
 use crate::reader::StreamError;
@@ -492,6 +494,7 @@ async fn try_answer(
     let peer = &asker.source;
     match request[..] {
         [COPY_REQUEST, ..] => copies::answer(shared, &peer.node, &request, send, recv).await,
+        [HISTORY_REQUEST, ..] => history::answer(shared, &request, send).await,
         [ZONE_REQUEST, ..] => zones::answer(shared, asker, &request, send, recv).await,
         [QUESTION, ..] => questions::answer(shared, &request, send, recv).await,
         [WORK_REQUEST] => {

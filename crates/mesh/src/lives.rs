@@ -166,6 +166,16 @@ impl Lives {
         registrar.traits(node).is_some_and(|traits| traits.is_ephemeral)
     }
 
+    /// Whether a member fails together with this node.
+    pub(crate) fn shares_domain(&self, node: &NodeId) -> bool {
+        self.own.domain.is_some()
+            && self
+                .registrar
+                .lock()
+                .traits(node)
+                .is_some_and(|traits| traits.domain == self.own.domain)
+    }
+
     /// The state of a member of the roster.
     pub(crate) fn of(&self, member: &Member) -> Option<Life> {
         Life::of(Some(member), self.register.read().notices.get(&member.node))

@@ -28,7 +28,7 @@ pub(crate) use self::interest::Availability;
 pub use self::start::{MeshError, MeshSettings};
 use crate::copies;
 use crate::metrics::{GossipFigures, LinkFigures};
-use crate::replay::{self, Replay};
+use crate::replay::{self, Replay, Replays};
 use crate::session::Session;
 use crate::shared::Shared;
 use crate::unauthenticated::UnauthenticatedPeers;
@@ -39,6 +39,8 @@ pub struct Mesh {
     pub(crate) shared: Arc<Shared>,
     /// Whether this handle sees only the nodes of this node's zone.
     pub(crate) is_limited_to_zone: bool,
+    /// What the replays of this handle read.
+    replays: Replays,
 }
 
 impl std::fmt::Debug for Mesh {
@@ -57,6 +59,15 @@ impl Mesh {
         Self {
             shared: self.shared.clone(),
             is_limited_to_zone: scope == SubscriptionScope::Zone && self.shared.zones.is_some(),
+            replays: self.replays.clone(),
+        }
+    }
+
+    /// Returns the mesh for replays that read something else.
+    pub(crate) fn replaying(&self, replays: Replays) -> Self {
+        Self {
+            replays,
+            ..self.clone()
         }
     }
 
@@ -135,14 +146,26 @@ impl Mesh {
             start,
             through,
         };
-        if control::encode(&request).is_none() {
+        let has_history = || {
+            self.features(&source.node)
+                .is_some_and(|features| features.has(Feature::History))
+        };
+        let replays = match &self.replays {
+            Replays::WithHistory if !has_history() => Replays::Retained,
+            replays => replays.clone(),
+        };
+        let encoded = match replays.for_history(source, &request) {
+            Some(request) => control::encode(&request),
+            None => control::encode(&request),
+        };
+        if encoded.is_none() {
             // More patterns than fit into a frame: request every message, and leave the selection to the caller.
             request.patterns = vec!["*".to_owned()];
             if matches!(start, ReplayStart::Last(_)) {
                 request.start = ReplayStart::Seq(1);
             }
         }
-        replay::start(&self.shared, source, request)
+        replay::start(&self.shared, source, request, replays)
     }
 
     /// Time since the mesh was started. [`has_capacity`](Self::has_capacity) and the broker use this clock.

@@ -10,8 +10,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bellwether_broker::Delivery;
-use bellwether_message::Source;
+use bellwether_message::{NodeId, Source};
 use bellwether_protocol::feed_reader::ReceiveError;
+use bellwether_protocol::history::{HISTORY_REQUEST, HistoryRequest};
 use bellwether_protocol::replay::ReplayRequest;
 use tokio::sync::mpsc;
 
@@ -32,6 +33,30 @@ const PARTS: usize = 16;
 /// The answer of one source, which is read in the background. Dropping it ends the replay.
 pub(crate) type Replay = mpsc::Receiver<Result<Part, ReplayError>>;
 
+/// What a replay reads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Replays {
+    /// What the source has in its backlog or has stored, or a configured copy of that.
+    Retained,
+    /// What the source retains, and its own history.
+    WithHistory,
+    /// A piece of the source's history, on the disk of this holder.
+    PieceAt(NodeId),
+}
+
+impl Replays {
+    /// The request as it is sent, if it reads history.
+    pub(crate) fn for_history(&self, source: &Source, request: &ReplayRequest) -> Option<(u8, HistoryRequest)> {
+        let piece_of = match self {
+            Self::Retained => return None,
+            Self::WithHistory => None,
+            Self::PieceAt(_) => Some(source.node.to_string()),
+        };
+        let replay = request.clone();
+        Some((HISTORY_REQUEST, HistoryRequest { piece_of, replay }))
+    }
+}
+
 /// A part of an answer.
 #[derive(Debug)]
 pub(crate) struct Part {
@@ -47,7 +72,7 @@ pub(crate) struct Part {
 
 /// Requests a part of the first feed that a source has from the epoch in the request on. The first part of the answer
 /// has no deliveries: it arrives as soon as the source begins to answer.
-pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayRequest) -> Replay {
+pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayRequest, replays: Replays) -> Replay {
     let (sender, parts) = mpsc::channel(PARTS);
     let (shared, source) = (shared.clone(), source.clone());
     shared.clone().supervisor.spawn("replay of a peer", async move {
@@ -55,6 +80,7 @@ pub(crate) fn start(shared: &Arc<Shared>, source: &Arc<Source>, request: ReplayR
             shared: &shared,
             source: &source,
             request,
+            replays,
             feed: None,
             parts: &sender,
         };

@@ -35,6 +35,7 @@ use crate::close::is_for_good;
 use crate::copies::{self, Copies};
 use crate::dial_limits::DialLimits;
 use crate::endpoint::QuicEndpoints;
+use crate::history::NodeHistory;
 use crate::inbound;
 use crate::known_members;
 use crate::links::Links;
@@ -88,6 +89,8 @@ pub(crate) struct Shared {
     pub(crate) dial_limits: DialLimits,
     /// `None` if no instance has copies.
     pub(crate) copies: Option<Copies>,
+    /// `None` if this node keeps no history.
+    pub(crate) history: Option<Arc<NodeHistory>>,
     /// `None` if this node has no zone.
     pub(crate) zones: Option<Arc<Zones>>,
     pub(crate) supervisor: Supervisor,

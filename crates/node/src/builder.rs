@@ -150,6 +150,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Keeps up to `bytes` of history, as the program does, for simulations.
+    #[doc(hidden)]
+    pub fn history(mut self, bytes: u64) -> Self {
+        (self.config.keeps_history, self.config.history_bytes) = (true, bytes);
+        self
+    }
+
     /// Replaces the sockets and the wall clock, for simulations.
     pub fn host(mut self, host: Host) -> Self {
         self.host = host;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bellwether_broker::{Broker, Counters, NotStored, StorageProblem, StoreFigures, TopicCount};
 use bellwether_config::Config;
 use bellwether_lock::Mutex;
-use bellwether_mesh::{Feature, Member, Mesh, SeedStatus, Supervisor};
+use bellwether_mesh::{Feature, Member, Mesh, NodeHistory, SeedStatus, Supervisor};
 use bellwether_message::views::OtherZone;
 use bellwether_message::{Epoch, Instance, MessageId, NodeId, Timestamp, ZoneName};
 use bellwether_reporting::{InstanceInfo, ReportingNode};
@@ -76,6 +76,7 @@ struct Inner {
     reporting: ReportingNode,
     spans: Spans,
     feeds: Feeds,
+    history: Option<Arc<NodeHistory>>,
     disk_health: DiskHealth,
     /// Whether the data directory could be written at the start.
     was_writable: bool,
@@ -352,6 +353,15 @@ impl Node {
 
     pub(crate) fn feeds(&self) -> &Feeds {
         &self.inner.feeds
+    }
+
+    /// Whether this node writes or copies the history of an instance.
+    pub(crate) fn has_history(&self, instance: Instance) -> bool {
+        self.history().is_some_and(|history| history.covers(instance))
+    }
+
+    pub(crate) fn history(&self) -> Option<&NodeHistory> {
+        self.inner.history.as_deref()
     }
 
     pub(crate) fn later_messages(&self) -> &LaterMessages {

@@ -30,6 +30,9 @@ pub struct SubscribeOptions {
     /// The client of a listener for which it subscribes, so that reports about slow subscribers can name it. Default:
     /// the program itself subscribes.
     pub client: Option<Arc<ClientInfo>>,
+    /// Whether a replay by time, or a resume, also reads history. Default: no.
+    #[doc(hidden)]
+    pub reads_history: bool,
 }
 
 /// The patterns of the canonical topics, and the selection of their messages.

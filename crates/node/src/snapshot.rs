@@ -164,6 +164,7 @@ pub(crate) async fn publish_on_request(node: Node) {
             ongoing_alerts,
             carried,
             zones_apart: zones_apart.clone(),
+            history: node.history().map(|history| history.report()),
         }) {
             Ok(json) => {
                 let draft = Draft::new(topic.clone(), EVENT).json(json);

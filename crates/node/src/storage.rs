@@ -1,5 +1,6 @@
 //! The feeds that a node keeps on disk.
 
+pub(crate) mod history;
 mod uncaptured;
 
 use std::collections::BTreeSet;

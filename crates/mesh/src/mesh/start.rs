@@ -28,6 +28,7 @@ use crate::carrying::{self, Carrying};
 use crate::copies::{Copies, CopySettings};
 use crate::dial_limits::DialLimits;
 use crate::endpoint::QuicEndpoints;
+use crate::history::NodeHistory;
 use crate::host::SocketFactory;
 use crate::identity::{Identity, IdentityError};
 use crate::links::{Links, send_gossip};
@@ -35,6 +36,7 @@ use crate::lives::{Lives, NoticeFiles};
 use crate::membership::{Gossip, GossipSettings, INBOX};
 use crate::own_address::{AddressKeeper, host_network};
 use crate::questions::Answerers;
+use crate::replay::Replays;
 use crate::shared::{MemberLog, Shared};
 use crate::supervisor::Supervisor;
 use crate::unauthenticated::UnauthenticatedPeers;
@@ -69,6 +71,8 @@ pub struct MeshSettings {
     pub program_version: String,
     /// Feeds of which other nodes keep copies. Default: none.
     pub copies: Option<CopySettings>,
+    /// The history of the node. Default: none.
+    pub history: Option<Arc<NodeHistory>>,
     /// Receives the [work streams](WorkStream) that peers open. Default: they are refused.
     pub work_streams: Option<mpsc::Sender<WorkStream>>,
     /// Whether the node offers to be a voter of streams. Default: no.
@@ -102,6 +106,7 @@ impl MeshSettings {
             gossip_interval: Duration::from_millis(200),
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             copies: None,
+            history: None,
             work_streams: None,
             stream_votes: false,
             is_ephemeral: false,
@@ -148,6 +153,11 @@ impl Mesh {
             let features = match settings.carries {
                 true => features.with(Feature::Carries),
                 false => features,
+            };
+
+            let features = match settings.history {
+                Some(_) => features,
+                None => features.without(Feature::History),
             };
             let bind = |address| {
                 let place = (settings.zone.as_ref(), settings.domain.as_ref());
@@ -204,6 +214,7 @@ impl Mesh {
                 carrying: Carrying::new(&own, advertise, sockets),
                 dial_limits: DialLimits::default(),
                 copies: settings.copies.map(|copies| Copies::open(copies, &own.node)),
+                history: settings.history,
                 supervisor,
                 unauthenticated,
                 gossip_inbox,
@@ -255,11 +266,13 @@ impl Mesh {
             let this = Self {
                 shared,
                 is_limited_to_zone: false,
+                replays: Replays::Retained,
             };
             // Before the first link: a node that refuses the question counts as one of an earlier release.
             this.start_catch_ups();
             this.start_lives();
             this.answer_about_zones();
+            this.answer_for_history();
             this.shared
                 .supervisor
                 .spawn_forever("reach", this.clone().announce_reach());

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::received::ReplayAnswer;
-use super::{Part, ReplayError};
+use super::{Part, ReplayError, Replays};
 use crate::copies::find_copies;
 use crate::shared::Shared;
 
@@ -31,6 +31,7 @@ pub(super) struct Reading<'a> {
     /// Writer of the feeds, in its present epoch.
     pub(super) source: &'a Arc<Source>,
     pub(super) request: ReplayRequest,
+    pub(super) replays: Replays,
     /// The feed that is read.
     pub(super) feed: Option<Arc<Source>>,
     pub(super) parts: &'a mpsc::Sender<Result<Part, ReplayError>>,
@@ -40,6 +41,12 @@ impl Reading<'_> {
     /// Sends all parts of the answer, from the source or, while it is away or has lost its feeds, from a copy of them.
     /// Returns early if their reader has gone.
     pub(super) async fn read(&mut self) -> Result<(), ReplayError> {
+        if let Replays::PieceAt(holder) = self.replays.clone() {
+            let read = self
+                .shared
+                .unless_away(&holder, Box::pin(self.read_from(Some(&holder))));
+            return read.await.ok_or(ReplayError::NotLinked)?.map(drop);
+        }
         let mut read = self.read_from_source().await;
         if read.as_ref().is_err_and(ReplayError::is_lost_connection) {
             read = self.read_from_source().await;
@@ -106,7 +113,7 @@ impl Reading<'_> {
     /// one.
     async fn read_from(&mut self, holder: Option<&NodeId>) -> Result<bool, ReplayError> {
         for turn in 1.. {
-            let opened = ReplayAnswer::request(self.shared, holder, self.source, &self.request).await?;
+            let opened = ReplayAnswer::request(self.shared, holder, self.source, &self.request, &self.replays).await?;
             let (begin, ends_at) = (opened.seen(), Instant::now() + TURN);
             let feed = opened.source().clone();
             if self.feed.as_ref() != Some(&feed) && !self.begin_feed(&feed).await {

@@ -15,7 +15,7 @@ use quinn::{Connection, ReadError, ReadExactError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::{LocalFeed, Part, ReplayError};
+use super::{LocalFeed, Part, ReplayError, Replays};
 use crate::control_stream;
 use crate::dial::LinkError;
 use crate::reader::{StreamError, read_preface};
@@ -43,11 +43,14 @@ impl ReplayAnswer {
         holder: Option<&NodeId>,
         source: &Arc<Source>,
         request: &ReplayRequest,
+        replays: &Replays,
     ) -> Result<Self, ReplayError> {
         match holder {
-            Some(holder) if *holder == shared.own.node => open_copy(shared, source, request).await.map(Self::Here),
+            Some(holder) if *holder == shared.own.node => {
+                open_copy(shared, source, request, replays).await.map(Self::Here)
+            }
             holder => {
-                let answer = PeerAnswer::request(shared, holder, source, request).await?;
+                let answer = PeerAnswer::request(shared, holder, source, request, replays).await?;
                 Ok(Self::Peer(Box::new(answer)))
             }
         }
@@ -88,13 +91,23 @@ async fn open_copy(
     shared: &Shared,
     source: &Arc<Source>,
     request: &ReplayRequest,
+    replays: &Replays,
 ) -> Result<Box<LocalFeed>, ReplayError> {
     let instance = Instance::from_index(request.instance).ok_or(ReplayError::Refused)?;
-    let copies = shared.copies.as_ref();
-    let copy = copies.and_then(|copies| copies.copy_of(instance, &source.node));
+    let copy = match replays {
+        Replays::PieceAt(_) => shared
+            .history
+            .as_ref()
+            .and_then(|history| history.log(instance, &source.node)),
+        _ => shared
+            .copies
+            .as_ref()
+            .and_then(|copies| copies.copy_of(instance, &source.node)),
+    };
     let copy = copy.ok_or(ReplayError::Refused)?;
     let (request, present) = (request.clone(), source.epoch);
-    let opened = LocalFeed::open(&shared.broker, instance, move |_, is_awaited| {
+    let broker = shared.broker.reading_history(*replays != Replays::Retained);
+    let opened = LocalFeed::open(&broker, instance, move |_, is_awaited| {
         let start = (Epoch(request.epoch), request.start);
         let through = (present, request.through);
         match request.patterns() {
@@ -129,13 +142,14 @@ type Opened = (
 
 /// Waits for a turn, and opens a stream to a source or to the holder of a copy.
 async fn open(shared: &Shared, holder: Option<&NodeId>, source: &Source, lane: Lane) -> Result<Opened, ReplayError> {
-    let other = shared.in_other_zone(&source.node);
-    if let Some(other) = other.filter(|other| holder.is_none() && other.epoch == source.epoch) {
+    let asked = holder.unwrap_or(&source.node);
+    let other = shared.in_other_zone(asked);
+    if let Some(other) = other.filter(|other| holder.is_some() || other.epoch == source.epoch) {
         let turn = other.replay_turns.clone().acquire_owned().await.ok();
-        let stream = other.open(shared, &source.node, lane).await;
+        let stream = other.open(shared, asked, lane).await;
         return Ok((other.replay_turns, turn, stream.ok_or(ReplayError::NotLinked)?));
     }
-    let linked = shared.links.to_node(holder.unwrap_or(&source.node));
+    let linked = shared.links.to_node(asked);
     let linked = linked.filter(|session| holder.is_some() || session.peer == *source);
     let session = linked.ok_or(ReplayError::NotLinked)?;
     let turns = session.replay_turns(lane);
@@ -163,12 +177,14 @@ impl PeerAnswer {
         holder: Option<&NodeId>,
         source: &Arc<Source>,
         request: &ReplayRequest,
+        replays: &Replays,
     ) -> Result<Self, ReplayError> {
         let instance = Instance::from_index(request.instance).ok_or(ReceiveError::Header)?;
         let (turns, turn, (connection, mut send, mut recv)) = open(shared, holder, source, Lane::of(instance)).await?;
         let requesting = async {
-            match holder {
-                Some(_) => {
+            match replays.for_history(source, request) {
+                Some(request) => control_stream::write(&mut send, &request).await?,
+                None if holder.is_some() => {
                     let request = CopyRequest::Replay {
                         node: source.node.to_string(),
                         present: source.epoch.0,

@@ -11,6 +11,7 @@ mod absent_nodes;
 mod after_message;
 mod earlier_epochs;
 mod feed;
+mod history;
 mod lost_epochs;
 mod positions;
 mod round;
@@ -28,6 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::after_message::Undated;
 use self::feed::Feed;
+use self::history::HistoryPlan;
 use self::lost_epochs::{Account, Owed};
 use self::positions::{Positions, Start};
 use self::round::Sink;
@@ -134,6 +136,7 @@ struct ReplayTask<'a> {
     selection: Option<Arc<dyn MessageSelection>>,
     positions: Positions,
     account: Account,
+    history: HistoryPlan,
     /// Feeds that were opened before the first round.
     opened: Vec<Feed>,
     /// Nodes that are gone. Others have copies of their feeds.
@@ -184,6 +187,7 @@ impl<'a> ReplayTask<'a> {
             selection: None,
             positions: Positions::default(),
             account: Account::default(),
+            history: HistoryPlan::default(),
             opened: Vec::new(),
             absent: Vec::new(),
             begun: Vec::new(),
@@ -205,8 +209,11 @@ impl<'a> ReplayTask<'a> {
     }
 
     async fn run(mut self, from: ReplayFrom, anchor: Subscription) -> Result<(), Unsubscribed> {
+        self.find_history(&from).await;
         let sink = self.begin(from).await?;
-        self.report_absent().await?;
+        self.choose_copies();
+        self.report_absent(|history, node| !history.reads_copies_of(node))
+            .await?;
         self.catch_up(sink).await?;
         self.report_uncopied().await?;
         let Ok(live) = self.broker.subscribe(self.instance, self.patterns.clone()) else {

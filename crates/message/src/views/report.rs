@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::views::{Selector, Snapshot};
-use crate::{NodeId, Severity, Timestamp, ZoneName};
+use crate::{Instance, NodeId, Severity, Timestamp, ZoneName};
 
 /// A snapshot as it is published. [`Snapshot`] itself cannot get further fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -25,6 +25,22 @@ pub struct NodeReport<State = Snapshot> {
     /// Some pairs of other zones that have never reached each other.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub zones_apart: Vec<[ZoneName; 2]>,
+    /// `None` from a node that keeps no history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryReport>,
+}
+
+/// The history on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryReport {
+    /// Size of the files, copies for other nodes included.
+    pub bytes: u64,
+    /// When the oldest of the node's own messages were published.
+    pub since: BTreeMap<Instance, Timestamp>,
+    /// Whether it has messages for a copy that no node takes.
+    pub lacks_holder: bool,
+    /// Why its last messages were not written.
+    pub problem: Option<String>,
 }
 
 /// A problem that a node has found with itself. Later releases may have further kinds.

@@ -115,6 +115,7 @@ impl Node {
                 broker.continue_from(refused.broker());
             }
             let disk_health = DiskHealth::default();
+            let unwatched = disk.clone();
             let disk: Arc<dyn Disk> = Arc::new(WatchedDisk::new(disk, disk_health.clone()));
             // The node's small files are always in the real data directory, which a disk in memory does not have.
             let health_of_files = if disk.may_block() {
@@ -125,6 +126,7 @@ impl Node {
             let was_writable = was_writable || !disk.may_block();
             // Before anything is published.
             let (mut feeds, copies) = Feeds::open(disk.clone(), &data_dir, &config, &broker)?;
+            let history = storage::history::open(unwatched, &data_dir, &config, &broker);
             let clean_stops = match was_writable {
                 true => CleanStops::open(disk.clone(), &data_dir),
                 false => CleanStops::default(),
@@ -138,6 +140,7 @@ impl Node {
                 Some(ring) => {
                     let mut settings = mesh_settings(&config, ring);
                     (settings.work_streams, settings.copies) = (Some(sender), copies);
+                    settings.history = history.clone();
                     settings.known_members = members_file.as_ref().map(|file| file.load()).unwrap_or_default();
                     settings.notices = NoticeFiles {
                         disk: disk.clone(),
@@ -155,6 +158,9 @@ impl Node {
                 }
             };
             feeds.start(&supervisor)?;
+            if let Some(history) = &history {
+                supervisor.spawn("history", history.clone().run(mesh.clone()));
+            }
             let watching = disk_health.clone().run(disk.clone(), data_dir.as_path().into());
             supervisor.spawn_forever("watch the disk", watching);
             if let Some((file, mesh)) = members_file.clone().zip(mesh.clone()) {
@@ -232,6 +238,7 @@ impl Node {
                     reporting,
                     spans,
                     feeds,
+                    history,
                     disk_health,
                     was_writable,
                     event_types,

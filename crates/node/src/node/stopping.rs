@@ -21,6 +21,9 @@ use crate::work::{Loss, raise_work_lost};
 
 /// Longest wait for peers to confirm when a node [leaves](Node::leave).
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait for the disk and the holder to take the last messages for the history.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A node that still waits for streams or workers after this time saves its work, because it may be killed at any time.
 const SAVE_AFTER: Duration = Duration::from_secs(1);
 
@@ -261,7 +264,12 @@ impl Node {
         let within = plan.within.saturating_sub(plan.began.elapsed()).max(plan.within / 4);
         let began = Instant::now();
         // First, so that the copies on other nodes get the ends of the feeds.
-        self.store_messages(plan, within / 2).await;
+        let history = async {
+            if let Some(history) = self.history() {
+                history.finish(HISTORY_TIMEOUT.min(within / 2)).await;
+            }
+        };
+        tokio::join!(self.store_messages(plan, within / 2), history);
         // A full disk leaves half of the time to the peers.
         let within = within.saturating_sub(began.elapsed()).max(within / 2);
         match self.mesh() {

@@ -8,6 +8,7 @@ use bellwether_broker::GapCause;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Epoch, NodeId, Source};
 
+use super::history::HistoryPlan;
 use super::lost_epochs::Owed;
 use super::positions::Start;
 use super::{ReplayTask, Unsubscribed};
@@ -48,13 +49,16 @@ impl<'a> ReplayTask<'a> {
         }
     }
 
-    /// Reports what is lost already of the nodes that are no sources.
-    pub(super) async fn report_absent(&mut self) -> Result<(), Unsubscribed> {
+    /// Reports what is lost already of the nodes that are no sources, and are meant.
+    pub(super) async fn report_absent(
+        &mut self,
+        is_meant: impl Fn(&HistoryPlan, &NodeId) -> bool,
+    ) -> Result<(), Unsubscribed> {
         let sources = self.current_sources();
         for absent in self.mesh.map(Mesh::all_absentees).unwrap_or_default() {
             let node = &absent.source.node;
             let Some(owed) = self.account.of(node) else { continue };
-            if sources.iter().any(|source| source.node == *node) {
+            if sources.iter().any(|source| source.node == *node) || !is_meant(&self.history, node) {
                 continue;
             }
             let is_awaited = absent.fate.is_member() && self.broker.catches_up();
@@ -108,7 +112,7 @@ impl<'a> ReplayTask<'a> {
     }
 
     /// The owed epochs of a node that cannot name them, whether they had messages or not.
-    fn owed_of_absentee(&self, absent: &Absentee, owed: Owed) -> BTreeSet<Epoch> {
+    pub(super) fn owed_of_absentee(&self, absent: &Absentee, owed: Owed) -> BTreeSet<Epoch> {
         let Source { node, epoch } = &absent.source;
         let is_owed = owed != Owed::Retained && !self.lacks_nothing_of(absent);
         let Some(mesh) = self.mesh_for_programs().filter(|_| is_owed) else {
@@ -162,6 +166,7 @@ impl<'a> ReplayTask<'a> {
                 }
             }
         }
+        lacking.extend(self.history.unlisted.iter().cloned());
         lacking.into_iter().collect()
     }
 

@@ -11,6 +11,7 @@ use bellwether_message::{Epoch, MessageId, Pattern, Source, SubscriptionScope, T
 use bellwether_protocol::replay::ReplayStart;
 use tokio::time::{Instant, sleep};
 
+use super::history::HistoryPlan;
 use super::lost_epochs::Owed;
 use super::positions::Start;
 use super::sources::Absent;
@@ -73,7 +74,14 @@ impl ReplayTask<'_> {
     /// Sets the positions from which the first round reads.
     pub(super) async fn begin_after(&mut self, id: MessageId) -> Result<(), Unsubscribed> {
         let asked_at = self.broker.timestamp();
-        let published = self.await_time_of(&id, asked_at).await;
+        let published = match self.time_in_history(&id).await {
+            Some(time) => Some(Published::At(time)),
+            None => self.await_time_of(&id, asked_at).await,
+        };
+        if !matches!(published, Some(Published::At(_))) {
+            // Without a time, other feeds would begin days before the message.
+            self.history = HistoryPlan::default();
+        }
         if published.is_none() {
             self.incomplete.insert(id.node.clone());
         }
@@ -120,6 +128,7 @@ impl ReplayTask<'_> {
         let everything = (id.instance, vec![Pattern::new("*").ok()?]);
         let mut reader = ReplayTask::new(self.broker, mesh.as_ref(), everything, self.items);
         reader.only = Some(id.node.clone());
+        reader.history.is_read = self.history.is_read;
         if let Some(mesh) = mesh.as_ref().filter(|_| reader.current_sources().is_empty()) {
             let absent = mesh.absent_writers(id.instance).await;
             reader.absent = absent.into_iter().map(Absent::from).collect();

@@ -7,6 +7,7 @@ use bellwether_broker::Delivery;
 use bellwether_message::{Source, Timestamp};
 
 use super::positions::Start;
+use crate::history::PieceReader;
 use crate::replay::{LocalFeed, Replay, ReplayError};
 
 /// The feeds of one source during a round, one after the other.
@@ -36,6 +37,8 @@ pub(super) enum Parts {
     Own(Box<LocalFeed>),
     /// From the answer of a peer.
     Peer(Replay),
+    /// From the pieces of a history.
+    Pieces(Box<PieceReader>),
 }
 
 impl Feed {
@@ -45,6 +48,7 @@ impl Feed {
             reading: match &parts {
                 Parts::Own(feed) => Some(feed.cursor.source().clone()),
                 Parts::Peer(_) => None,
+                Parts::Pieces(pieces) => Some(pieces.source.clone()),
             },
             parts,
             seen: None,
@@ -88,6 +92,7 @@ impl Feed {
                 tokio::task::yield_now().await;
                 part
             }
+            Parts::Pieces(pieces) => pieces.read().await,
             // Without a sender, the node is stopping.
             Parts::Peer(parts) => parts.recv().await.unwrap_or(Err(ReplayError::NotLinked))?,
         };

@@ -167,7 +167,14 @@ impl ReplayTask<'_> {
         self.open_earlier_epochs().await;
         for (source, mut epochs) in lost {
             let begin = self.positions.of(&source).map_or(source.epoch, |start| start.epoch);
-            epochs.retain(|epoch| *epoch < begin);
+            let later = epochs.split_off(&begin);
+            if self.history.is_read && !self.is_on_disk() {
+                self.history
+                    .unread
+                    .entry(source.node.clone())
+                    .or_default()
+                    .extend(later);
+            }
             self.report_epochs(&source.node, epochs, GapCause::Restarted).await?;
             if !self.account.untold.contains(&source.node) {
                 self.account.settle(&source.node, source.epoch);
@@ -223,7 +230,13 @@ impl ReplayTask<'_> {
             && !self.begun.iter().any(|begun| begun.node == source.node)
         {
             // On disk, a token leaves out only nodes that are long gone: their last epoch may have been delivered.
-            let first = running.filter(|_| !self.is_on_disk()).unwrap_or(moment.next());
+            let is_old = |epoch| {
+                owed.time()
+                    .is_some_and(|time| self.history.survey.ends_before(&source.node, epoch, time))
+            };
+            let first = running
+                .filter(|epoch| !self.is_on_disk() && !is_old(*epoch))
+                .unwrap_or(moment.next());
             let usual = self.positions.of(source).filter(|_| self.is_on_disk());
             let first = first.min(usual.map_or(source.epoch, |start| start.epoch));
             self.positions.set(source, Start::of_epoch(first));

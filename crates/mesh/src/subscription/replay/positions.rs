@@ -86,6 +86,12 @@ impl Positions {
         }
     }
 
+    /// Sets the start of a node, in place of the starts of all its epochs.
+    pub(super) fn replace(&mut self, source: &Arc<Source>, start: Start) {
+        self.known.retain(|(known, _)| known.node != source.node);
+        self.set(source, start);
+    }
+
     /// Whether a source has a start of its own.
     pub(super) fn contains(&self, source: &Arc<Source>) -> bool {
         self.known.iter().any(|(known, _)| known == source)

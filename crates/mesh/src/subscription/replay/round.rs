@@ -12,7 +12,7 @@ use super::feed::{Feed, Parts};
 use super::positions::Start;
 use super::{ReplayTask, Unsubscribed};
 use crate::mesh::Mesh;
-use crate::replay::{LocalFeed, ReplayError};
+use crate::replay::{LocalFeed, ReplayError, Replays};
 use crate::subscription::FeedPosition;
 
 /// The destination of the messages of a round.
@@ -34,12 +34,13 @@ impl ReplayTask<'_> {
             self.settle_epochs().await?;
         }
         self.await_absent_members();
-        let mut feeds = Vec::new();
+        let mut feeds = self.open_copies();
         for source in self.current_sources() {
             let Some(start) = self.positions.of(&source) else {
                 continue;
             };
             match through(&source) {
+                _ if self.history.reads_copies_of(&source.node) => {}
                 _ if self.awaits_history(&source.node) => self.on_silent(&source.node),
                 // Everything up to `through` was read already.
                 Some(through) if start.is_after(&source, through) => self.on_read(&source.node),
@@ -82,6 +83,7 @@ impl ReplayTask<'_> {
         for gap in self.undated.as_mut().map(Undated::take_gaps).unwrap_or_default() {
             self.send(Delivery::Gap(gap)).await?;
         }
+        self.leave_copies(&mut feeds).await?;
         for feed in feeds {
             if !feed.has_failed
                 && let Some(position) = feed.position()
@@ -123,7 +125,7 @@ impl ReplayTask<'_> {
         }
     }
 
-    fn on_read(&mut self, node: &NodeId) {
+    pub(super) fn on_read(&mut self, node: &NodeId) {
         self.incomplete.remove(node);
         self.silent.remove(node);
     }
@@ -151,7 +153,11 @@ impl ReplayTask<'_> {
                 };
                 feed.continue_with(next);
             }
-            if let Err(err) = feed.read().await {
+            let read = feed.read().await;
+            if let Some(reading) = feed.reading.clone() {
+                self.report_skipped(reading).await?;
+            }
+            if let Err(err) = read {
                 tracing::debug!(node = %feed.source.node, err = &err as &dyn std::error::Error, "a replay ended early");
                 feed.has_failed = true;
                 self.begun.extend(feed.past());
@@ -192,8 +198,18 @@ impl ReplayTask<'_> {
         if self.newest_copied(source).is_some_and(|newest| newest < start.epoch) {
             return None;
         }
+        let pieces = self.open_pieces(source, start, through);
+        if pieces.is_some() || self.history.reads_copies_of(&source.node) {
+            return pieces;
+        }
+        let reads_history = self.history.is_read && !self.is_on_disk();
         let (instance, start) = (self.instance, (start.epoch, start.at));
         let replay = |mesh: &Mesh| {
+            let mesh = mesh.replaying(if reads_history {
+                Replays::WithHistory
+            } else {
+                Replays::Retained
+            });
             let replay = mesh.replay(source, instance, &self.patterns, start, through);
             Feed::new(source, Parts::Peer(replay))
         };
@@ -210,7 +226,8 @@ impl ReplayTask<'_> {
             }
         }
         let patterns = self.patterns.clone();
-        let opened = LocalFeed::open(self.broker, instance, move |broker, is_awaited| {
+        let broker = self.broker.reading_history(reads_history);
+        let opened = LocalFeed::open(&broker, instance, move |broker, is_awaited| {
             ReplayCursor::new(broker, instance, &patterns, start, through, is_awaited)
         });
         opened.await.map(|feed| Feed::new(source, Parts::Own(feed)))

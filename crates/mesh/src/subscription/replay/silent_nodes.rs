@@ -129,6 +129,7 @@ impl ReplayTask<'_> {
     async fn read_silent_node(&mut self, node: &NodeId, is_last: bool) -> Result<bool, Unsubscribed> {
         (self.only, self.replayed, self.gives_up) = (Some(node.clone()), 0, false);
         self.unanswered.clear();
+        self.history.unlisted.remove(node);
         self.account.untold.clear();
         self.catch_up(Sink::Deliver).await?;
         if self.silent.remove(node) && !is_last {

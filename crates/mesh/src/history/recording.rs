@@ -1,0 +1,304 @@
+//! Adds new messages to the history on this node's disk, and to the copy at a holder.
+//!
+//! Each of the two is a cursor on the backlog that holds nothing back. What leaves the backlog before it is added becomes a hole.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_broker::{BatchTail, InstanceSettings};
+use bellwether_message::{Instance, KeyId, NodeId, Source, StreamHeader, Timestamp};
+use bellwether_protocol::feature::Feature;
+use bellwether_protocol::history::{Addition, Allowance, Candidate, HolderChoice, Limits};
+use bellwether_protocol::life::Life;
+use bellwether_protocol::member::MemberState;
+use bytes::Bytes;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, Interval};
+
+use super::NodeHistory;
+use super::serving::{LIMITS, additions};
+use crate::mesh::Mesh;
+use crate::questions::Raw;
+
+/// An addition ends once it has this many bytes.
+const ADDITION_BYTES: u64 = 256 * 1024;
+
+/// If a holder needs longer for the waiting messages, it gets the newest instead.
+const BEHIND_AFTER: Duration = Duration::from_secs(1);
+
+/// Interval at which an idle writer checks that its holder is still there.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+
+/// Runs until the node stops, and the ends of the feeds are added.
+pub(super) async fn run(history: &Arc<NodeHistory>, mesh: Option<&Mesh>, mut ticks: Interval) {
+    let own = history
+        .written
+        .iter()
+        .map(|instance| Recorder::new(history, *instance, None));
+    let copied = history.copied.iter().filter(|_| mesh.is_some());
+    let mut idle: Vec<Recorder> = own
+        .chain(copied.map(|instance| Recorder::new(history, *instance, mesh)))
+        .collect();
+    // Each works by itself: a disk that hangs must not hold up the copy, nor a flood of logs the alerts.
+    let mut busy = JoinSet::new();
+    let returned = |joined: Result<Recorder, tokio::task::JoinError>| match joined {
+        Err(err) if err.is_panic() => std::panic::resume_unwind(err.into_panic()),
+        joined => joined.ok(),
+    };
+    while history.stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+        idle.extend(std::iter::from_fn(|| busy.try_join_next()).filter_map(returned));
+        for mut recorder in idle.extract_if(.., |recorder| recorder.is_due()) {
+            busy.spawn(async move {
+                recorder.record().await;
+                recorder
+            });
+        }
+        if history.hangs() {
+            history.files.set_hanging(true);
+        }
+    }
+    let mut finishing: JoinSet<()> = idle.into_iter().map(Recorder::finish).collect();
+    while let Some(joined) = busy.join_next().await {
+        if let Some(recorder) = returned(joined) {
+            finishing.spawn(recorder.finish());
+        }
+    }
+    while finishing.join_next().await.is_some() {}
+}
+
+/// Follows this node's feed of one instance, for its own disk or for the copy.
+struct Recorder {
+    history: Arc<NodeHistory>,
+    instance: Instance,
+    /// `None` for the node's own disk.
+    copy: Option<Sending>,
+    /// Seq of the next message to add.
+    next: u64,
+    allowance: Allowance,
+    started: Instant,
+}
+
+struct Sending {
+    mesh: Mesh,
+    choice: HolderChoice,
+    holder: Option<NodeId>,
+    chosen_at: Instant,
+}
+
+impl Recorder {
+    fn new(history: &Arc<NodeHistory>, instance: Instance, mesh: Option<&Mesh>) -> Self {
+        let started = Instant::now();
+        let sending = |mesh: &Mesh| Sending {
+            mesh: mesh.clone(),
+            choice: HolderChoice::default(),
+            holder: None,
+            chosen_at: started,
+        };
+        Self {
+            history: history.clone(),
+            instance,
+            copy: mesh.map(sending),
+            next: 1,
+            allowance: mesh.map_or(Allowance::OWN, |_| Allowance::COPY),
+            started,
+        }
+    }
+
+    /// Whether there are messages to add, and somewhere to add them. Chooses the holder.
+    fn is_due(&mut self) -> bool {
+        let broker = &self.history.broker;
+        let backlog = broker.backlog_extent(self.instance);
+        let has_news = |next: u64| next.max(backlog.oldest) <= backlog.head;
+        let Some(copy) = &mut self.copy else {
+            // A client may have put the instance on disk.
+            return has_news(self.next) && broker.store(self.instance).is_none();
+        };
+        if !has_news(self.next) && (backlog.head == 0 || copy.chosen_at.elapsed() < CHECK_EVERY) {
+            return false;
+        }
+        let holder = copy
+            .choice
+            .choose(&broker.source().node, &candidates(&copy.mesh), self.started.elapsed());
+        if holder != copy.holder {
+            // The previous holder may never return, so the next gets all that is still in memory.
+            self.next = 1;
+        }
+        if holder.is_none() || !has_news(self.next) {
+            self.history.is_copied.lock().insert(self.instance, holder.is_some());
+        }
+        (copy.holder, copy.chosen_at) = (holder, Instant::now());
+        copy.holder.is_some() && has_news(self.next)
+    }
+
+    /// Adds the messages that wait now, as far as the allowance goes.
+    async fn record(&mut self) {
+        let (began, mut waiting) = (Instant::now(), Vec::new());
+        self.history
+            .broker
+            .read_batches(self.instance, self.next, usize::MAX, &mut waiting);
+        let sizes: Vec<u64> = waiting.iter().map(|tail| frames_of(tail).len() as u64).collect();
+        let allowed = self
+            .allowance
+            .newest(&sizes, self.history.stopping.is_cancelled(), self.started.elapsed());
+        waiting.drain(..waiting.len() - allowed);
+        while let Some(addition) = self.take_addition(&mut waiting) {
+            let (last, bytes) = (addition.last, addition.bytes());
+            let Some(next) = self.add(addition).await else { return };
+            self.next = next;
+            self.allowance.spend(bytes, self.started.elapsed());
+            // The holder had some of the messages.
+            if next != last + 1 {
+                return;
+            }
+            if self.copy.is_some() && !waiting.is_empty() && began.elapsed() >= BEHIND_AFTER {
+                return self.allowance.give_up_burst(self.started.elapsed());
+            }
+        }
+    }
+
+    /// Adds the last messages, and the end of the feed.
+    async fn finish(mut self) {
+        // The first holder may stop, too, and the second may have some of the messages.
+        for _ in 0..3 {
+            if self.is_due() {
+                self.record().await;
+            }
+        }
+        let broker = &self.history.broker;
+        if self.next > 1 && self.next > broker.head(self.instance) {
+            let end = self.empty_addition(self.next, broker.sealer(self.instance).key());
+            self.add(end).await;
+        }
+    }
+
+    /// Takes the first messages that are signed with one key.
+    fn take_addition(&self, waiting: &mut Vec<BatchTail>) -> Option<Addition> {
+        let first = waiting.first()?;
+        let (key, mut bytes) = (first.batch.key(), 0);
+        let mut addition = self.empty_addition(first.batch.seq_at(first.from), key);
+        for tail in waiting.iter().take_while(|tail| tail.batch.key() == key) {
+            let (frames, messages) = (frames_of(tail), tail.batch.clone().range(tail.from..tail.batch.len()));
+            addition.latest = messages
+                .map(|message| message.timestamp())
+                .fold(addition.latest, Timestamp::max);
+            addition.last = tail.batch.last_seq();
+            bytes += frames.len() as u64;
+            addition.frames.push(frames);
+            if bytes >= ADDITION_BYTES {
+                break;
+            }
+        }
+        waiting.drain(..addition.frames.len());
+        Some(addition)
+    }
+
+    fn empty_addition(&self, first: u64, key: Option<KeyId>) -> Addition {
+        Addition {
+            stream: StreamHeader {
+                cluster: self.history.cluster.clone(),
+                key: key.unwrap_or(KeyId::NONE),
+                source: Source::clone(self.history.broker.source()),
+                instance: self.instance,
+            },
+            first,
+            last: first - 1,
+            latest: Timestamp::from_millis(i64::MIN),
+            limits: self.history.limits(self.instance),
+            frames: Vec::new(),
+        }
+    }
+
+    /// Returns the seq with which to go on; `None` if nothing was added.
+    async fn add(&mut self, addition: Addition) -> Option<u64> {
+        let Some(copy) = &mut self.copy else {
+            let added = self.history.add(addition).await;
+            *self.history.problem.lock() = added.as_ref().err().map(|err| match err.kind() {
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "the disk has too little free space".to_owned(),
+                _ => err.to_string(),
+            });
+            return added.ok();
+        };
+        let holder = copy.holder.clone()?;
+        let next = copy
+            .mesh
+            .ask(&additions(self.instance), &holder, &Raw(addition.encode()))
+            .await
+            .ok();
+        self.history.is_copied.lock().insert(self.instance, next.is_some());
+        if next.is_none() {
+            copy.choice.on_failed(holder, self.started.elapsed());
+        }
+        next
+    }
+}
+
+fn frames_of(tail: &BatchTail) -> Bytes {
+    tail.batch.frames(tail.from..tail.batch.len())
+}
+
+/// The nodes that can hold a copy for this node.
+fn candidates(mesh: &Mesh) -> Vec<Candidate> {
+    let shared = &mesh.shared;
+    let mut able: Vec<_> = shared
+        .links
+        .sessions()
+        .iter()
+        .filter(|session| session.features.has(Feature::History) && !session.features.has(Feature::Ephemeral))
+        .map(|session| session.peer.node.clone())
+        .collect();
+    able.sort_unstable();
+    let mut members = shared.members.borrow().clone();
+    members.retain(|member| {
+        able.binary_search(&member.node).is_ok()
+            && member.state != MemberState::Down
+            && shared.lives.of(member) == Some(Life::Alive)
+    });
+    let candidate = |node| Candidate {
+        shares_domain: shared.lives.shares_domain(&node),
+        node,
+    };
+    members.into_iter().map(|member| candidate(member.node)).collect()
+}
+
+impl NodeHistory {
+    /// The retention that is configured for an instance.
+    fn limits(&self, instance: Instance) -> Limits {
+        let settings = self.broker.settings(instance);
+        // The default size is meant for stored instances. It must not cut down a larger `history_bytes`.
+        let is_default = settings.retain_bytes == InstanceSettings::default_for(instance).retain_bytes;
+        Limits {
+            age_s: settings.retain_age.as_secs(),
+            bytes: if is_default { 0 } else { settings.retain_bytes },
+            messages: settings.retain_messages,
+        }
+    }
+
+    /// Tells this node's files and all possible holders of a changed retention. Additions carry it too, but an idle instance
+    /// makes none, and former holders get none. Never returns.
+    pub(super) async fn announce_limits(self: &Arc<Self>, mesh: Option<&Mesh>, mut ticks: Interval) {
+        if let Some(mesh) = mesh {
+            let _ = tokio::time::timeout(CHECK_EVERY, mesh.joined()).await;
+        }
+        let mut announced = Instance::ALL.map(|instance| (instance, Limits::default()));
+        loop {
+            ticks.tick().await;
+            for (instance, announced) in announced.iter_mut().filter(|(instance, _)| self.covers(*instance)) {
+                let (instance, own, limits) = (*instance, self.broker.source().node.clone(), self.limits(*instance));
+                if std::mem::replace(announced, limits) == limits {
+                    continue;
+                }
+                if let Some(mesh) = mesh {
+                    let holders = candidates(mesh).into_iter().map(|candidate| candidate.node);
+                    mesh.ask_all(&LIMITS, holders, &(instance, own.clone(), limits))
+                        .all()
+                        .await;
+                }
+                // After an error, the next addition tries again.
+                let _ = self
+                    .change(move |files, _| files.set_limits(instance, own, limits))
+                    .await;
+            }
+        }
+    }
+}

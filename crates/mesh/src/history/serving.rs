@@ -1,0 +1,133 @@
+//! What nodes ask each other about history, and the answers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether_broker::Broker;
+use bellwether_message::{Epoch, Instance, NodeId};
+use bellwether_protocol::control;
+use bellwether_protocol::feature::Feature;
+use bellwether_protocol::history::{Addition, HistoryRequest, Limits, Listing, Survey};
+use bellwether_protocol::lane::Lane;
+use bellwether_protocol::replay::ReplayWriter;
+use quinn::SendStream;
+use tokio::time::timeout;
+
+use super::{HANGS_AFTER, NodeHistory};
+use crate::mesh::Mesh;
+use crate::questions::{NoAnswer, Raw, Subject};
+use crate::replay::{AnswerError, answer_with, refuse};
+use crate::shared::Shared;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+/// What a node has of an instance. No listing: its disk cannot be read at present.
+const PIECES: Subject<Instance, Option<Listing>> = Subject::new("history-pieces", Lane::Urgent).within(ANSWER_WITHIN);
+
+/// The changed retention of a writer.
+pub(super) const LIMITS: Subject<(Instance, NodeId, Limits), ()> =
+    Subject::new("history-limits", Lane::Urgent).within(ANSWER_WITHIN);
+
+/// An [`Addition`] to a copy. The answer is the next seq that the holder needs. A node that cannot hold the copy refuses.
+pub(super) fn additions(instance: Instance) -> Subject<Raw, u64> {
+    Subject::new("history-addition", Lane::of(instance)).within(HANGS_AFTER)
+}
+
+impl Mesh {
+    pub(crate) fn answer_for_history(&self) {
+        let Some(history) = &self.shared.history else { return };
+        let here = history.clone();
+        self.answer(&PIECES, move |instance| {
+            let history = here.clone();
+            async move {
+                match history.covers(instance) {
+                    true => Some(history.listing(instance).await),
+                    false => None,
+                }
+            }
+        });
+        let here = history.clone();
+        self.answer(&LIMITS, move |(instance, writer, limits)| {
+            let history = here.clone();
+            async move {
+                history
+                    .change(move |files, _| files.set_limits(instance, writer, limits))
+                    .await
+                    .ok()
+            }
+        });
+        let here = history.clone();
+        // The instance only selects the lane.
+        self.answer(&additions(Instance::Logging), move |bytes| here.clone().hold(bytes));
+    }
+
+    /// Asks all nodes what they have of the history of an instance. Also returns the running nodes that could not say.
+    pub(crate) async fn survey(&self, instance: Instance) -> (Survey, BTreeSet<NodeId>) {
+        let mut others = self.recent_others();
+        others.retain(|node| {
+            self.features(node)
+                .is_some_and(|features| features.has(Feature::History))
+        });
+        let asked = self.ask_all(&PIECES, others, &instance);
+        let own = match &self.shared.history {
+            Some(history) => timeout(ANSWER_WITHIN, history.listing(instance)).await.ok().flatten(),
+            None => None,
+        };
+        let (mut listings, mut missing) = asked.all().await;
+        listings.insert(self.shared.own.node.clone(), own);
+        missing.retain(|_, reason| matches!(reason, NoAnswer::Lost | NoAnswer::NotLinked));
+        let (mut survey, mut unlisted) = (Survey::default(), BTreeSet::from_iter(missing.into_keys()));
+        for (node, listing) in listings {
+            match listing {
+                Some(listing) => survey.add(&node, listing),
+                None => drop(unlisted.insert(node)),
+            }
+        }
+        (survey, unlisted)
+    }
+}
+
+impl NodeHistory {
+    async fn hold(self: Arc<Self>, Raw(bytes): Raw) -> Option<u64> {
+        let addition = Addition::decode(&bytes.into())?;
+        let is_held =
+            self.copied.contains(&addition.stream.instance) && addition.stream.source.node != self.broker.source().node;
+        match is_held && !self.hangs() {
+            true => self.add(addition).await.ok(),
+            false => None,
+        }
+    }
+
+    async fn listing(&self, instance: Instance) -> Option<Listing> {
+        if self.hangs() {
+            return None;
+        }
+        self.is_listed.subscribe().wait_for(|is_listed| *is_listed).await.ok()?;
+        let present = self.broker.source().epoch;
+        let retained_from = match self.broker.store(instance) {
+            // What its retention has deleted of an epoch stays deleted.
+            Some(store) => (store.oldest().map_or(present, |(epoch, _)| epoch), 1),
+            None => (present, self.broker.backlog_extent(instance).oldest),
+        };
+        Some(Listing {
+            pieces: self.files.pieces(instance),
+            retained_from,
+        })
+    }
+}
+
+/// Answers a request for a replay that reads history. `bytes` begin with its kind.
+pub(crate) async fn answer(shared: &Shared, bytes: &[u8], mut send: SendStream) -> Result<(), AnswerError> {
+    let Some((_, HistoryRequest { piece_of, replay })) = control::decode::<(u8, _)>(bytes) else {
+        return refuse(&mut send);
+    };
+    let instance = Instance::from_index(replay.instance);
+    let piece = piece_of.map(|writer| shared.history.as_ref()?.log(instance?, &NodeId::new(&writer).ok()?));
+    let search = move |broker: &Broker, is_awaited: &dyn Fn() -> bool| match &piece {
+        None => ReplayWriter::new(broker, &replay, is_awaited),
+        Some(Some(log)) => ReplayWriter::of_copy(broker, log, &replay, Epoch(replay.epoch), is_awaited),
+        Some(None) => Ok(None),
+    };
+    answer_with(&shared.broker.reading_history(true), instance, search, send).await
+}

@@ -1,0 +1,70 @@
+//! Which instances of a node have history.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bellwether_broker::{Broker, Storage};
+use bellwether_config::{Config, Origin};
+use bellwether_mesh::{Feature, Mesh, NodeHistory};
+use bellwether_message::Instance;
+use bellwether_store::Disk;
+use bellwether_store::history::HistoryFiles;
+
+use super::has_configured_storage;
+use crate::node::Node;
+
+/// The instances in memory that are written behind their publishers. They have a copy, too.
+const WRITTEN: [Instance; 3] = [Instance::Logging, Instance::Health, Instance::Lifecycle];
+
+/// The instances that are stored anyway, and only get a copy.
+const STORED: [Instance; 3] = [Instance::Alerts, Instance::Audit, Instance::Security];
+
+/// Opens the history, if the node keeps any. Call it once the stored instances are attached to the broker.
+///
+/// `disk` must not be watched: a write of history that fails is no reason for an alert, or to move streams.
+pub(crate) fn open(disk: Arc<dyn Disk>, data_dir: &Path, config: &Config, broker: &Broker) -> Option<Arc<NodeHistory>> {
+    if !config.keeps_history || config.history_bytes == 0 {
+        return None;
+    }
+    let may_reach_disk = |instance: &Instance| {
+        broker.settings(*instance).storage != Storage::Memory || !has_configured_storage(config, *instance)
+    };
+    let has_default_copies = |instance: &Instance| {
+        broker.settings(*instance).copies == 0
+            && config.origin(&format!("instances.{instance}.copies")) == Origin::Program
+    };
+    let in_memory = WRITTEN.into_iter().filter(|instance| broker.store(*instance).is_none());
+    let written: Vec<Instance> = in_memory.filter(may_reach_disk).collect();
+    let copied = WRITTEN
+        .into_iter()
+        .chain(STORED)
+        .filter(may_reach_disk)
+        .filter(has_default_copies);
+
+    let files = HistoryFiles::open(disk, data_dir, broker.source().clone(), &written, config.history_bytes);
+    if let Err(err) = files.delete_superseded(|epoch| broker.has_continued(epoch)) {
+        tracing::warn!(%err, "cannot delete the history of an epoch that was taken over: its messages are there twice");
+    }
+    Some(NodeHistory::new(
+        files,
+        broker,
+        &config.cluster,
+        written,
+        copied.collect(),
+    ))
+}
+
+impl Node {
+    /// Whether the history of this node, or of another member, may have messages of an instance.
+    #[doc(hidden)]
+    pub fn may_be_in_history(&self, instance: Instance) -> bool {
+        let elsewhere = |mesh: &Mesh| {
+            mesh.others().iter().any(|node| {
+                mesh.features(node)
+                    .is_none_or(|features| features.has(Feature::History))
+            })
+        };
+        let can_have = WRITTEN.contains(&instance) || STORED.contains(&instance);
+        self.has_history(instance) || can_have && self.mesh().is_some_and(elsewhere)
+    }
+}
