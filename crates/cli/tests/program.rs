@@ -12,6 +12,7 @@ mod program {
     mod doctor;
     mod fake_node;
     mod healthcheck;
+    mod history;
     mod keys;
     mod kv;
     mod log;

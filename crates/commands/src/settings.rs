@@ -170,7 +170,9 @@ impl Settings {
         let mut config = Config::resolve(self.layer()?).map_err(Failure::usage)?;
         config.version = Build::current().version;
         check_log(&config)?;
-        Ok(with_stored_name(config.with_storage_of_programs()))
+        let mut config = config.with_storage_of_programs();
+        config.keeps_history = true;
+        Ok(with_stored_name(config))
     }
 
     /// The configuration file.

@@ -81,6 +81,8 @@ pub struct SubscriptionFilter {
     pub severity: Option<Severity>,
     /// Only messages of these nodes.
     pub scope: SubscriptionScope,
+    /// Only messages that the nodes have without their history.
+    pub skips_history: bool,
 }
 
 impl ClientSubscription {

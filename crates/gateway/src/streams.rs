@@ -134,7 +134,7 @@ list_routes! {
     /// ?through count (4711) - only up to this number
     /// ?damaged boolean - only the messages that the disk has damaged and no copy has: accepts their loss
     /// 200 {stream: text, purged: count, may_remain_in?: Remainder[]} - the number of messages that were removed
-    /// Remainder = {kind: 'backlog'|'instance'|'dead_letters'|'process', name: text}
+    /// Remainder = {kind: 'backlog'|'instance'|'history'|'dead_letters'|'process', name: text}
     DELETE "/v1/streams/{stream}/messages" purge_stream = purge, with STREAM_NAME,
         errors BadQuery BadPattern BadField UnknownStream HomeAway StreamLost StreamConflict TooFewCopies TooManyPurges StorageFailed Stopping;
 }
@@ -437,6 +437,10 @@ pub(crate) fn add_remainders(api: &Api, stream: &StreamInfo, answer: &mut Value)
         "backlog"
     };
     let mut all = vec![remainder(kind, &instance)];
+    all.extend(
+        node.may_be_in_history(instance)
+            .then(|| remainder("history", &instance)),
+    );
     let groups = node.groups().into_iter();
     let groups = groups.filter(|(_, group)| group.stream.as_ref() == Some(&stream.name));
     all.extend(groups.map(|(name, _)| remainder("dead_letters", &name)));

@@ -3,6 +3,7 @@
 mod certificate;
 mod clock;
 mod finding;
+mod history;
 mod host;
 mod mesh;
 mod meshes;

@@ -14,7 +14,7 @@ use bellwether::messages::{Epoch, MessageJson, Source};
 use bellwether::streams::StreamName;
 use bellwether_message::{Instance, NodeId, Pattern, Timestamp};
 use bellwether_store::states::{EPOCH, check_states};
-use bellwether_store::{FeedInfo, FeedLog, OsDisk, Retention, Witness, hex, layout};
+use bellwether_store::{FeedInfo, FeedLog, OsDisk, Retention, Witness, hex, history, layout};
 use bellwether_text::quantity;
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -78,7 +78,8 @@ enum Action {
         #[command(flatten)]
         place: Place,
     },
-    /// Delete the files of an instance whose messages are all older than a time, except the newest file
+    /// Delete the files of an instance whose messages are all older than a time, except the newest stored file. Includes history and
+    /// its copies
     Prune {
         /// Instance of the messages
         instance: Instance,
@@ -179,7 +180,7 @@ impl Store {
                 instance,
                 older_than,
                 place,
-            } => prune(&open(&place.data_dir()?, Some(instance))?, older_than),
+            } => prune(&place.data_dir()?, instance, older_than),
         }
     }
 }
@@ -366,16 +367,24 @@ fn export(all: &[Stored], pattern: Option<&Pattern>, period: &Period) -> Result<
     }
 }
 
-fn prune(all: &[Stored], older_than: Duration) -> Result<(), Failure> {
+fn prune(data_dir: &Path, instance: Instance, older_than: Duration) -> Result<(), Failure> {
+    let stored = open_feeds(data_dir, Some(instance))?
+        .into_iter()
+        .map(|stored| stored.log);
+    let history = history::logs_in(Arc::new(OsDisk), data_dir, instance)
+        .with_context(|| format!("cannot read {}", data_dir.display()))?;
+    let all: Vec<FeedLog> = stored.chain(history).collect();
+    if all.is_empty() {
+        note_empty(data_dir, Some(instance));
+    }
     let retention = Retention {
         bytes: u64::MAX,
         age: older_than,
         messages: 0,
     };
     let mut files = 0;
-    for stored in all {
-        files += stored
-            .log
+    for log in all {
+        files += log
             .prune(&retention, Timestamp::now())
             .context("cannot delete a file")?;
     }

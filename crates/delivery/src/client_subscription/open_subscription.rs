@@ -73,6 +73,7 @@ impl OpenSubscription {
             let mut options = SubscribeOptions::default();
             (options.from, options.client) = (from, session.client().cloned());
             (options.severity, options.scope) = (filter.severity, filter.scope);
+            options.reads_history = !filter.skips_history;
             let node = node.clone();
             waiting.spawn(async move { node.subscribe_without_report(instance, patterns, options).await });
         }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::clock::Clocks;
 use super::finding::Finding;
 use super::meshes::OtherMesh;
-use super::{mesh, network, state};
+use super::{history, mesh, network, state};
 use crate::connect::ConnectOptions;
 use crate::failure::Failure;
 use crate::{facts, snapshots};
@@ -53,6 +53,7 @@ pub(super) async fn check(options: &ConnectOptions, removes_foreign: bool) -> (V
             Check::Address if of_check.is_empty() => of_check = check_network(&client, &facts).await,
             Check::Alerts => of_check.push(other_mesh.clone()),
             Check::Versions => of_check.push(clocks.clone()),
+            Check::Storage => of_check.extend(history::check(&facts)),
             Check::Streams => {
                 of_check.extend(facts.lists.streams.as_deref().and_then(state::failover));
                 of_check.extend(state::chosen_copies(&facts));

@@ -102,7 +102,7 @@ impl ViewReader {
                 &session,
                 selected.clone(),
                 beginning,
-                SubscriptionFilter::default(),
+                without_history(),
             ),
             server,
             session,
@@ -173,7 +173,7 @@ impl ViewReader {
                         &self.session,
                         self.selected.clone(),
                         beginning,
-                        SubscriptionFilter::default(),
+                        without_history(),
                     );
                 }
             }
@@ -244,5 +244,13 @@ impl Positions {
         newest_first
             .find(|position| position.last == last && position.selected == *selected)
             .cloned()
+    }
+}
+
+/// A view has the same messages wherever a reader begins, and `earliest` reads no history.
+fn without_history() -> SubscriptionFilter {
+    SubscriptionFilter {
+        skips_history: true,
+        ..SubscriptionFilter::default()
     }
 }
