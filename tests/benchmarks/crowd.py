@@ -73,7 +73,7 @@ def alerts(node: int, state: str) -> list[str] | None:
 
 
 class Crowd:
-    def __init__(self, program: str, count: int, folder: Path, settings: str) -> None:
+    def __init__(self, program: str, count: int, folder: Path, settings: str, has_nats: bool) -> None:
         (folder / "settings.toml").write_text(settings)
         environment = {**os.environ, "SECRET_KEY_BASE": "the secret of the benchmark, which is long enough"}
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -81,6 +81,7 @@ class Crowd:
             command = [program, "start", "--name", f"n{node:03}", "--data-dir", str(folder / str(node))]
             command += ["--listen", f"{address(node)}:7400", "--http", f"{address(node)}:7480"]
             command += ["--seed", f"{address(0)}:7400", "--config", str(folder / "settings.toml")]
+            command += ["--nats", f"{address(node)}:4222"] if has_nats else []
             with open(folder / f"{node}.log", "wb") as log:
                 self.processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
 
@@ -137,9 +138,9 @@ def read(file: Path, otherwise: str) -> str:
 
 
 @contextmanager
-def running(program: str, count: int, settings: str = "") -> Iterator[Crowd]:
+def running(program: str, count: int, settings: str = "", has_nats: bool = False) -> Iterator[Crowd]:
     with tempfile.TemporaryDirectory() as folder:
-        crowd = Crowd(program, count, Path(folder), settings)
+        crowd = Crowd(program, count, Path(folder), settings, has_nats)
         try:
             yield crowd
         finally:

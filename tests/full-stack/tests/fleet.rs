@@ -8,6 +8,8 @@ mod advice;
 mod carriers;
 #[path = "fleet/crowd.rs"]
 mod crowd;
+#[path = "fleet/history.rs"]
+mod history;
 #[path = "fleet/hosts.rs"]
 mod hosts;
 #[path = "fleet/large.rs"]

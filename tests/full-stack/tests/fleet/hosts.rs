@@ -68,6 +68,8 @@ pub(crate) struct Machine {
     pub(crate) clone_of: Option<usize>,
     /// Whether it keeps [`ON_DISK`] on disk, with copies at two other nodes.
     pub(crate) stores_messages: bool,
+    /// The size of its history. With one, it also stores `audit`, as the program does.
+    pub(crate) history_bytes: u64,
     pub(crate) disk: RecordedDisk,
     pub(crate) running: Option<(Node, HostSockets)>,
 }
@@ -168,6 +170,11 @@ impl Fleet {
         }
         if let Some(interval) = machine.gossip_interval {
             builder = builder.gossip_interval(interval);
+        }
+        if machine.history_bytes > 0 {
+            builder = builder
+                .history(machine.history_bytes)
+                .instance(Instance::Audit, |settings| settings.storage = Storage::DiskIfPossible);
         }
         if machine.stores_messages {
             builder = builder.instance(ON_DISK, |settings| {

@@ -1,0 +1,345 @@
+//! History: what clients can read of hosts that have died, and what that costs the others.
+//!
+//! `scripts/soak crowd` runs the last test with more ephemeral hosts.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bellwether::Instance::{Audit, Logging};
+use bellwether::subscriptions::{FeedPosition, SubscribeOptions};
+use bellwether::{Delivery, Draft, Instance, MessageId, Pattern, ReplayFrom, Subscription, Timestamp, Topic};
+use bellwether_full_stack::clock;
+use bellwether_message::Source;
+use bellwether_store::Disk;
+use bellwether_store::recorded_disk::{DiskFault, RecordedDisk};
+use tokio::time::{sleep, timeout};
+
+use crate::{Fleet, HEALED_WITHIN, Machine, SIX_MINUTES, id};
+
+const MIB: usize = 1024 * 1024;
+const SECOND: Duration = Duration::from_secs(1);
+/// Longer than logs stay in the backlog.
+const EVICTED_AFTER: Duration = Duration::from_secs(125);
+const ALL: ReplayFrom = ReplayFrom::Time(Timestamp::from_millis(0));
+
+impl Fleet {
+    async fn with_history(zones: &[&'static str]) -> Self {
+        let mut fleet = Self::plan(zones);
+        fleet.hosts.values_mut().for_each(|host| host.history_bytes = 1 << 30);
+        fleet.start_all().await;
+        fleet.is_one_mesh_after("the first start").await;
+        fleet
+    }
+
+    fn write(&self, host: usize, instance: Instance, text: &str) -> MessageId {
+        let draft = Draft::new(Topic::new("t").unwrap(), "e").text(text.to_owned());
+        self.node(host).publish(instance, &draft).unwrap()
+    }
+
+    /// Publishes a line, and lets a second pass.
+    async fn log(&self, host: usize, text: &str) -> MessageId {
+        let id = self.write(host, Logging, text);
+        sleep(SECOND).await;
+        id
+    }
+
+    async fn open(&self, host: usize, instance: Instance, from: ReplayFrom) -> Subscription {
+        let mut options = SubscribeOptions::default();
+        (options.from, options.reads_history) = (from, true);
+        self.node(host)
+            .subscribe_with(instance, [Pattern::new("t").unwrap()], options)
+            .await
+            .unwrap()
+            .0
+    }
+
+    async fn logs(&self, host: usize, from: ReplayFrom) -> String {
+        replayed(&mut self.open(host, Logging, from).await).await
+    }
+
+    /// The files of a host below `history/`, with their sizes.
+    fn history_files(&self, host: usize, below: &str) -> Vec<(String, usize)> {
+        let files = self.hosts[&host].disk.files().into_iter();
+        files
+            .filter(|(name, _)| name.contains(&format!("/history/{below}")))
+            .map(|(name, bytes)| (name, bytes.len()))
+            .collect()
+    }
+
+    fn holder_of(&self, writer: usize) -> usize {
+        let holds =
+            |host: &usize| *host != writer && !self.history_files(*host, &format!("logging/n{writer}/")).is_empty();
+        self.running().into_iter().find(holds).unwrap()
+    }
+
+    async fn restart(&mut self, hosts: &[usize]) {
+        self.terminate(hosts).await;
+        for host in hosts {
+            self.start(*host).await;
+        }
+        sleep(2 * HEALED_WITHIN).await;
+    }
+}
+
+/// The deliveries up to the end of a replay, a word for each. `cut` is an end after which messages may be missing.
+async fn replayed(subscription: &mut Subscription) -> String {
+    let mut words = Vec::new();
+    loop {
+        words.push(
+            match timeout(SIX_MINUTES, subscription.next()).await.unwrap().unwrap() {
+                Delivery::Message(message) => String::from_utf8(message.payload().to_vec()).unwrap(),
+                Delivery::Gap(gap) => format!("gap:{}-{}", gap.first, gap.last),
+                Delivery::EpochEnded(end) => if end.tail_unknown { "cut" } else { "end" }.to_owned(),
+                Delivery::Live(live) => {
+                    words.extend(live.incomplete.iter().map(|node| format!("lacks:{node}")));
+                    return words.join(" ");
+                }
+                other => panic!("{other:?}"),
+            },
+        );
+    }
+}
+
+fn after(
+    MessageId {
+        instance,
+        node,
+        epoch,
+        seq,
+    }: MessageId,
+) -> ReplayFrom {
+    ReplayFrom::Resume(vec![FeedPosition {
+        instance,
+        source: Arc::new(Source { node, epoch }),
+        seq,
+    }])
+}
+
+fn now() -> ReplayFrom {
+    ReplayFrom::Time(clock::of(1)())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_host_is_read_in_any_zone_after_all_others_have_restarted_and_once_it_is_forgotten() {
+    for zones in [["", "", ""], ["far", "near", "near"]] {
+        let mut fleet = Fleet::with_history(&zones).await;
+        let first = fleet.log(3, "a").await;
+        fleet.restart(&[3]).await;
+        let (second, later) = (fleet.log(3, "b").await, now());
+        fleet.write(3, Audit, "record");
+        fleet.log(3, "c").await;
+        fleet.lose_power(&[3]).await;
+        assert_eq!(fleet.logs(1, ALL).await, "a end b c lacks:n3");
+        sleep(SIX_MINUTES).await;
+        fleet.restart(&[1, 2]).await;
+        for host in [1, 2] {
+            assert_eq!(fleet.logs(host, ALL).await, "a end b c lacks:n3");
+            for from in [later.clone(), after(second.clone()), ReplayFrom::After(second.clone())] {
+                assert_eq!(fleet.logs(host, from.clone()).await, "c lacks:n3", "{from:?}");
+            }
+            assert_eq!(
+                replayed(&mut fleet.open(host, Audit, later.clone()).await).await,
+                "record lacks:n3"
+            );
+        }
+        fleet.node(2).forget(&id(3)).await.unwrap();
+        sleep(HEALED_WITHIN).await;
+        assert_eq!(fleet.logs(1, ALL).await, "a end b c cut");
+        assert_eq!(fleet.logs(1, after(first)).await, "end b c cut");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_replays_by_time_and_resumes_of_clients_read_history() {
+    let fleet = Fleet::with_history(&[""; 2]).await;
+    let first = fleet.log(2, "a").await;
+    fleet.log(2, "b").await;
+    sleep(EVICTED_AFTER).await;
+    fleet.write(2, Logging, "c");
+    for host in [1, 2] {
+        assert_eq!(fleet.logs(host, ALL).await, "a b c");
+        assert_eq!(fleet.logs(host, after(first.clone())).await, "b c");
+        assert_eq!(fleet.logs(host, ReplayFrom::Earliest).await, "gap:1-2 c");
+        assert_eq!(fleet.logs(host, ReplayFrom::Last(9)).await, "c");
+        let own = fleet
+            .node(host)
+            .subscribe_from(Logging, [Pattern::new("t").unwrap()], ALL);
+        assert_eq!(replayed(&mut own.await.unwrap().0).await, "gap:1-2 c");
+        assert!(!fleet.node(host).is_on_disk(Logging));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pieces_at_several_holders_are_joined_and_an_absent_piece_is_a_gap() {
+    let mut fleet = Fleet::with_history(&[""; 3]).await;
+    fleet.log(3, "a").await;
+    sleep(EVICTED_AFTER).await;
+    fleet.log(3, "b").await;
+    let (first, second) = (fleet.holder_of(3), 3 - fleet.holder_of(3));
+    fleet.stop(first).await;
+    fleet.log(3, "c").await;
+    fleet.lose_power(&[3]).await;
+    sleep(HEALED_WITHIN).await;
+    assert_eq!(
+        fleet.logs(second, ALL).await,
+        format!("gap:1-1 b c lacks:n{first} lacks:n3")
+    );
+    fleet.start(first).await;
+    sleep(2 * HEALED_WITHIN).await;
+    assert_eq!(fleet.logs(second, ALL).await, "a b c lacks:n3");
+
+    let (file, bytes) = fleet.history_files(second, "logging/n3/").pop().unwrap();
+    fleet.host(second).disk.flip(&file, bytes - 1);
+    assert_eq!(fleet.logs(first, ALL).await, "a b lacks:n3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resume_waits_for_a_member_instead_of_skipping_a_hole_in_its_copy() {
+    let mut fleet = Fleet::with_history(&[""; 2]).await;
+    let first = fleet.log(2, "a").await;
+    fleet.log(2, "b").await;
+    fleet.host(1).disk.set_full(true);
+    let in_hole = now();
+    fleet.log(2, "c").await;
+    sleep(EVICTED_AFTER).await;
+    fleet.host(1).disk.set_full(false);
+    fleet.log(2, "d").await;
+    sleep(HEALED_WITHIN).await;
+    let cut = fleet.cut(&[1], &[2]);
+    sleep(HEALED_WITHIN).await;
+    fleet.log(2, "e").await;
+    let (mut resumed, mut by_time) = (
+        fleet.open(1, Logging, after(first)).await,
+        fleet.open(1, Logging, in_hole).await,
+    );
+    assert_eq!(replayed(&mut resumed).await, "b lacks:n2");
+    assert_eq!(replayed(&mut by_time).await, "gap:3-3 d lacks:n2");
+    fleet.net.lift(cut);
+    assert_eq!(replayed(&mut resumed).await, "c d e");
+    assert_eq!(replayed(&mut by_time).await, "e");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_has_what_a_failing_disk_has_not_taken() {
+    for fault in [DiskFault::Full, DiskFault::ReadOnly, DiskFault::Hangs(10 * SIX_MINUTES)] {
+        let mut fleet = Fleet::with_history(&[""; 2]).await;
+        fleet.log(2, "a").await;
+        fleet.host(2).disk.break_after(0, fault);
+        fleet.log(2, "b").await;
+        sleep(EVICTED_AFTER).await;
+        fleet.host(2).disk.mend();
+        fleet.log(2, "c").await;
+        assert_eq!(fleet.problem(), None, "{fault:?}");
+        assert!(fleet.logs(1, ALL).await.starts_with("a b c"), "{fault:?}");
+        timeout(3 * SECOND, fleet.stop(2)).await.unwrap();
+        fleet.host(2).disk = RecordedDisk::default();
+        fleet.start(2).await;
+        sleep(HEALED_WITHIN).await;
+        fleet.log(2, "d").await;
+        for host in [1, 2] {
+            assert_eq!(fleet.logs(host, ALL).await, "a b c end d", "{fault:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_no_history_has_is_reported() {
+    let mut fleet = Fleet::with_history(&[""]).await;
+    fleet.log(1, "a").await;
+    for (bytes, text) in [(0, "unwritten"), (1 << 30, "b")] {
+        fleet.host(1).history_bytes = bytes;
+        fleet.restart(&[1]).await;
+        fleet.log(1, text).await;
+    }
+    fleet.host(1).disk.set_full(true);
+    let in_hole = now();
+    fleet.log(1, "refused").await;
+    sleep(EVICTED_AFTER).await;
+    assert_eq!(fleet.logs(1, in_hole.clone()).await, "gap:2-2");
+    fleet.host(1).disk.set_full(false);
+    fleet.log(1, "c").await;
+    sleep(EVICTED_AFTER).await;
+    assert_eq!(fleet.logs(1, in_hole).await, "gap:2-2 c");
+    assert_eq!(fleet.logs(1, ALL).await, "a end gap:1-1 end b gap:2-2 c");
+}
+
+/// The hosts, `FLEET_NODES` or 12, run at the same time. n4 floods, and other programs fill the disks of n3 and n5.
+#[tokio::test(start_paused = true)]
+async fn ephemeral_hosts_a_flood_and_full_disks_keep_all_bounds_and_raise_no_alert() {
+    let count: usize = std::env::var("FLEET_NODES").map_or(12, |nodes| nodes.parse().unwrap());
+    let (hosts, capacity) = (Vec::from_iter(4..4 + count), (16 + count / 4) * MIB);
+    let mut fleet = Fleet::with_history(&[""; 3]).await;
+    for at in hosts.iter().copied() {
+        fleet.hosts.insert(
+            at,
+            Machine {
+                at,
+                seed: Some(1),
+                is_ephemeral: true,
+                history_bytes: 1 << 30,
+                ..Machine::default()
+            },
+        );
+        fleet.start(at).await;
+    }
+    fleet.hosts.values().for_each(|host| host.disk.show_capacity(capacity));
+    fleet.is_one_mesh_after("the start of the hosts").await;
+    let used = |fleet: &Fleet, host| {
+        fleet
+            .history_files(host, "")
+            .iter()
+            .map(|(_, bytes)| bytes)
+            .sum::<usize>()
+    };
+    let flood = Draft::new(Topic::new("flood").unwrap(), "e").text("x".repeat(8 * 1024));
+    let sent_before = fleet.net.packets().bytes_from(4);
+    for second in 0..8 {
+        for host in [3, 5].into_iter().filter(|_| second == 1) {
+            fleet.host(host).disk.create_folder(Path::new("/")).unwrap();
+            let other = fleet.host(host).disk.create(Path::new("/other")).unwrap();
+            other.write_at(&vec![0; capacity * 3 / 4], 0).unwrap();
+        }
+        for _ in 0..512 {
+            fleet.node(4).publish(Logging, &flood).unwrap();
+        }
+        for host in &hosts {
+            fleet.write(*host, Logging, &format!("{host}.{second}"));
+        }
+        sleep(SECOND).await;
+        for host in 1..=6 {
+            assert!(used(&fleet, host) <= capacity / 10, "n{host}");
+        }
+    }
+    let sent = fleet.net.packets().bytes_from(4) - sent_before;
+    assert!(sent < 19 * MIB as u64, "{sent} bytes for a flood of 32 MiB");
+    assert_eq!((used(&fleet, 3), used(&fleet, 5)), (0, 0));
+    for host in &hosts {
+        assert!(
+            fleet
+                .history_files(*host, "")
+                .iter()
+                .all(|(name, _)| name.contains(&format!("/n{host}/")))
+        );
+    }
+
+    fleet.lose_power(&hosts).await;
+    sleep(SIX_MINUTES).await;
+    for host in 1..=3 {
+        assert!(
+            fleet.node(host).alerts().all().is_empty(),
+            "{:?}",
+            fleet.node(host).alerts().all()
+        );
+    }
+    fleet.restart(&[1, 2, 3]).await;
+    let logs = fleet.logs(3, ALL).await;
+    let times = |word: &str| logs.split(' ').filter(|found| *found == word).count();
+    for host in &hosts[1..] {
+        assert!(
+            (0..8).all(|second| times(&format!("{host}.{second}")) == 1),
+            "n{host}: {logs}"
+        );
+    }
+    assert_eq!((times("4.0"), times("4.7"), times("cut")), (0, 1, count), "{logs}");
+}
