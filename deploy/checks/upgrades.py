@@ -136,6 +136,11 @@ def check_chart() -> None:
         expect(pinned.votes == (tag != "0.3.0"), f"the image {tag}: only 0.3 gets `stream_votes` turned off")
         copy = None if tag in ("0.2.0", "0.3.0") else 300_000
         expect(pinned.settings.get("copy_timeout_ms") == copy, f"the image {tag}: only new images get `copy_timeout_ms`")
+        history = None if copy is None else 256 << 20
+        expect(pinned.settings.get("history_bytes") == history, f"the image {tag}: only new images get `history_bytes`")
+    for size, settings, history in (("1500Mi", "", 150_000_000), ("1Ti", "", 1 << 30), ("4Gi", "history_bytes = 0", 0)):
+        sized = render(CHART, {"storage": {"size": size}, "settings": settings}, None)
+        expect(sized.settings.get("history_bytes") == history, f"a claim of {size} has {history} bytes of history")
 
 
 def check_placement() -> None:

@@ -106,6 +106,7 @@ networkPolicy:
   egress: []
 
 # The nodes' data: streams, buckets, processes, and the messages of instances on disk (by default up to 1.6 GB for each node).
+# History takes a tenth of the claim up to 1 GiB, or 256 MiB without a claim, unless `settings` has `history_bytes`.
 storage:
   # Size of a volume claim for each pod, such as 20Gi, or `none`: then a new pod starts empty, and gets its copies of streams from the
   # other pods. It must hold two and a half times the node's streams and copies of streams, `retain_bytes` of every instance on disk,

@@ -9,6 +9,9 @@ data:
     # This name resolves to all pods and is looked up repeatedly; a node skips itself.
     seeds = ["bellwether-mesh:7400"]
 
+    # 256 MiB. Keep it well below the size of the volume: a node may see the whole disk of its host instead.
+    history_bytes = 268435456
+
     # For programs, probes and Prometheus. They run in other pods, so a certificate and a table [access] are required.
     http = "[::]:7480"
     tls_certificate = "/etc/bellwether/door/tls.crt"

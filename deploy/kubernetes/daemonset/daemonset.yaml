@@ -122,7 +122,7 @@ spec:
           secret:
             secretName: bellwether-door
             defaultMode: 0440
-        # The node's messages on disk, up to 1.6 GB by default. Deleted with the pod. There is no `sizeLimit`, which would end the pod
-        # when it is exceeded: `retain_bytes` and `copies` of the instances limit the files.
+        # The node's messages on disk, up to 1.9 GB by default. Deleted with the pod. There is no `sizeLimit`, which would end the pod
+        # when it is exceeded: `history_bytes`, and `retain_bytes` and `copies` of the instances limit the files.
         - name: data
           emptyDir: {}

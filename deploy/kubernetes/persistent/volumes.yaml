@@ -28,5 +28,5 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            # Must hold two and a half times the node's streams and copies of streams, and 1.6 GB of other messages.
+            # Must hold two and a half times the node's streams and copies of streams, and 1.9 GB of other messages.
             storage: 10Gi

@@ -59,6 +59,23 @@ has, and gets the default only if the cluster says that it does not exist yet.
 {{- end -}}
 {{- end }}
 
+{{- /*
+Bytes of history: a tenth of the claim up to 1 GiB, or 256 MiB without a claim. A node may see the whole disk of its host in place
+of its volume. Empty if `settings` has the key, and for images before 0.5, which refuse it.
+*/ -}}
+{{- define "bellwether.history" -}}
+{{- $isSet := regexMatch "(?m)^\\s*[\"']?history_bytes" (.Values.settings | default "") -}}
+{{- if not (or $isSet (regexMatch "^v?0[.][1-4]([.-]|$)" (.Values.image.tag | default .Chart.AppVersion))) -}}
+  {{- with include "bellwether.claim" . -}}
+    {{- $size := toString (fromJson .).size -}}
+    {{- $unit := get (dict "k" 1e3 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15) (regexFind "[kKMGTP]" $size) | default 1 -}}
+    {{- min 1073741824 (int64 (mulf (regexFind "^[0-9.e+]+" $size) $unit 0.1)) -}}
+  {{- else -}}
+    268435456
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
 {{- define "bellwether.noVolumes" -}}
 These pods have no volumes. Streams, buckets and processes outlast a rollout only if they have copies, which needs three pods and an
 image from 0.4 on. They are lost if all pods stop. Jobs of plain topics and other messages on disk are deleted with their pod.

@@ -22,6 +22,9 @@ data:
     {{- with include "bellwether.copy" . }}
     copy_timeout_ms = {{ mul . 1000 }}
     {{- end }}
+    {{- with include "bellwether.history" . }}
+    history_bytes = {{ . }}
+    {{- end }}
     http = "[::]:7480"
     http_hosts = {{ include "bellwether.hosts" . }}
     {{- if include "bellwether.nats" . }}

@@ -232,8 +232,8 @@ spec:
             defaultMode: 0440
         {{- end }}
         {{- if not $claim }}
-        # The node's messages on disk, up to 1.6 GB by default. Deleted with the pod. There is no `sizeLimit`, which would end the pod
-        # when it is exceeded: `retain_bytes` and `copies` of the instances limit the files.
+        # The node's messages on disk, up to 1.9 GB by default. Deleted with the pod. There is no `sizeLimit`, which would end the pod
+        # when it is exceeded: `history_bytes`, and `retain_bytes` and `copies` of the instances limit the files.
         - name: data
           emptyDir: {}
         {{- end }}
