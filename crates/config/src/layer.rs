@@ -263,7 +263,7 @@ layer! {
 
         /// Bytes of history in data_dir, copies for other nodes included, 0 to 1099511627776 (1 TiB). It never takes more than
         /// a tenth of the disk. History has the last seven days of logging, health and lifecycle. One other node has a copy of
-        /// these, and of alerts, audit and security. 0: this node writes, sends, holds and reads no history.
+        /// these, and of alerts, audit and security. 0: this node writes, sends and holds no history.
         history_bytes: u64 = 1073741824 => history_bytes {
             range: within(0, 1 << 40, "bytes"),
             at_restart: true,

@@ -28,6 +28,9 @@ const HISTORY: &str = "history";
 /// Messages older than this are deleted.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
+/// Least time between two looks at the free space while there is nothing to delete.
+const CHECK_EMPTY_AFTER: Duration = Duration::from_secs(2);
+
 /// An instance, and a node that publishes in it.
 type Key = (Instance, NodeId);
 
@@ -118,7 +121,12 @@ impl HistoryFiles {
     /// # Errors
     /// Any error of the file system.
     pub fn give_way(&self, now: Timestamp) -> io::Result<Duration> {
-        Ok(self.make_room(&mut self.writing.lock(), None, now)?.check_after())
+        let after = self.make_room(&mut self.writing.lock(), None, now)?.check_after();
+        Ok(if self.bytes() == 0 {
+            after.max(CHECK_EMPTY_AFTER)
+        } else {
+            after
+        })
     }
 
     fn make_room(&self, writing: &mut Writing, added: Option<u64>, now: Timestamp) -> io::Result<Budget> {
@@ -239,7 +247,7 @@ impl HistoryFiles {
         let logs = self.logs.lock();
         let of_instance = logs.iter().filter(|(key, _)| key.0 == instance);
         of_instance
-            .map(|((_, writer), log)| (writer.clone(), pieces_of(log)))
+            .map(|((_, writer), log)| (writer.clone(), pieces_of(log, folder::start_of(self.own.epoch))))
             .collect()
     }
 
@@ -249,10 +257,23 @@ impl HistoryFiles {
     }
 }
 
-fn pieces_of(log: &FeedLog) -> Vec<Piece> {
+/// If nothing can be read of a feed, it gets a piece up to the `start` of this node, so that readers report it.
+fn pieces_of(log: &FeedLog, start: Timestamp) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
     for file in log.all_segments() {
-        let Some(end) = file.end else { continue };
+        let Some(end) = file.end else {
+            let (epoch, first, latest_ms) = (file.epoch, file.first, start.as_millis());
+            if log.segments_of(epoch).iter().all(|file| file.end.is_none()) {
+                pieces.push(Piece {
+                    epoch,
+                    first,
+                    last: first,
+                    latest_ms,
+                    is_final: false,
+                });
+            }
+            continue;
+        };
         let before = pieces.pop_if(|before| before.epoch == file.epoch && before.last + 1 >= file.first);
         pieces.push(Piece {
             epoch: file.epoch,

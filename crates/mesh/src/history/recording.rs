@@ -245,6 +245,7 @@ fn candidates(mesh: &Mesh) -> Vec<Candidate> {
         .sessions()
         .iter()
         .filter(|session| session.features.has(Feature::History) && !session.features.has(Feature::Ephemeral))
+        .filter(|session| shared.zones.is_none() || session.shares_zone)
         .map(|session| session.peer.node.clone())
         .collect();
     able.sort_unstable();

@@ -70,12 +70,12 @@ impl Mesh {
                 .is_some_and(|features| features.has(Feature::History))
         });
         let asked = self.ask_all(&PIECES, others, &instance);
-        let own = match &self.shared.history {
-            Some(history) => timeout(ANSWER_WITHIN, history.listing(instance)).await.ok().flatten(),
+        let own = match self.shared.history.as_ref().filter(|history| history.covers(instance)) {
+            Some(history) => Some(timeout(ANSWER_WITHIN, history.listing(instance)).await.ok().flatten()),
             None => None,
         };
         let (mut listings, mut missing) = asked.all().await;
-        listings.insert(self.shared.own.node.clone(), own);
+        listings.extend(own.map(|own| (self.shared.own.node.clone(), own)));
         missing.retain(|_, reason| matches!(reason, NoAnswer::Lost | NoAnswer::NotLinked));
         let (mut survey, mut unlisted) = (Survey::default(), BTreeSet::from_iter(missing.into_keys()));
         for (node, listing) in listings {

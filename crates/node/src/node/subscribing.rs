@@ -123,7 +123,7 @@ impl Node {
     ) -> Result<Subscription, SubscribeError> {
         let (patterns, selection) = select(instance, patterns, severity);
         let broker = self.broker_for(client).in_scope(scope);
-        let broker = broker.reading_history(reads_history && self.has_history(instance));
+        let broker = broker.reading_history(reads_history && self.reads_history(instance));
         let (mesh, supervisor) = (self.mesh(), self.supervisor());
         let subscription =
             bellwether_mesh::subscribe(&broker, mesh, supervisor, instance, patterns, selection, from).await?;

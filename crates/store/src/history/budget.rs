@@ -1,7 +1,7 @@
 //! How much of a disk history may take, and which files make room.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bellwether_message::{NodeId, Timestamp};
@@ -46,6 +46,8 @@ pub(super) struct File {
     pub(super) segment: Segment,
     latest: Timestamp,
     has_last_minutes: bool,
+    /// Whether the newest feed of its folder has ended with a clean stop.
+    has_stopped: bool,
 }
 
 impl Budget {
@@ -87,8 +89,8 @@ impl Budget {
     /// a folder follow each other, the oldest first.
     ///
     /// First go the files before the last minutes, then the last minutes of running hosts, and then those of hosts that are gone.
-    /// These have up to half of the budget to themselves. Beyond that, the hosts that went first count together as one host:
-    /// otherwise a fleet of short jobs would leave no history to any other.
+    /// These have up to half of the budget to themselves. Beyond that, hosts of which nothing else is left count together as one
+    /// host, beginning with clean stops and the oldest: otherwise a fleet of short jobs would leave no history to any other.
     pub(super) fn victims(&self, files: Vec<File>, excess: u64, now: Timestamp) -> Vec<File> {
         let mut ends: BTreeMap<NodeId, Timestamp> = BTreeMap::new();
         for file in &files {
@@ -99,8 +101,12 @@ impl Budget {
         let (last, earlier): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.has_last_minutes);
         let (mut gone, running): (Vec<_>, Vec<_>) =
             last.into_iter().partition(|file| now.since(end_of(file)) > GONE_AFTER);
-        gone.sort_by_key(|file| (end_of(file), file.latest));
+        let with_earlier: BTreeSet<NodeId> = earlier.iter().map(|file| file.key.1.clone()).collect();
+        let has_earlier = |file: &File| with_earlier.contains(&file.key.1);
+        gone.sort_by_key(|file| (has_earlier(file), !file.has_stopped, end_of(file), file.latest));
+        let protected = gone.split_off(gone.partition_point(|file| !has_earlier(file)));
         let surplus = self.take(&mut gone, |all| all.saturating_sub(self.limit / 2));
+        gone.extend(protected);
         let mut order = self.largest_first(self.by_host(earlier).into_iter().chain([surplus]));
         order.extend(self.largest_first(self.by_host(running)));
         order.extend(gone);
@@ -164,6 +170,10 @@ impl File {
             key: key.clone(),
             segment: *segment,
             latest: latest(segment),
+            has_stopped: segments
+                .last()
+                .and_then(|newest| newest.end)
+                .is_some_and(|end| end.is_final),
             has_last_minutes: nth + files >= segments.len() && Some(latest(segment)) >= since,
         };
         segments.iter().enumerate().map(file).collect()

@@ -87,7 +87,7 @@ impl Holder {
     fn kept(&self, instance: Instance, writer: &str) -> Vec<(u64, u64)> {
         let log = self.files.log(instance, &source(writer).node);
         log.iter()
-            .flat_map(pieces_of)
+            .flat_map(|log| pieces_of(log, self.now))
             .map(|piece| (piece.first, piece.last))
             .collect()
     }
@@ -189,6 +189,7 @@ fn damaged_files_expire_and_pruned_files_are_not_written_to() {
     holder.add_many(1, Health, "a");
     holder.disk.cut(holder.disk.files().keys().next().unwrap(), 9);
     holder.restart();
+    assert_eq!(holder.kept(Health, "a"), [(1, 1)]);
     holder.add_many(1, Logging, "a");
     let retention = Retention {
         bytes: u64::MAX,

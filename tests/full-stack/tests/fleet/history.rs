@@ -12,7 +12,7 @@ use bellwether::{Delivery, Draft, Instance, MessageId, Pattern, ReplayFrom, Subs
 use bellwether_full_stack::clock;
 use bellwether_message::Source;
 use bellwether_store::Disk;
-use bellwether_store::recorded_disk::{DiskFault, RecordedDisk};
+use bellwether_store::recorded_disk::{DiskFault, Operation, RecordedDisk};
 use tokio::time::{sleep, timeout};
 
 use crate::{Fleet, HEALED_WITHIN, Machine, SIX_MINUTES, id};
@@ -262,6 +262,50 @@ async fn what_no_history_has_is_reported() {
     sleep(EVICTED_AFTER).await;
     assert_eq!(fleet.logs(1, in_hole).await, "gap:2-2 c");
     assert_eq!(fleet.logs(1, ALL).await, "a end gap:1-1 end b gap:2-2 c");
+    let last = fleet.log(1, "d").await;
+    fleet.stop(1).await;
+    let (file, _) = fleet.history_files(1, "logging/").pop().unwrap();
+    // Without the mark of the end, and the last byte of `d`.
+    let at = fleet
+        .host(1)
+        .disk
+        .operations()
+        .into_iter()
+        .rev()
+        .find_map(|operation| match operation {
+            Operation::Write { file: written, at, .. } if written == file => Some(at),
+            _ => None,
+        });
+    fleet.host(1).disk.cut(&file, at.unwrap() - 1);
+    fleet.start(1).await;
+    assert_eq!(
+        fleet.logs(1, after(MessageId { seq: 2, ..last })).await,
+        "c gap:4-4 end"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stolen_host_is_read_with_a_new_secret_at_a_node_without_history_or_its_holder_is_named() {
+    let mut fleet = Fleet::plan(&[""; 3]);
+    for host in [2, 3] {
+        fleet.host(host).history_bytes = 1 << 30;
+    }
+    fleet.host(3).is_ephemeral = true;
+    fleet.start_all().await;
+    fleet.is_one_mesh_after("the first start").await;
+    fleet.log(3, "a").await;
+    fleet.lose_power(&[3]).await;
+    sleep(SIX_MINUTES).await;
+    for host in [1, 2] {
+        fleet.host(host).secret = Some("the secret after the theft, which is long enough");
+    }
+    fleet.restart(&[1, 2]).await;
+    for host in [1, 2] {
+        assert_eq!(fleet.logs(host, ALL).await, "a cut");
+    }
+    fleet.lose_power(&[2]).await;
+    sleep(HEALED_WITHIN).await;
+    assert!(fleet.logs(1, ALL).await.ends_with("lacks:n2"));
 }
 
 /// The hosts, `FLEET_NODES` or 12, run at the same time. n4 floods, and other programs fill the disks of n3 and n5.

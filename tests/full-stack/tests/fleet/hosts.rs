@@ -70,6 +70,8 @@ pub(crate) struct Machine {
     pub(crate) stores_messages: bool,
     /// The size of its history. With one, it also stores `audit`, as the program does.
     pub(crate) history_bytes: u64,
+    /// Replaces the usual secret.
+    pub(crate) secret: Option<&'static str>,
     pub(crate) disk: RecordedDisk,
     pub(crate) running: Option<(Node, HostSockets)>,
 }
@@ -138,7 +140,7 @@ impl Fleet {
         let machine = self.host(host);
         sockets.set_address(Some(address_of(machine.at).ip()));
         let mut builder = Node::builder(id(machine.clone_of.unwrap_or(host)))
-            .secrets([SECRET])
+            .secrets([machine.secret.unwrap_or(SECRET)])
             .unwrap()
             .data_dir(data_dir)
             .stream_votes(true)

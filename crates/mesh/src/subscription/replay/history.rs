@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bellwether_broker::{Delivery, GapCause};
+use bellwether_broker::{Delivery, Gap, GapCause};
 use bellwether_message::{Epoch, MessageId, NodeId, Pattern, Source, Timestamp};
 use bellwether_protocol::history::Survey;
 use bellwether_protocol::replay::ReplayStart;
@@ -205,6 +205,20 @@ impl ReplayTask<'_> {
             }
         }
         self.report_absent(|_, node| copied.contains_key(node)).await
+    }
+
+    /// If the history of a `past` feed breaks off, adds a gap for the later messages that this node knows of.
+    pub(super) fn add_unwritten(&self, feed: &mut Feed, past: &Arc<Source>) {
+        let is_history = self.history.is_read && !self.is_on_disk() || self.history.reads_copies_of(&past.node);
+        if !is_history || !feed.is_cut {
+            return;
+        }
+        let (seen, (last, is_whole)) = (feed.seen.unwrap_or(0), self.known_end(past));
+        if seen < last {
+            let gap = Gap::up_to(past.clone(), self.instance, seen + 1, last, GapCause::Restarted);
+            feed.ready.push_back(Delivery::Gap(gap));
+        }
+        (feed.seen, feed.is_cut) = (Some(seen.max(last)), !is_whole);
     }
 
     /// Reports the owed epochs of a node before the feed that is read, of which history has had nothing.

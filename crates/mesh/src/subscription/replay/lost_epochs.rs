@@ -301,7 +301,6 @@ impl ReplayTask<'_> {
         epochs: BTreeSet<Epoch>,
         cause: GapCause,
     ) -> Result<(), Unsubscribed> {
-        let past = self.past_of(node);
         for epoch in epochs {
             let node = node.clone();
             let source = Arc::new(Source { node, epoch });
@@ -309,13 +308,7 @@ impl ReplayTask<'_> {
                 continue;
             }
             let seen = last_seq(&self.account.seen, &source).unwrap_or(0);
-            let last_linked = self.mesh.map_or(0, |mesh| mesh.last_seen(&source, self.instance));
-            let told = self.account.last_seqs.get(&*source);
-            let (last, is_whole) = match (told, past.as_ref().filter(|past| past.source == source)) {
-                (Some(last), _) => (*last, true),
-                (None, Some(past)) => self.extent_of(past),
-                (None, None) => (last_linked, false),
-            };
+            let (last, is_whole) = self.known_end(&source);
             if seen < last {
                 let gap = Gap::up_to(source.clone(), self.instance, seen + 1, last, cause);
                 self.deliver(Delivery::Gap(gap)).await?;
@@ -325,6 +318,16 @@ impl ReplayTask<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The last seq that this node has seen or was told of a feed that is over, and whether that is its end.
+    pub(super) fn known_end(&self, source: &Arc<Source>) -> (u64, bool) {
+        let past = self.past_of(&source.node).filter(|past| past.source == *source);
+        match (self.account.last_seqs.get(&**source), past) {
+            (Some(last), _) => (*last, true),
+            (None, Some(past)) => self.extent_of(&past),
+            (None, None) => (self.mesh.map_or(0, |mesh| mesh.last_seen(source, self.instance)), false),
+        }
     }
 
     /// The last epoch of a node whose end this node has seen.

@@ -182,6 +182,7 @@ impl ReplayTask<'_> {
             } else if feed.is_complete
                 && let Some(past) = feed.past()
             {
+                self.add_unwritten(feed, &past);
                 let (last_seq, is_cut) = (feed.seen.unwrap_or_default(), feed.is_cut);
                 if is_cut {
                     self.cut.push((past.clone(), last_seq));
