@@ -75,8 +75,8 @@ impl HistoryFiles {
                 tracing::info!(instance = %key.0, writer = %key.1, %err, "cannot list a folder of the history");
             }
         }
-        // Each start is published there.
-        if let Some(starts) = this.log(Instance::Lifecycle, &this.own.node) {
+        // Each start reports its health.
+        if let Some(starts) = this.log(Instance::Health, &this.own.node) {
             writing.clock = AgeClock::new(&starts);
             writing
                 .folders
