@@ -35,6 +35,8 @@ mod invalid;
 mod schema;
 mod stamp;
 
+#[doc(hidden)]
+pub mod log_record;
 pub mod severity;
 pub mod spelling;
 pub mod store_health;

@@ -7,15 +7,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::alert::{self, as_text};
-
-/// First level of the topics `logs:{service}:{level}`.
-const LOGS: &str = "logs";
+use crate::log_record::{LOGS, LogRecord, service_and_level};
 
 /// The severity of a message. `None` if it has none, or an unknown word for it.
 ///
 /// It is in the field `severity`, `level` or `PRIORITY` of the payload, [as a word or a number](read). For a log record
 /// on `logs:{service}:{level}` it is in the topic, so that its origin need not send it to subscribers that want only more
-/// severe ones. A message on `system_alerts:{severity}` that names none itself has the severity of its topic.
+/// severe ones. A message on `system_alerts:{severity}` that names none itself has the severity of its topic. On
+/// `logging`, the forms of the usual loggers are read, too.
 pub fn severity_of(instance: Instance, topic: &str, event: &str, payload: &[u8]) -> Option<Severity> {
     #[derive(Default, Deserialize)]
     struct Fields {
@@ -26,10 +25,11 @@ pub fn severity_of(instance: Instance, topic: &str, event: &str, payload: &[u8])
         priority: Option<Value>,
     }
 
-    if instance == Instance::Logging
-        && let Some(level) = level_of(topic)
-    {
-        return Severity::from_word(level);
+    if instance == Instance::Logging {
+        return match service_and_level(topic) {
+            Some((_, level)) => Severity::from_word(level),
+            None => LogRecord::read(topic, payload).level,
+        };
     }
     let fields: Fields = serde_json::from_slice(&crate::tree::skimmed(payload)).unwrap_or_default();
     if instance == Instance::Alerts && alert::is_alert_on(topic, event) {
@@ -67,13 +67,6 @@ pub fn patterns_from(instance: Instance, patterns: &[Pattern], minimum: Severity
         .iter()
         .flat_map(|pattern| narrowed(pattern).unwrap_or_else(|| vec![pattern.clone()]));
     all.collect()
-}
-
-/// The level that the topic of a log record names.
-fn level_of(topic: &str) -> Option<&str> {
-    let mut levels = topic.split(':');
-    let level = (levels.next() == Some(LOGS)).then(|| levels.nth(1)).flatten()?;
-    levels.next().is_none().then_some(level)
 }
 
 /// Replaces a wildcard for the level of log records by the levels from `minimum` on. `None` if the pattern has none.

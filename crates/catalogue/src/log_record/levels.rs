@@ -1,0 +1,77 @@
+//! The words and numbers by which loggers name a level.
+
+use bellwether_message::Severity::{self, Critical, Error, Info, Warning};
+
+use crate::severity;
+
+/// Words of a plain line among which its level is looked for: `2026-12-23 03:00:00,123 - shop - ERROR` has six.
+const HEAD_WORDS: usize = 6;
+
+/// How the value of a field names a level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scale {
+    /// A word, or a number of syslog, pino or Monolog.
+    Usual,
+    /// `SeverityNumber`, from 1 to 24.
+    OpenTelemetry,
+    /// `levelno`, whose numbers are ten below those of pino.
+    Python,
+    /// The field marks the compact form of Serilog, which leaves out the level `Information`.
+    AlwaysInfo,
+}
+
+impl Scale {
+    pub(super) fn read(self, value: &str) -> Option<Severity> {
+        match (self, value.trim().parse::<u16>()) {
+            (Self::AlwaysInfo, _) => Some(Info),
+            (Self::OpenTelemetry, Ok(1..=12)) | (Self::Python, Ok(1..30)) | (Self::Usual, Ok(100 | 200 | 250)) => {
+                Some(Info)
+            }
+            (Self::OpenTelemetry, Ok(13..=16)) | (Self::Python, Ok(30..40)) | (Self::Usual, Ok(300)) => Some(Warning),
+            (Self::OpenTelemetry, Ok(17..=20)) | (Self::Python, Ok(40..50)) | (Self::Usual, Ok(400)) => Some(Error),
+            (Self::OpenTelemetry, Ok(21..=24)) | (Self::Python, Ok(50..)) | (Self::Usual, Ok(500 | 550 | 600)) => {
+                Some(Critical)
+            }
+            (Self::Usual, _) => severity::read(value).or_else(|| of_word(value.trim())),
+            _ => None,
+        }
+    }
+}
+
+/// The level of a plain line. It is the first word, or follows a time, and stands out by capitals or brackets. So a
+/// sentence that only mentions an error has no level.
+pub(super) fn in_line(line: &str) -> Option<Severity> {
+    // The console of .NET.
+    match line.split_at_checked(6) {
+        Some(("fail: ", _)) => return Some(Error),
+        Some(("trce: " | "dbug: ", _)) => return Some(Info),
+        Some((word @ ("info: " | "warn: " | "crit: "), _)) => return of_word(word.trim_end_matches([':', ' '])),
+        _ => {}
+    }
+    let has_time = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit());
+    let mut head = line.split_whitespace().take(if has_time { HEAD_WORDS } else { 1 });
+    head.find_map(
+        |word| match word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {
+            Some(word) => of_word(word),
+            None => {
+                let parts = word.split(['[', ']', ':', '.', '|']);
+                parts
+                    .filter(|part| part.bytes().all(|byte| byte.is_ascii_uppercase()))
+                    .find_map(of_word)
+            }
+        },
+    )
+}
+
+/// The level of a word that loggers use. Words of on-call services, such as `HIGH`, mean something else in a log.
+fn of_word(word: &str) -> Option<Severity> {
+    // OpenTelemetry also has `ERROR2` to `ERROR4`.
+    match &*word.trim_end_matches(['2', '3', '4']).to_ascii_lowercase() {
+        "information" | "informational" | "inf" | "dbg" | "verbose" | "vrb" | "fine" | "finer" | "finest" => Some(Info),
+        "wrn" => Some(Warning),
+        "severe" | "eror" | "dpanic" => Some(Error),
+        "ftl" => Some(Critical),
+        "low" | "medium" | "high" | "p1" | "p5" => None,
+        word => Severity::from_word(word),
+    }
+}
