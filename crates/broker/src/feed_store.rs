@@ -113,6 +113,10 @@ pub trait StoredFeed: fmt::Debug + Send {
     /// that does not answer. Nothing counts as missing because of that, and reading can be continued later.
     fn read(&mut self) -> io::Result<Option<Stored>>;
 
+    /// Allows the reader to leave out the messages that a sieve rules out. It still returns the last message, and those next
+    /// to a missing part.
+    fn sift(&mut self, _sieve: Arc<dyn Sieve>) {}
+
     /// Reads up to `max` parts. Returns none at the end of the written part; may block.
     ///
     /// # Errors
@@ -128,6 +132,12 @@ pub trait StoredFeed: fmt::Debug + Send {
         }
         Ok(parts)
     }
+}
+
+/// Rules out most messages of a search by their stored bytes.
+pub trait Sieve: fmt::Debug + Send + Sync {
+    /// The first position in `bytes` that may belong to a match. A message without such a position does not match.
+    fn find(&self, bytes: &[u8]) -> Option<usize>;
 }
 
 /// A part of a feed on disk.

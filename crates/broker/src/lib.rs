@@ -42,7 +42,7 @@ pub use self::broker::{
 pub use self::catch_up::{Earlier, MAX_HOLD_BACK, Missed, Moment, unknown_end};
 pub use self::counters::{Counters, DropReason};
 pub use self::delivery::{Delivery, EpochEnded, Gap, GapCause, Live};
-pub use self::feed_store::{FeedStore, StoreFigures, Stored, StoredFeed};
+pub use self::feed_store::{FeedStore, Sieve, StoreFigures, Stored, StoredFeed};
 pub use self::gates::{Scope, SourceSlot};
 pub use self::interest::{Change, Interest, InterestEntry, InterestUpdate, MAX_PATTERNS, QueueSize};
 pub use self::latency::{LATENCY_BUCKETS_MS, Latency, LatencyCounts};

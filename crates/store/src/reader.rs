@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Instant;
 
-use bellwether_broker::{GapCause, Stored, StoredFeed};
+use bellwether_broker::{GapCause, Sieve, Stored, StoredFeed};
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{BatchBuilder, Epoch, Source, StoredReader};
 use bellwether_protocol::frame::{Frame, FrameParser};
@@ -27,6 +27,7 @@ pub(crate) struct FeedReader {
     ready: VecDeque<Stored>,
     /// The last file cannot be read.
     has_ended: bool,
+    sieve: Option<Arc<dyn Sieve>>,
 }
 
 #[derive(Debug)]
@@ -57,6 +58,7 @@ impl FeedReader {
             open: None,
             ready: VecDeque::new(),
             has_ended: false,
+            sieve: None,
         }
     }
 
@@ -175,6 +177,8 @@ impl FeedReader {
         parser.push(frames.clone());
         let mut batch = open.messages.batch();
         let mut seq = first.saturating_sub(1);
+        // The next position in the frames that may belong to a match, once the first message is taken.
+        let mut candidate = 0;
         while let Ok(Some(frame)) = parser.next_frame() {
             let Frame::Message { delta, body } = frame else {
                 continue;
@@ -182,6 +186,15 @@ impl FeedReader {
             seq = seq.saturating_add(delta);
             if seq < self.next || seq > last {
                 continue;
+            }
+            if let Some(sieve) = &self.sieve {
+                let end = body.as_ptr_range().end.addr().saturating_sub(frames.as_ptr().addr());
+                if end <= candidate && seq < last {
+                    self.next = seq + 1;
+                    continue;
+                }
+                let found = sieve.find(frames.get(end..).unwrap_or_default());
+                candidate = found.map_or(frames.len(), |at| end + at);
             }
             let is_large = BatchBuilder::is_large(body);
             if is_large || batch.is_full() {
@@ -224,5 +237,9 @@ impl StoredFeed for FeedReader {
 
     fn read(&mut self) -> io::Result<Option<Stored>> {
         self.read_until(u64::MAX)
+    }
+
+    fn sift(&mut self, sieve: Arc<dyn Sieve>) {
+        self.sieve = Some(sieve);
     }
 }

@@ -1,6 +1,7 @@
 //! The files as the store of a broker, which finds where its readers begin.
 
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 use bellwether_broker::{FeedStore, StoreFigures, Stored, StoredFeed};
@@ -30,6 +31,26 @@ impl FeedLog {
         newest?;
         // From seq 1 on, the reader reports messages that were deleted before the first file.
         segments.first().map(|first| ((first.epoch, 1), false))
+    }
+
+    /// The seqs of the wanted messages in a part of a feed.
+    fn wanted_among(
+        &self,
+        epoch: Epoch,
+        seqs: Range<u64>,
+        is_wanted: &mut dyn FnMut(&Envelope) -> bool,
+    ) -> io::Result<Vec<u64>> {
+        let (mut reader, mut wanted) = (FeedReader::new(self.clone(), epoch, seqs.start), Vec::new());
+        while let Some(stored) = reader.read_until(seqs.end)? {
+            let Stored::Messages(batch) = stored else { continue };
+            let within = batch.envelopes().take_while(|envelope| envelope.seq() < seqs.end);
+            wanted.extend(
+                within
+                    .filter(|envelope| is_wanted(envelope))
+                    .map(|envelope| envelope.seq()),
+            );
+        }
+        Ok(wanted)
     }
 }
 
@@ -92,30 +113,24 @@ impl FeedStore for FeedLog {
     ) -> io::Result<Option<(Epoch, u64)>> {
         let segments = self.all_segments();
         let (mut end, mut missing, mut found) = (before, count, None);
+        // Messages that are read at once. Few at first, so that the last messages do not cost a whole file.
+        let mut stretch = count as u64;
         for segment in segments.iter().rev().filter(|segment| segment.place() < before) {
             if missing == 0 {
                 break;
             }
-            let until = if end.0 == segment.epoch { end.1 } else { u64::MAX };
-            let mut wanted = Vec::new();
+            let mut until = if end.0 == segment.epoch { end.1 } else { u64::MAX };
             let first = segment.first.max(self.own_from(segment.epoch)?);
-            let mut reader = FeedReader::new(self.clone(), segment.epoch, first);
-            'file: while let Some(stored) = reader.read_until(until)? {
-                let Stored::Messages(batch) = stored else { continue };
-                for envelope in batch.envelopes() {
-                    if envelope.seq() >= until {
-                        break 'file;
-                    }
-                    if is_wanted(&envelope) {
-                        wanted.push(envelope.seq());
-                    }
+            let last = self.find_end(segment)?.map_or(first, |end| end.last);
+            while missing > 0 && until > first {
+                let from = until.min(last).saturating_sub(stretch).max(first);
+                let wanted = self.wanted_among(segment.epoch, from..until, is_wanted)?;
+                if let Some(seq) = wanted.get(wanted.len().saturating_sub(missing)) {
+                    found = Some((segment.epoch, *seq));
                 }
+                missing = missing.saturating_sub(wanted.len());
+                (until, stretch) = (from, stretch.saturating_mul(8));
             }
-            let first = wanted.len().saturating_sub(missing);
-            if let Some(seq) = wanted.get(first) {
-                found = Some((segment.epoch, *seq));
-            }
-            missing = missing.saturating_sub(wanted.len());
             end = segment.place();
         }
         Ok(found)

@@ -149,6 +149,22 @@ fn a_search_for_the_last_messages_ends_when_it_is_not_needed() {
     assert!(looked_at(false) < 100, "only the newest file is read");
 }
 
+#[test]
+fn the_last_messages_cost_the_same_however_long_the_feed_is() {
+    let looked_at = [10, 25, 300].map(|groups| {
+        let (disk, mut feed) = new_feed();
+        (0..groups).for_each(|_| feed.append(10).unwrap());
+        let mut messages = 0;
+        let found = open(disk.files()).find_last((Epoch(9), 1), 3, &mut |_| {
+            messages += 1;
+            true
+        });
+        assert_eq!(found.unwrap(), Some((Epoch(1), 10 * groups - 2)));
+        messages
+    });
+    assert_eq!(looked_at, [4; 3]);
+}
+
 /// No file descriptor is free when a replay begins, and again when it reads the first message.
 #[test]
 fn a_replay_continues_once_files_can_be_opened_again() {
