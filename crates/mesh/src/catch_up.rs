@@ -112,7 +112,7 @@ impl Mesh {
         let mut hold_budget = MAX_HOLD;
         'requests: while let Some((patterns, start, through)) = catch_up.request(broker) {
             members.borrow_and_update();
-            let mut answer = self.replay(&source, instance, patterns, start, through);
+            let mut answer = self.replay(&source, instance, (patterns, None), start, through);
             let err = loop {
                 let part = match timeout(ASK_AGAIN_AFTER, answer.recv()).await {
                     _ if !catch_up.is_awaited(broker) => break 'requests,

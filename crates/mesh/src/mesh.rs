@@ -18,7 +18,7 @@ use bellwether_protocol::control;
 use bellwether_protocol::copies::holders;
 use bellwether_protocol::feature::{Feature, Features};
 use bellwether_protocol::member::{Member, MemberState, living};
-use bellwether_protocol::replay::{ReplayRequest, ReplayStart};
+use bellwether_protocol::replay::{AppendedQuery, Query, ReplayRequest, ReplayStart};
 use bellwether_protocol::seed::SeedStatus;
 use bellwether_protocol::upstream::PastEpoch;
 use tokio::sync::watch;
@@ -129,13 +129,13 @@ impl Mesh {
     }
 
     /// Requests the first feed of an instance that a source has of epoch `from` or later: all messages that match any
-    /// of the patterns, from `start` on. A feed of the present epoch is read up to the seq `through`, or to the newest
+    /// of the patterns and the query, from `start` on. A feed of the present epoch is read up to the seq `through`, or to the newest
     /// message at present.
     pub(crate) fn replay(
         &self,
         source: &Arc<Source>,
         instance: Instance,
-        patterns: &[Pattern],
+        (patterns, query): (&[Pattern], Option<&Query>),
         (from, start): (Epoch, ReplayStart),
         through: u64,
     ) -> Replay {
@@ -145,6 +145,7 @@ impl Mesh {
             patterns: patterns.iter().map(Pattern::to_string).collect(),
             start,
             through,
+            query: AppendedQuery(query.cloned().map(Box::new)),
         };
         let has_history = || {
             self.features(&source.node)
@@ -161,6 +162,10 @@ impl Mesh {
         if encoded.is_none() {
             // More patterns than fit into a frame: request every message, and leave the selection to the caller.
             request.patterns = vec!["*".to_owned()];
+            if let Some(query) = &mut request.query.0 {
+                // The source must not count, but still send all in one round.
+                (query.last, query.until) = (None, query.until.or(query.last.map(|_| i64::MAX)));
+            }
             if matches!(start, ReplayStart::Last(_)) {
                 request.start = ReplayStart::Seq(1);
             }

@@ -6,6 +6,7 @@ mod live_on_some;
 mod position;
 mod replay;
 mod replay_from;
+mod search;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -28,6 +29,8 @@ use self::live_on_some::{LeftOut, LiveOnSome, Next};
 pub use self::position::StreamPosition;
 use self::replay::{Handover, Item, Paused};
 pub use self::replay_from::{FeedPosition, ReplayFrom};
+pub use self::search::Search;
+use self::search::Wanted;
 use crate::mesh::Mesh;
 use crate::supervisor::Supervisor;
 use crate::zones::ZONES_WITHIN;
@@ -52,39 +55,54 @@ pub fn subscribe<'a>(
     mut from: ReplayFrom,
 ) -> BoxFuture<'a, Result<Subscription, SubscribeError>> {
     Box::pin(async move {
-        let mut subscription = broker.subscribe(instance, patterns)?;
+        let subscription = broker.subscribe(instance, patterns)?;
         if from != ReplayFrom::Live && subscription.patterns().iter().any(|pattern| pattern.queue().is_some()) {
             return Err(SubscribeError::QueueReplay);
         }
         let (scope, answering) = (subscription.scope(), subscription.answering());
+        let patterns = subscription.patterns().to_vec();
+        let search = selection.as_ref().and_then(|selection| selection.search());
+        // Peers need not send their new messages for a search that ends with its replay.
+        let mut live = Some(subscription).filter(|_| search.is_none_or(|search| search.query.until.is_none()));
         let mesh = mesh.map(|mesh| mesh.in_scope(scope));
         if let Some(mesh) = &mesh {
             let for_zones = mesh.zone().map_or(Duration::ZERO, |_| ZONES_WITHIN);
             let _ = timeout(JOIN_TIMEOUT + for_zones, mesh.joined()).await;
-            let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, subscription.patterns())).await;
+            if live.is_some() {
+                let _ = timeout(LIVE_TIMEOUT, mesh.confirmed(instance, &patterns)).await;
+            }
         }
         drop(answering);
         let token_time = from.take_time();
         let reported_ends = from.take_reported_ends(instance);
         let from = from.in_present_epoch(broker);
-        if from == ReplayFrom::Live {
-            return Ok(Subscription::from(subscription).selected_by(selection));
+        let wanted = match search {
+            Some(search) => Some(Arc::new(Wanted::look_up(search, instance, broker, mesh.as_ref()).await)),
+            None => None,
+        };
+        if let Some(live) = live.take_if(|_| from == ReplayFrom::Live) {
+            return Ok(Subscription {
+                wanted,
+                selection,
+                ..Subscription::from(live)
+            });
         }
         let absent = match &mesh {
             Some(mesh) => mesh.absent_writers(instance).await,
             None => Vec::new(),
         };
-        subscription.stop_reading();
+        if let Some(live) = &mut live {
+            live.stop_reading();
+        }
         let (items, inbox) = mpsc::channel(replay::READ_AHEAD);
         let mut delivered = Delivered::from(from.delivered(instance));
         // Otherwise their ends would be reported before the first messages of the next epochs.
         reported_ends.iter().for_each(|(source, _)| delivered.forget(source));
-        let patterns = subscription.patterns().into();
-        let anchor = (subscription, selection.clone());
         let task = replay::run(
             broker.clone(),
             mesh,
-            anchor,
+            ((instance, patterns.clone()), live),
+            (selection.clone(), wanted.clone()),
             (from, token_time, absent.clone()),
             reported_ends,
             items,
@@ -94,7 +112,8 @@ pub fn subscribe<'a>(
             delivered,
             absent,
             selection,
-            ..Subscription::new((instance, scope), patterns, State::Replaying(inbox))
+            wanted,
+            ..Subscription::new((instance, scope), patterns.into(), State::Replaying(inbox))
         })
     })
 }
@@ -122,13 +141,25 @@ pub struct Subscription {
     /// Returned by the next poll.
     next: Option<Delivery>,
     selection: Option<Arc<dyn MessageSelection>>,
+    /// The [search](MessageSelection::search) of the selection.
+    wanted: Option<Arc<Wanted>>,
     observer: Option<Arc<dyn DeliveryObserver>>,
 }
 
 /// Selects from the messages that match the patterns of a subscription.
 pub trait MessageSelection: fmt::Debug + Send + Sync {
-    /// Whether the subscription delivers the message. Asked once for each, in the order of delivery.
+    /// Whether the subscription delivers the message. Asked in the order of delivery.
     fn selects(&self, envelope: &Envelope) -> bool;
+
+    /// Whether an answer depends on earlier messages. Then it is asked only once for each message.
+    fn has_memory(&self) -> bool {
+        true
+    }
+
+    /// Further conditions, which other nodes can check. It is asked only about the messages that meet them.
+    fn search(&self) -> Option<&Search> {
+        None
+    }
 }
 
 /// Notified of the messages that a subscription delivers, to record them in traces.
@@ -164,6 +195,7 @@ impl Subscription {
             absent: Vec::new(),
             next: None,
             selection: None,
+            wanted: None,
             observer: None,
         }
     }
@@ -327,7 +359,12 @@ impl Subscription {
     /// The next delivery, without the messages that are not selected.
     fn poll_selected(&mut self, context: &mut Context<'_>) -> Poll<Option<Delivery>> {
         loop {
-            let (delivery, is_replayed) = std::task::ready!(self.poll_delivery(context));
+            let (mut delivery, is_replayed) = std::task::ready!(self.poll_delivery(context));
+            if let (Some(wanted), Some(delivery)) = (&self.wanted, &mut delivery)
+                && !wanted.keeps(delivery, is_replayed)
+            {
+                continue;
+            }
             match (delivery, &self.selection) {
                 // A replay has selected its messages itself.
                 (Some(Delivery::Message(envelope)), Some(selection))
@@ -383,7 +420,7 @@ impl Subscription {
                         Some(live) => return Poll::Ready((Some(Delivery::Live(live)), true)),
                         None => continue,
                     },
-                    // The node is stopping.
+                    // The node is stopping, or a search has ended.
                     Some(Item::Pause(_)) | None => {
                         self.state = State::Ended;
                         None

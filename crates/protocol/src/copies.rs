@@ -204,6 +204,7 @@ mod tests {
             patterns: vec!["*".to_owned()],
             start: ReplayStart::Seq(1),
             through: 9,
+            query: Default::default(),
         };
         let request = CopyRequest::Replay {
             node,

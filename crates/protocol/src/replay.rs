@@ -14,13 +14,15 @@
 //! [`Mark::Skipped`]: crate::mark::Mark::Skipped
 
 mod cursor;
+mod query;
 mod reader;
 mod writer;
 
 use bellwether_message::Pattern;
 use bellwether_message::codec::{Decode, Encode};
 
-pub use self::cursor::ReplayCursor;
+pub use self::cursor::{ReplayCursor, Searched};
+pub use self::query::{AppendedQuery, Filter, Query};
 pub use self::reader::ReplayReader;
 pub use self::writer::{FillError, ReplayWriter};
 
@@ -47,6 +49,8 @@ pub struct ReplayRequest {
     pub start: ReplayStart,
     /// Last seq wanted. If the feed has not come so far, the replay ends with its newest message.
     pub through: u64,
+    /// Further conditions. Because of this field, nothing may follow a request in its frame.
+    pub query: AppendedQuery,
 }
 
 impl ReplayRequest {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bellwether_broker::{Delivery, Gap};
 use bellwether_message::{Instance, NodeId, Pattern, Source};
 use bellwether_protocol::history::Route;
-use bellwether_protocol::replay::ReplayStart;
+use bellwether_protocol::replay::{Query, ReplayStart};
 
 use crate::mesh::Mesh;
 use crate::replay::{Part, Replay, Replays};
@@ -17,6 +17,7 @@ pub(crate) struct PieceReader {
     pub(crate) source: Arc<Source>,
     instance: Instance,
     patterns: Vec<Pattern>,
+    query: Option<Query>,
     route: Route,
     /// The last seq of the feed, if it is known.
     end: Option<u64>,
@@ -26,7 +27,12 @@ pub(crate) struct PieceReader {
 }
 
 impl PieceReader {
-    pub(crate) fn new(mesh: &Mesh, node: NodeId, (instance, patterns): (Instance, Vec<Pattern>), route: Route) -> Self {
+    pub(crate) fn new(
+        mesh: &Mesh,
+        node: NodeId,
+        (instance, patterns, query): (Instance, Vec<Pattern>, Option<Query>),
+        route: Route,
+    ) -> Self {
         let source = Arc::new(Source {
             node,
             epoch: route.epoch,
@@ -36,6 +42,7 @@ impl PieceReader {
             source,
             instance,
             patterns,
+            query,
             end: route.end(),
             route,
             stops_at_gap: false,
@@ -57,7 +64,7 @@ impl PieceReader {
             mesh.replay(
                 &self.source,
                 self.instance,
-                &self.patterns,
+                (&self.patterns, self.query.as_ref()),
                 (piece.epoch, start),
                 piece.last,
             )

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bellwether_message::planted::{Planted, is_planted};
 use bellwether_message::{Instance, NodeId, Source};
 use bellwether_protocol::member::{Member, MemberState};
-use bellwether_protocol::replay::{ReplayRequest, ReplayStart};
+use bellwether_protocol::replay::{Query, ReplayRequest, ReplayStart};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
@@ -139,6 +139,7 @@ impl Reading<'_> {
                 }
                 // A feed of an earlier epoch does not grow, so it is read to its end.
                 let is_long = turn >= MAX_TURNS && self.request.through == u64::MAX && !is_past;
+                let is_long = is_long && !self.request.query.0.as_deref().is_some_and(Query::takes_one_round);
                 // In the present epoch, the source may have more than a copy.
                 let is_end_of_copy = part.is_last && holder.is_some() && !is_past && seen < self.request.through;
                 let is_last = part.is_last && !is_end_of_copy || answer.is_none() && has_advanced && is_long;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bellwether_message::{Epoch, Instance, NodeId, Source};
 use bellwether_protocol::copies::{ALL_EPOCHS, COPY_REQUEST, CopyRequest};
+use bellwether_protocol::feature::Feature;
 use bellwether_protocol::feed_reader::ReceiveError;
 use bellwether_protocol::frame::STREAM_DATA;
 use bellwether_protocol::lane::Lane;
-use bellwether_protocol::replay::{ReplayCursor, ReplayReader, ReplayRequest};
+use bellwether_protocol::replay::{ReplayCursor, ReplayReader, ReplayRequest, Searched};
 use quinn::{Connection, ReadError, ReadExactError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -111,7 +112,16 @@ async fn open_copy(
         let start = (Epoch(request.epoch), request.start);
         let through = (present, request.through);
         match request.patterns() {
-            Some(patterns) => ReplayCursor::of_copy(&copy, instance, &patterns, start, through, is_awaited),
+            Some(patterns) => {
+                let open = |start| ReplayCursor::of_copy(&copy, instance, &patterns, start, through, is_awaited);
+                ReplayCursor::search(
+                    request.query.0.as_deref(),
+                    Searched::Copy(&copy),
+                    start,
+                    is_awaited,
+                    open,
+                )
+            }
             None => Ok(None),
         }
     });
@@ -181,6 +191,10 @@ impl PeerAnswer {
     ) -> Result<Self, ReplayError> {
         let instance = Instance::from_index(request.instance).ok_or(ReceiveError::Header)?;
         let (turns, turn, (connection, mut send, mut recv)) = open(shared, holder, source, Lane::of(instance)).await?;
+        let is_first_release = shared
+            .links
+            .to_node(&source.node)
+            .is_some_and(|link| !link.features.has(Feature::SkipsUnknown));
         let requesting = async {
             match replays.for_history(source, request) {
                 Some(request) => control_stream::write(&mut send, &request).await?,
@@ -199,6 +213,11 @@ impl PeerAnswer {
                         replay: request.clone(),
                     };
                     control_stream::write(&mut send, &(COPY_REQUEST, request)).await?;
+                }
+                None if is_first_release => {
+                    let mut request = request.clone();
+                    request.query.0 = None;
+                    control_stream::write(&mut send, &request).await?;
                 }
                 None => control_stream::write(&mut send, request).await?,
             }

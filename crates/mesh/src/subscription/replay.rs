@@ -12,9 +12,11 @@ mod after_message;
 mod earlier_epochs;
 mod feed;
 mod history;
+mod last_matches;
 mod lost_epochs;
 mod positions;
 mod round;
+mod searching;
 mod silent_nodes;
 mod sources;
 
@@ -33,9 +35,11 @@ use self::history::HistoryPlan;
 use self::lost_epochs::{Account, Owed};
 use self::positions::{Positions, Start};
 use self::round::Sink;
+use self::searching::Searching;
 use self::sources::Absent;
 use super::delivered::last_seq;
 use super::live_on_some::LeftOut;
+use super::search::Wanted;
 use super::{MessageSelection, ReplayFrom};
 use crate::mesh::Mesh;
 
@@ -104,28 +108,47 @@ pub(super) struct Handover {
 struct Unsubscribed;
 
 /// Runs a replay and hands over to the live subscription. `anchor` keeps the patterns announced to peers meanwhile.
+/// A search that ends with the replay has no anchor.
 pub(super) async fn run(
     broker: Broker,
     mesh: Option<Mesh>,
-    (anchor, selection): (Subscription, Option<Arc<dyn MessageSelection>>),
+    (subscribed, anchor): ((Instance, Vec<Pattern>), Option<Subscription>),
+    (selection, wanted): (Option<Arc<dyn MessageSelection>>, Option<Arc<Wanted>>),
     (from, token_time, absent): (ReplayFrom, Option<Timestamp>, Vec<Source>),
     reported_ends: Vec<(Arc<Source>, u64)>,
     items: mpsc::Sender<Item>,
 ) {
-    let subscribed = (anchor.instance(), anchor.patterns().to_vec());
-    let mut task = ReplayTask {
-        selection,
-        reported_ends,
-        absent: absent.into_iter().map(Absent::from).collect(),
-        ..ReplayTask::new(&broker, mesh.as_ref(), subscribed, &items)
-    };
     let dated = mesh
         .as_ref()
         .zip(token_time)
         .filter(|_| !is_planted(Planted::UnnamedNodeSkipped));
-    task.account.default = dated.map(|(mesh, time)| Owed::Unnamed(mesh.by_own_clock(time)));
-    // An error means that the subscriber is gone, and there is no one to report to.
-    let _ = task.run(from, anchor).await;
+    let new_task = || {
+        let mut task = ReplayTask {
+            selection: selection.clone(),
+            search: wanted.clone().map(Searching::new),
+            reported_ends: reported_ends.clone(),
+            absent: absent.iter().cloned().map(Absent::from).collect(),
+            ..ReplayTask::new(&broker, mesh.as_ref(), subscribed.clone(), &items)
+        };
+        task.account.default = dated.map(|(mesh, time)| Owed::Unnamed(mesh.by_own_clock(time)));
+        task
+    };
+    let replay = async {
+        if wanted.as_ref().is_some_and(|wanted| wanted.query.takes_one_round()) {
+            let task = Box::pin(ReplayTask::search(new_task, from)).await?;
+            return task.run(Sink::Deliver, anchor).await;
+        }
+        let mut task = new_task();
+        let sink = task.prepare(from).await?;
+        task.run(sink, anchor).await
+    };
+    // An error means that the subscriber is gone, and there is no one to report to. A search may run for long without
+    // sending anything, and would not notice that.
+    tokio::select! {
+        biased;
+        _ = replay => {}
+        () = items.closed(), if wanted.is_some() => {}
+    }
 }
 
 struct ReplayTask<'a> {
@@ -134,6 +157,7 @@ struct ReplayTask<'a> {
     instance: Instance,
     patterns: Vec<Pattern>,
     selection: Option<Arc<dyn MessageSelection>>,
+    search: Option<Searching>,
     positions: Positions,
     account: Account,
     history: HistoryPlan,
@@ -185,6 +209,7 @@ impl<'a> ReplayTask<'a> {
             instance,
             patterns,
             selection: None,
+            search: None,
             positions: Positions::default(),
             account: Account::default(),
             history: HistoryPlan::default(),
@@ -208,12 +233,20 @@ impl<'a> ReplayTask<'a> {
         }
     }
 
-    async fn run(mut self, from: ReplayFrom, anchor: Subscription) -> Result<(), Unsubscribed> {
+    /// Does all that precedes the first round. Returns the destination of its messages.
+    async fn prepare(&mut self, from: ReplayFrom) -> Result<Sink, Unsubscribed> {
         self.find_history(&from).await;
         let sink = self.begin(from).await?;
         self.choose_copies();
         self.report_absent(|history, node| !history.reads_copies_of(node))
             .await?;
+        Ok(sink)
+    }
+
+    async fn run(mut self, sink: Sink, anchor: Option<Subscription>) -> Result<(), Unsubscribed> {
+        let Some(anchor) = anchor else {
+            return self.end_search().await;
+        };
         self.catch_up(sink).await?;
         self.report_uncopied().await?;
         let Ok(live) = self.broker.subscribe(self.instance, self.patterns.clone()) else {
@@ -245,10 +278,11 @@ impl<'a> ReplayTask<'a> {
                 let of_instance = positions
                     .into_iter()
                     .filter(|position| position.instance == self.instance);
-                let positions: Vec<_> = of_instance.map(|position| (position.source, position.seq)).collect();
+                let mut positions: Vec<_> = of_instance.map(|position| (position.source, position.seq)).collect();
                 // A source that is not listed was not known then. Its earlier messages are not missing.
                 let newest = positions.iter().map(|(source, _)| source.epoch).max();
                 self.positions.default = Some(Start::of_epoch(newest.map_or(Epoch(u64::MAX), Epoch::next)));
+                positions.retain(|(source, _)| self.reads(&source.node));
                 self.resume(positions).await?;
             }
         }
@@ -369,6 +403,17 @@ impl<'a> ReplayTask<'a> {
     }
 
     async fn send(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
+        let due = match &mut self.search {
+            Some(search) => search.pass_on(delivery),
+            None => Some(delivery),
+        };
+        match due {
+            Some(delivery) => self.send_now(delivery).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn send_now(&mut self, delivery: Delivery) -> Result<(), Unsubscribed> {
         self.replayed += u64::from(matches!(delivery, Delivery::Message(_)));
         self.items
             .send(Item::Delivery(delivery))

@@ -1,5 +1,6 @@
 //! Reads one feed of this node, or a copy of one, for a replay.
 
+mod searching;
 mod seek;
 
 use std::collections::VecDeque;
@@ -10,6 +11,8 @@ use bellwether_broker::matcher::Matcher;
 use bellwether_broker::{Broker, Delivery, Gap, GapCause, Stored, StoredFeed};
 use bellwether_message::{Envelope, Instance, Pattern, Source, Timestamp};
 
+pub use self::searching::Searched;
+use self::searching::Searching;
 use super::BATCH_BYTES;
 
 /// Maximum number of messages read under one lock of the backlog.
@@ -39,6 +42,8 @@ pub struct ReplayCursor {
     pub(super) passed: Option<Envelope>,
     /// The search that has to end before the first message is returned.
     seeking: Option<Seeking>,
+    /// Set if only the matches of a query are wanted.
+    searching: Option<Box<Searching>>,
     scratch: Vec<Envelope>,
 }
 
@@ -70,6 +75,7 @@ impl ReplayCursor {
             unread: Vec::new(),
             passed: None,
             seeking: None,
+            searching: None,
             scratch: Vec::new(),
         }
     }
@@ -124,11 +130,19 @@ impl ReplayCursor {
                 if is_missed && first <= last {
                     let gap = Gap::up_to(self.source.clone(), self.instance, first, last, cause);
                     out(Delivery::Gap(gap));
+                    if let Some(searching) = &mut self.searching {
+                        searching.is_at_beginning = true;
+                    }
                 }
             }
             let mut is_full = false;
             for envelope in envelopes.drain(..) {
-                if envelope.seq() > self.through || (is_full && self.stored.is_none()) {
+                if envelope.seq() > self.through && !is_full {
+                    // A sieve may have left out the last messages.
+                    self.next = self.next.max(self.through + 1);
+                    break;
+                }
+                if is_full && self.stored.is_none() {
                     break;
                 }
                 if is_full {
@@ -203,6 +217,9 @@ impl ReplayCursor {
         let Some(stored) = &mut self.stored else {
             return Ok(None);
         };
+        if let Some(sieve) = self.searching.as_ref().and_then(|searching| searching.filter.sieve()) {
+            stored.sift(sieve);
+        }
         let mut missing = None;
         loop {
             match stored.read() {
@@ -223,15 +240,20 @@ impl ReplayCursor {
     }
 
     fn is_wanted(&mut self, envelope: &Envelope) -> bool {
-        let matches = self.matches(envelope);
+        if matches!(self.seeking, Some(Seeking::Time(from)) if envelope.timestamp() < from) {
+            return false;
+        }
+        let matches = match &mut self.searching {
+            Some(searching) => {
+                searching.dates_gaps(envelope) || searching.filter.matches(envelope) && self.matches(envelope)
+            }
+            None => self.matches(envelope),
+        };
         match &mut self.seeking {
             None => matches,
-            Some(Seeking::Time(from)) => {
-                let begins = envelope.timestamp() >= *from;
-                if begins {
-                    self.seeking = None;
-                }
-                begins && matches
+            Some(Seeking::Time(_)) => {
+                self.seeking = None;
+                matches
             }
             Some(Seeking::Last { count, found }) => {
                 if matches && *count > 0 {

@@ -6,7 +6,7 @@ use bellwether_message::{Draft, Epoch, Instance, KeyRing, Timestamp, Topic};
 use bytes::{Bytes, BytesMut};
 
 use super::cursor::FILL_MESSAGES;
-use super::{ReplayCursor, ReplayReader, ReplayRequest, ReplayStart, ReplayWriter};
+use super::{AppendedQuery, Query, ReplayCursor, ReplayReader, ReplayRequest, ReplayStart, ReplayWriter};
 use crate::testing::{SECRET, keyring, source};
 
 const INSTANCE: Instance = Instance::Events;
@@ -41,6 +41,7 @@ fn request(pattern: &str, start: ReplayStart, through: u64) -> ReplayRequest {
         patterns: vec![pattern.to_owned()],
         start,
         through,
+        query: AppendedQuery(None),
     }
 }
 
@@ -84,6 +85,31 @@ fn texts(deliveries: &VecDeque<Delivery>) -> String {
         other => panic!("{other:?}"),
     };
     deliveries.iter().map(text).collect::<Vec<_>>().join(" ")
+}
+
+/// The first message of an answer, and the first after the period, are sent although they do not match.
+#[test]
+fn a_source_sends_the_matches_of_a_query() {
+    let (broker, keyring) = broker(99);
+    for (until, last, expected) in [
+        (None, None, "1 2 4 6 8 10"),
+        (None, Some(2), "8 10"),
+        (None, Some(6), "1 2 4 6 8 10"),
+        (Some(at(7).as_millis()), Some(2), "4 6 7"),
+    ] {
+        let (mut request, text) = (request("*", ReplayStart::Time(0), u64::MAX), "b".to_owned());
+        request.query.0 = Some(Box::new(Query {
+            text,
+            until,
+            last,
+            ..Query::default()
+        }));
+        let request = crate::control::decode(&crate::control::encode(&request).unwrap()[4..]).unwrap();
+        assert_eq!(
+            received(&broker, &keyring, answer(&broker, &request)),
+            (expected.into(), 10)
+        );
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use bellwether_broker::{Broker, Delivery, FeedStore, Gap, GapCause};
 use bellwether_message::{Epoch, Instance, SealError, Sealer, Source, StreamHeader};
 use bytes::BytesMut;
 
-use super::{BATCH_BYTES, ReplayCursor, ReplayRequest};
+use super::{BATCH_BYTES, ReplayCursor, ReplayRequest, Searched};
 use crate::frame::{put_mark, put_message};
 use crate::mark::Mark;
 
@@ -33,7 +33,14 @@ impl ReplayWriter {
             return Ok(None);
         };
         let start = (Epoch(request.epoch), request.start);
-        let cursor = ReplayCursor::new(broker, instance, &patterns, start, request.through, is_awaited)?;
+        let open = |start| ReplayCursor::new(broker, instance, &patterns, start, request.through, is_awaited);
+        let cursor = ReplayCursor::search(
+            request.query.0.as_deref(),
+            Searched::Own(broker),
+            start,
+            is_awaited,
+            open,
+        )?;
         let knows_damage = request.epoch < broker.source().epoch.0;
         Ok(cursor.map(|cursor| Self::with_cursor(broker, cursor, knows_damage)))
     }
@@ -54,7 +61,14 @@ impl ReplayWriter {
         };
         let start = (Epoch(request.epoch), request.start);
         let through = (present, request.through);
-        let cursor = ReplayCursor::of_copy(copy, instance, &patterns, start, through, is_awaited)?;
+        let open = |start| ReplayCursor::of_copy(copy, instance, &patterns, start, through, is_awaited);
+        let cursor = ReplayCursor::search(
+            request.query.0.as_deref(),
+            Searched::Copy(copy),
+            start,
+            is_awaited,
+            open,
+        )?;
         Ok(cursor.map(|cursor| Self::with_cursor(broker, cursor, true)))
     }
 

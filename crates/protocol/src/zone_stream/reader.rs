@@ -299,6 +299,7 @@ impl<C: Carrier> ZoneReader<C> {
             patterns: patterns.iter().map(Pattern::to_string).collect(),
             start: ReplayStart::Seq(first),
             through,
+            query: Default::default(),
         };
         if control::encode(&request).is_none() {
             // More patterns than fit into a frame.

@@ -114,7 +114,9 @@ impl Missed {
             false => 0,
         };
         let (instance, patterns) = &self.subscribed;
-        Ok(self.mesh.replay(source, *instance, patterns, self.start, through))
+        Ok(self
+            .mesh
+            .replay(source, *instance, (patterns, None), self.start, through))
     }
 
     fn availability(&self) -> Availability {

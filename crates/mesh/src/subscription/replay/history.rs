@@ -173,7 +173,7 @@ impl ReplayTask<'_> {
         let mut reader = PieceReader::new(
             self.mesh?,
             source.node.clone(),
-            (self.instance, self.patterns.clone()),
+            (self.instance, self.patterns.clone(), self.query()),
             route,
         );
         reader.stops_at_gap = copied.is_some_and(|copied| copied.stops_at_gap);
@@ -246,7 +246,7 @@ impl ReplayTask<'_> {
         let mut reader = PieceReader::new(
             self.mesh?,
             id.node.clone(),
-            (id.instance, vec![Pattern::new("*").ok()?]),
+            (id.instance, vec![Pattern::new("*").ok()?], None),
             route,
         );
         loop {

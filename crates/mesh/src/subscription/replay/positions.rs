@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bellwether_message::{Epoch, NodeId, Source};
+use bellwether_message::{Epoch, NodeId, Source, Timestamp};
 use bellwether_protocol::replay::ReplayStart;
 
 /// The position from which the feeds of a source are read: the first epoch wanted, and the place in its feed. Later
@@ -90,6 +90,16 @@ impl Positions {
     pub(super) fn replace(&mut self, source: &Arc<Source>, start: Start) {
         self.known.retain(|(known, _)| known.node != source.node);
         self.set(source, start);
+    }
+
+    /// Moves the starts that are an earlier time to this time.
+    pub(super) fn postpone_to(&mut self, time: Timestamp) {
+        let known = self.known.iter_mut().map(|(_, start)| start);
+        for start in known.chain([&mut self.default]).flatten() {
+            if let ReplayStart::Time(from) = &mut start.at {
+                *from = time.as_millis().max(*from);
+            }
+        }
     }
 
     /// Whether a source has a start of its own.

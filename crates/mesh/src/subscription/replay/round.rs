@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bellwether_broker::{Delivery, Gap, GapCause};
 use bellwether_message::{NodeId, Source};
-use bellwether_protocol::replay::ReplayCursor;
+use bellwether_protocol::replay::{ReplayCursor, Searched};
 
 use super::after_message::Undated;
 use super::feed::{Feed, Parts};
@@ -205,13 +205,14 @@ impl ReplayTask<'_> {
         }
         let reads_history = self.history.is_read && !self.is_on_disk();
         let (instance, start) = (self.instance, (start.epoch, start.at));
+        let query = self.query();
         let replay = |mesh: &Mesh| {
             let mesh = mesh.replaying(if reads_history {
                 Replays::WithHistory
             } else {
                 Replays::Retained
             });
-            let replay = mesh.replay(source, instance, &self.patterns, start, through);
+            let replay = mesh.replay(source, instance, (&self.patterns, query.as_ref()), start, through);
             Feed::new(source, Parts::Peer(replay))
         };
         if source != self.broker.source() {
@@ -229,22 +230,9 @@ impl ReplayTask<'_> {
         let patterns = self.patterns.clone();
         let broker = self.broker.reading_history(reads_history);
         let opened = LocalFeed::open(&broker, instance, move |broker, is_awaited| {
-            ReplayCursor::new(broker, instance, &patterns, start, through, is_awaited)
+            let open = |start| ReplayCursor::new(broker, instance, &patterns, start, through, is_awaited);
+            ReplayCursor::search(query.as_ref(), Searched::Own(broker), start, is_awaited, open)
         });
         opened.await.map(|feed| Feed::new(source, Parts::Own(feed)))
-    }
-
-    /// Whether a delivery matches the patterns, since a source may send more than was asked for, and is selected.
-    fn matches(&self, delivery: &Delivery) -> bool {
-        match delivery {
-            Delivery::Message(envelope) => {
-                self.patterns.iter().any(|pattern| pattern.receives(envelope.topic()))
-                    && self
-                        .selection
-                        .as_ref()
-                        .is_none_or(|selection| selection.selects(envelope))
-            }
-            _ => true,
-        }
     }
 }

@@ -53,6 +53,7 @@ impl ReplayTask<'_> {
     /// Whether the feeds of a node are read at present.
     pub(super) fn reads(&self, node: &NodeId) -> bool {
         self.only.as_ref().is_none_or(|only| only == node)
+            && self.search.as_ref().is_none_or(|search| search.wanted.reads(node))
     }
 
     /// The newest epoch of which there is a copy, if the source is a node that is gone.

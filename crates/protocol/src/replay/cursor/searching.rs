@@ -1,0 +1,130 @@
+//! A cursor that returns the matches of a [`Query`].
+
+use std::io;
+
+use bellwether_broker::{Broker, FeedStore};
+use bellwether_message::{Envelope, Epoch, Timestamp};
+
+use super::{FILL_MESSAGES, READ_MESSAGES, ReplayCursor};
+use crate::replay::{Filter, MAX_LAST, Query, ReplayStart};
+
+/// Where the feeds lie that are searched.
+#[derive(Debug, Clone, Copy)]
+pub enum Searched<'a> {
+    /// In this node's backlog and files.
+    Own(&'a Broker),
+    /// In a copy.
+    Copy(&'a dyn FeedStore),
+}
+
+/// The state of a search in one feed.
+#[derive(Debug)]
+pub(super) struct Searching {
+    pub(super) filter: Filter,
+    /// Whether the next message is the first of the answer, or the first after a gap.
+    pub(super) is_at_beginning: bool,
+    is_after_period: bool,
+}
+
+impl Searching {
+    /// Whether a message is returned even if it does not match. Gaps have no time, so the requester needs the messages
+    /// around them to tell whether they lie in its period.
+    pub(super) fn dates_gaps(&mut self, message: &Envelope) -> bool {
+        let is_after = self.filter.is_after_period(message);
+        let has_crossed = std::mem::replace(&mut self.is_after_period, is_after) != is_after;
+        std::mem::take(&mut self.is_at_beginning) || has_crossed
+    }
+}
+
+impl ReplayCursor {
+    /// Creates a cursor for the matches of a query; without a query, for all messages. `open` is [`new`](Self::new) or
+    /// [`of_copy`](Self::of_copy) for the `searched` feeds, at the start that it is given.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub fn search(
+        query: Option<&Query>,
+        searched: Searched<'_>,
+        start: (Epoch, ReplayStart),
+        is_awaited: &dyn Fn() -> bool,
+        open: impl Fn((Epoch, ReplayStart)) -> io::Result<Option<Self>>,
+    ) -> io::Result<Option<Self>> {
+        let (mut cursor, query) = match (open(start)?, query) {
+            (Some(cursor), Some(query)) => (cursor, query),
+            (cursor, _) => return Ok(cursor),
+        };
+        let filter = Filter::new(query);
+        let since = match (start, searched) {
+            ((_, ReplayStart::Time(since)), _) => Some(since),
+            // Each piece of a history is requested by itself.
+            (_, Searched::Copy(_)) if cursor.through < u64::MAX => Some(i64::MIN),
+            // It continues a request that has searched backwards already.
+            _ => None,
+        };
+        if let (Some(count @ 1..=MAX_LAST), Some(since)) = (query.last, since) {
+            let since = Timestamp::from_millis(since);
+            let matches =
+                |message: &Envelope| filter.matches(message) && cursor.matches(message) && message.timestamp() >= since;
+            if let Some((epoch, seq)) = cursor.find_last_matches(searched, count as usize, &matches, is_awaited)? {
+                cursor = open((epoch, ReplayStart::Seq(seq)))?.unwrap_or(cursor);
+            }
+        }
+        cursor.searching = Some(Box::new(Searching {
+            filter,
+            is_at_beginning: true,
+            is_after_period: false,
+        }));
+        Ok(Some(cursor))
+    }
+
+    /// Searches from the newest message back to the cursor. Returns the place of the last `count` matches; `None` if there
+    /// are fewer.
+    fn find_last_matches(
+        &self,
+        searched: Searched<'_>,
+        mut count: usize,
+        matches: &dyn Fn(&Envelope) -> bool,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> io::Result<Option<(Epoch, u64)>> {
+        let begin = (self.source.epoch, self.next);
+        let (store, before) = match searched {
+            Searched::Copy(copy) if self.through < u64::MAX => (Some(copy), (self.source.epoch, self.through + 1)),
+            Searched::Copy(copy) => (Some(copy), (Epoch(u64::MAX), 1)),
+            Searched::Own(broker) => {
+                let store = broker
+                    .store(self.instance)
+                    .or(broker.history(self.instance))
+                    .map(|store| &**store);
+                let (present, mut end) = (broker.source().epoch, broker.head(self.instance) + 1);
+                // Without files, this runs on the thread of the node, which it must not hold up.
+                let lowest = store.map_or(end.saturating_sub(FILL_MESSAGES), |_| 0);
+                let lowest = lowest.max(broker.own_from(self.instance));
+                while end > lowest {
+                    let (first, mut messages) = (end.saturating_sub(READ_MESSAGES as u64).max(lowest), Vec::new());
+                    broker.read_feed(self.instance, first, READ_MESSAGES, &mut messages);
+                    messages.retain(|message| message.seq() < end);
+                    for message in messages.iter().rev().filter(|message| matches(message)) {
+                        count -= 1;
+                        if count == 0 {
+                            return Ok(Some((present, message.seq())));
+                        }
+                    }
+                    let Some(oldest) = messages.first() else { break };
+                    end = oldest.seq();
+                }
+                (store, (present, end))
+            }
+        };
+        let Some(store) = store.filter(|_| begin < before) else {
+            return Ok(None);
+        };
+        let mut found = 0;
+        let place = store.find_last(before, count, &mut |message| {
+            // Messages before the cursor count as wanted, which ends the search.
+            let is_wanted = (message.source().epoch, message.seq()) < begin || matches(message) || !is_awaited();
+            found += usize::from(is_wanted);
+            is_wanted
+        })?;
+        Ok(place.filter(|place| found >= count && *place >= begin))
+    }
+}
