@@ -62,6 +62,7 @@ impl Client {
             beginning: Beginning::Live,
             severity: None,
             scope: SubscriptionScope::Mesh,
+            parameters: Vec::new(),
             reconnects: true,
         }
     }
@@ -76,6 +77,7 @@ pub struct Subscribe {
     beginning: Beginning,
     severity: Option<Severity>,
     scope: SubscriptionScope,
+    parameters: Vec<(&'static str, String)>,
     reconnects: bool,
 }
 
@@ -96,6 +98,14 @@ impl Subscribe {
     /// Sets the nodes whose messages it receives. Default: the whole mesh. An older node refuses any other scope.
     pub fn scope(mut self, scope: SubscriptionScope) -> Self {
         self.scope = scope;
+        self
+    }
+
+    /// Adds a parameter of `GET /v1/subscribe`, once for each value.
+    #[doc(hidden)]
+    pub fn parameter(mut self, name: &'static str, values: impl IntoIterator<Item: fmt::Display>) -> Self {
+        self.parameters
+            .extend(values.into_iter().map(|value| (name, value.to_string())));
         self
     }
 
@@ -284,6 +294,9 @@ async fn connect(subscribe: Subscribe, cursor: Option<Cursor>) -> Result<EventSt
     query.add_given("severity", subscribe.severity.map(Severity::name));
     if subscribe.scope != SubscriptionScope::Mesh {
         query.add("scope", subscribe.scope.name());
+    }
+    for (name, value) in &subscribe.parameters {
+        query.add(name, value);
     }
     let given = match subscribe.beginning {
         // A resume token may be too long for a query, and is sent in a header.

@@ -21,6 +21,11 @@ impl Beginning {
         Self(ReplayFrom::Last(messages))
     }
 
+    /// Starts with the messages that were published at this time or later.
+    pub fn since(time: Timestamp) -> Self {
+        Self(ReplayFrom::Time(time))
+    }
+
     /// Starts after the event or message with this id.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 
 use bellwether::catalogue::severity::Severity;
 use bellwether::status::ZoneName;
-use bellwether::subscriptions::{ResumeToken, SubscriptionScope};
+use bellwether::subscriptions::{ResumeToken, Search, SubscriptionScope};
 use bellwether::{Delivery, Instance, LiveReport, Node, NodeId, Pattern};
 use bellwether_access::{Caller, Denied, Session};
 use serde::Serialize;
@@ -70,12 +70,12 @@ pub enum SubscriptionEvent {
     Delivery(Delivery),
     /// The subscription was refused. The last event.
     Refused(Refusal),
-    /// The subscription has ended, because the client read too slowly or the node stops. The last event.
+    /// The subscription has ended, because the client read too slowly, the node stops, or its search is over. The last event.
     Ended(Refusal),
 }
 
 /// Limits a subscription to some of the messages that match its patterns. By default it gets all.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SubscriptionFilter {
     /// Only messages of at least this severity.
     pub severity: Option<Severity>,
@@ -83,6 +83,8 @@ pub struct SubscriptionFilter {
     pub scope: SubscriptionScope,
     /// Only messages that the nodes have without their history.
     pub skips_history: bool,
+    /// Only the matches of this search.
+    pub search: Option<Box<Search>>,
 }
 
 impl ClientSubscription {

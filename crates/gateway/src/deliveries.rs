@@ -23,6 +23,8 @@ pub(crate) struct Deliveries {
     answer: Option<Subscribed>,
     /// The health of a named session, which decides when deliveries may be sent.
     session: Option<NamedSession>,
+    /// Whether log messages get the field `record`.
+    has_records: bool,
     chunk_bytes: usize,
 }
 
@@ -31,6 +33,7 @@ impl Deliveries {
         subscription: ClientSubscription,
         report: Subscribed,
         session: Option<NamedSession>,
+        has_records: bool,
         client: &Client,
     ) -> Self {
         let queued_bytes = client.session().limits().queued_bytes;
@@ -38,6 +41,7 @@ impl Deliveries {
             subscription,
             answer: Some(report),
             session,
+            has_records,
             chunk_bytes: CHUNK_BYTES.min(queued_bytes),
         }
     }
@@ -79,7 +83,7 @@ impl Items for Deliveries {
                         session.on_delivery(&delivery);
                     }
                     out.format
-                        .delivery(&delivery, self.subscription.token(), &mut out.chunk);
+                        .delivery(&delivery, self.has_records, self.subscription.token(), &mut out.chunk);
                 }
                 SubscriptionEvent::Delivery(_) => {}
                 SubscriptionEvent::Refused(_) | SubscriptionEvent::Ended(_) => {

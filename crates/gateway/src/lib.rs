@@ -32,6 +32,7 @@ mod phoenix;
 mod publication;
 mod publish;
 mod records;
+mod search;
 mod silences;
 mod socket;
 mod subscribe;

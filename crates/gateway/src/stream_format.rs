@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bellwether::{Delivery, Epoch, MessageJson, NodeId, Timestamp};
+use bellwether::catalogue::log_record::LogRecord;
+use bellwether::{Delivery, Epoch, Instance, MessageJson, NodeId, Timestamp};
 use bellwether_delivery::{ClientSubscription, Refusal, ResumeToken, notice};
 use bellwether_message::cloud_event::{CloudEvent, SPEC_VERSION};
 use bellwether_message::json::add_cursor;
@@ -41,14 +42,29 @@ impl StreamFormat {
         self.event(name, None, out, |out| serialize(value, out));
     }
 
-    /// Writes a delivery. `token` is the resume token after it.
-    pub(crate) fn delivery(&self, delivery: &Delivery, token: Option<&mut ResumeToken>, out: &mut Vec<u8>) {
+    /// Writes a delivery. `token` is the resume token after it. `with_record` adds what a log message says.
+    pub(crate) fn delivery(
+        &self,
+        delivery: &Delivery,
+        with_record: bool,
+        token: Option<&mut ResumeToken>,
+        out: &mut Vec<u8>,
+    ) {
         match (self, delivery) {
             (Self::CloudEvents { .. }, Delivery::Message(envelope)) => {
                 self.item("message", &CloudEvent::new(envelope), out);
             }
             (_, Delivery::Message(envelope)) => {
-                self.event("message", token, out, |out| MessageJson::new(envelope).write(out));
+                self.event("message", token, out, |out| {
+                    MessageJson::new(envelope).write(out);
+                    if with_record && envelope.instance() == Instance::Logging {
+                        // In place of the closing brace.
+                        out.pop();
+                        out.extend_from_slice(br#","record":"#);
+                        serialize(&LogRecord::read(envelope.topic(), envelope.payload()), out);
+                        out.push(b'}');
+                    }
+                });
             }
             _ => {
                 if let Some((kind, json)) = notice(delivery) {

@@ -15,10 +15,10 @@ use bellwether_text::with_causes;
 use crate::deliveries::Deliveries;
 use crate::named_session::{DEFAULT_STORE, NamedSession, check_name};
 use crate::patterns::Patterns;
-use crate::request::{Call, accepts_sse};
+use crate::request::{Call, accepts_sse, query_flag};
 use crate::routes::list_routes;
-use crate::stream;
 use crate::stream_format::StreamFormat;
+use crate::{search, stream};
 
 /// Header with the `id:` of the last event received, which browsers send when they reconnect.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -36,6 +36,13 @@ list_routes! {
     /// ?from text (last:10) - live, earliest, last:N, id:ID or time:RFC3339
     /// ?severity Severity - only messages of this severity or a higher one
     /// ?scope 'mesh'|'zone' - zone: only messages of the nodes in the zone of this node; default: mesh
+    /// ?host text[] - only messages that the nodes of these hosts have published, and only their gaps
+    /// ?origin text[] - only messages with one of these as originating or reporting node; all nodes are searched
+    /// ?service text[] - only log records of these services, programs or systemd units
+    /// ?text text<512> - only messages with this text; case-sensitive if it has a capital letter
+    /// ?last 1..65536 - begin with the last messages that pass all filters, this many of each instance
+    /// ?until text - RFC3339 or now: only messages before this time; the stream ends after the `{"live"}` of each instance
+    /// ?records boolean - give each message of logging a `record`
     /// ?session text<96> - name of the session, under which its health is tracked
     /// ?store text<96> - the store of the session; default: gateway
     /// header last-event-id text - the `id:` of the last event received; the stream continues after it
@@ -44,7 +51,8 @@ list_routes! {
     /// 200 text/event-stream text - server-sent events
     /// Message = {id: text (events/a/1767225600000/1), instance: Instance, topic event originating_node reporting_node
     ///   content_type reply_to? payload_base64?: text, correlation_id causation_id: text|null, timestamp: time,
-    ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any}
+    ///   schema_version: count, signed: boolean, headers?: Headers, payload?: any, record?: LogRecord}
+    /// LogRecord = {text: text, level: Severity|null, program: text|null}
     GET "/v1/subscribe" subscribe = subscribe,
         errors BadInstance BadPattern MissingPattern TooManyPatterns BadToken Stopping;
 }
@@ -64,13 +72,18 @@ pub(crate) async fn subscribe(
     let name = request.session.as_ref().map(|(store, name)| format!("{store}/{name}"));
     handover.identify(client.session(), &headers, name.as_deref().unwrap_or_default());
     let (node, session) = (api.node.clone(), client.session().clone());
-    let has_tokens = request.format.has_resume_tokens();
+    let is_finite = request
+        .filter
+        .search
+        .as_ref()
+        .is_some_and(|search| search.query.until.is_some());
+    let has_tokens = request.format.has_resume_tokens() && !is_finite;
     let (patterns, from, filter) = (request.patterns.0, request.from, request.filter);
     let (subscription, report) = ClientSubscription::open(node, session, patterns, from, filter, has_tokens).await?;
     let session = request
         .session
         .map(|(store, name)| NamedSession::start(&api.node, store, name));
-    let deliveries = Deliveries::new(subscription, report, session, &client);
+    let deliveries = Deliveries::new(subscription, report, session, request.has_records, &client);
     Ok(stream::respond(deliveries, request.format, &client))
 }
 
@@ -79,6 +92,7 @@ struct SubscribeRequest {
     from: Beginning,
     filter: SubscriptionFilter,
     format: StreamFormat,
+    has_records: bool,
     /// Store and name of a named session.
     session: Option<(String, String)>,
 }
@@ -86,7 +100,7 @@ struct SubscribeRequest {
 impl SubscribeRequest {
     fn parse(pairs: &[(String, String)], headers: &HeaderMap, node: &Node) -> Result<Self, Refusal> {
         let mut patterns = Patterns::default();
-        let mut format = None;
+        let (mut format, mut has_records) = (None, false);
         let (mut from, mut last_event, mut filter) = (None, None, SubscriptionFilter::default());
         let (mut store, mut session) = (None, None);
         for (name, value) in pairs {
@@ -98,6 +112,10 @@ impl SubscribeRequest {
                 "scope" => filter.scope = parse_choice("scope", value)?,
                 "session" => session = Some(parse_name("session", value)?),
                 "store" => store = Some(parse_name("store", value)?),
+                "records" => has_records = query_flag("records", Some(value))?,
+                name if search::PARAMETERS.contains(&name) => {
+                    search::add(filter.search.get_or_insert_default(), name, value)?
+                }
                 // Some libraries write `lastEventID`.
                 name if name.eq_ignore_ascii_case(LAST_EVENT_ID_PARAMETER) => {
                     last_event = after_event("`lastEventId`", value)?;
@@ -105,8 +123,9 @@ impl SubscribeRequest {
                 other => {
                     let words = format!(
                         "unknown parameter `{}`; this path takes pattern, from, {LAST_EVENT_ID_PARAMETER}, severity, \
-                         scope, format, session and store",
-                        other.escape_debug()
+                         scope, {}, records, format, session and store",
+                        other.escape_debug(),
+                        search::PARAMETERS.join(", ")
                     );
                     return Err(Refusal::new(Reason::BadQuery, words));
                 }
@@ -132,7 +151,14 @@ impl SubscribeRequest {
         if let Some(id) = headers.get(LAST_EVENT_ID) {
             last_event = after_event("the header Last-Event-ID", id.to_str().unwrap_or("?"))?.or(last_event);
         }
-        let from = last_event.or(from).unwrap_or_default();
+        if has_records && filter.severity.is_some() {
+            // As a search, the severity is checked by the nodes that have the records.
+            filter.search.get_or_insert_default();
+        }
+        let from = match &mut filter.search {
+            Some(search) => search::beginning(search, last_event.or(from))?,
+            None => last_event.or(from).unwrap_or_default(),
+        };
         if store.is_some() && session.is_none() {
             let words = "`store` is the store of a named session: give `session`, too";
             return Err(Refusal::new(Reason::BadQuery, words));
@@ -143,6 +169,7 @@ impl SubscribeRequest {
             from,
             filter,
             format,
+            has_records,
             session: session.map(|session| (store, session)),
         })
     }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use bellwether_access::Caller;
 use bellwether_catalogue::alert::SeveritySelection;
 use bellwether_catalogue::severity::{patterns_from, severity_of};
 use bellwether_catalogue::spelling::all_canonical_patterns;
 use bellwether_catalogue::store_health::{DuplicateFilter, StoreHealthSelection, store_of};
 use bellwether_lock::Mutex;
-use bellwether_mesh::{MessageSelection, ReplayFrom};
+use bellwether_mesh::{MessageSelection, ReplayFrom, Search};
 use bellwether_message::views::ClientInfo;
 use bellwether_message::{Envelope, Instance, Pattern, Severity, SubscriptionScope};
 
@@ -96,5 +97,33 @@ impl MessageSelection for Selection {
             duplicates.is_duplicate(store_of(topic).is_some(), envelope.reporting_node(), payload)
         };
         health.accepts(topic, payload) && (event != SUBSCRIPTION_EVENT || !is_duplicate())
+    }
+
+    fn has_memory(&self) -> bool {
+        self.health.is_some()
+    }
+}
+
+/// The selection of a client that searches. It includes the client's permissions: otherwise messages that the client may not
+/// receive would count as matches, and their number would tell what they contain.
+#[derive(Debug)]
+pub(crate) struct SearchSelection {
+    pub(crate) search: Search,
+    pub(crate) caller: Caller,
+    pub(crate) further: Option<Arc<dyn MessageSelection>>,
+}
+
+impl MessageSelection for SearchSelection {
+    fn selects(&self, envelope: &Envelope) -> bool {
+        self.caller.may_receive_message(envelope)
+            && self.further.as_ref().is_none_or(|further| further.selects(envelope))
+    }
+
+    fn has_memory(&self) -> bool {
+        self.further.as_ref().is_some_and(|further| further.has_memory())
+    }
+
+    fn search(&self) -> Option<&Search> {
+        Some(&self.search)
     }
 }

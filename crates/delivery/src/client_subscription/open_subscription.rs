@@ -75,7 +75,8 @@ impl OpenSubscription {
             (options.severity, options.scope) = (filter.severity, filter.scope);
             options.reads_history = !filter.skips_history;
             let node = node.clone();
-            waiting.spawn(async move { node.subscribe_without_report(instance, patterns, options).await });
+            let search = filter.search.clone().map(|search| (*search, session.caller().clone()));
+            waiting.spawn(async move { node.subscribe_without_report(instance, patterns, options, search).await });
         }
         let mut subscriptions = Vec::new();
         while let Some(subscribed) = waiting.join_next().await {

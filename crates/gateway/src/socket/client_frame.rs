@@ -183,6 +183,7 @@ impl<'a> ClientFrame<'a> {
                 from: from.as_deref().map(parse_from).transpose()?.unwrap_or_default(),
                 filter: SubscriptionFilter {
                     skips_history: false,
+                    search: None,
                     severity: severity.map(|text| parse_choice("severity", &text)).transpose()?,
                     scope: scope
                         .map(|text| parse_choice("scope", &text))

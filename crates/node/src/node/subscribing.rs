@@ -3,15 +3,16 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use bellwether_access::Caller;
 use bellwether_broker::{Broker, SubscribeError};
 use bellwether_catalogue::spelling::canonical_topic;
-use bellwether_mesh::{ReplayFrom, Subscription};
+use bellwether_mesh::{ReplayFrom, Search, Subscription};
 use bellwether_message::views::{ClientInfo, LiveReport, Subscriber};
 use bellwether_message::{Instance, Pattern, Topic};
 
 use super::Node;
 use crate::reach::KnownNodes;
-use crate::selection::{SubscribeOptions, select};
+use crate::selection::{SearchSelection, SubscribeOptions, select};
 use crate::snapshot;
 
 impl Node {
@@ -98,13 +99,13 @@ impl Node {
         options: SubscribeOptions,
     ) -> Result<(Subscription, LiveReport), SubscribeError> {
         let scope = options.scope;
-        let subscription = self.subscribe_without_report(instance, patterns, options).await?;
+        let subscription = self.subscribe_without_report(instance, patterns, options, None).await?;
         let report = self.known_nodes(scope).report(instance, subscription.patterns());
         Ok((subscription, report))
     }
 
     /// Subscribes like [`subscribe_with`](Self::subscribe_with), for a caller that makes one report for several
-    /// subscriptions.
+    /// subscriptions. With a `search`, it delivers only the matches that its client may receive.
     ///
     /// # Errors
     /// [`SubscribeError`]; a queue group cannot be replayed.
@@ -120,8 +121,18 @@ impl Node {
             client,
             reads_history,
         }: SubscribeOptions,
+        search: Option<(Search, Caller)>,
     ) -> Result<Subscription, SubscribeError> {
-        let (patterns, selection) = select(instance, patterns, severity);
+        let (patterns, mut selection) = select(instance, patterns, severity);
+        if let Some((mut search, caller)) = search {
+            search.query.severity = severity.map(|severity| severity.to_string()).unwrap_or_default();
+            let further = selection.take();
+            selection = Some(Arc::new(SearchSelection {
+                search,
+                caller,
+                further,
+            }));
+        }
         let broker = self.broker_for(client).in_scope(scope);
         let broker = broker.reading_history(reads_history && self.reads_history(instance));
         let (mesh, supervisor) = (self.mesh(), self.supervisor());
