@@ -18,6 +18,7 @@ mod processes {
     mod idle_streams;
     mod jobs;
     mod joining;
+    mod logs;
     mod membership;
     mod networks;
     mod orders;

@@ -19,6 +19,7 @@ mod keys;
 mod kv;
 mod later;
 mod lists;
+mod logs;
 mod message_command;
 mod processes;
 mod publish;
@@ -79,6 +80,7 @@ commands! {
         Later(later::Later),
         Sub(sub::Sub),
         Tail(tail::Tail),
+        Logs(logs::Logs),
         Trace(trace::Trace),
         Request(request::Request),
         Reply(reply::Reply),

@@ -2,6 +2,9 @@
 
 use std::borrow::Cow;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bellwether::catalogue::log_record::{LogRecord, decoded};
 use bellwether::catalogue::severity::severity_of;
 use bellwether_message::{Instance, Severity, Timestamp};
 use serde::Deserialize;
@@ -112,20 +115,40 @@ impl Message<'_> {
 
     /// The severity of the message, which is in this instance; `None` if it has none.
     pub(crate) fn severity_in(&self, instance: Instance) -> Option<Severity> {
+        if let Some(record) = self.record() {
+            return record.level;
+        }
         let payload = self.payload.map_or("null", RawValue::get);
         severity_of(instance, &self.topic, &self.event, payload.as_bytes())
     }
 
     /// The payload: text unquoted, JSON as it was written, bytes in base64.
     pub(crate) fn payload(&self) -> Cow<'_, str> {
-        match (self.payload, &self.payload_base64) {
-            (_, Some(base64)) => Cow::Owned(format!("base64:{base64}")),
-            (None, None) => Cow::Borrowed("null"),
-            (Some(value), None) => match serde_json::from_str::<String>(value.get()) {
-                Ok(text) => Cow::Owned(text),
-                Err(_) => Cow::Borrowed(value.get()),
-            },
-        }
+        let base64 = || format!("base64:{}", self.payload_base64.as_deref().unwrap_or_default());
+        self.text().unwrap_or_else(|| Cow::Owned(base64()))
+    }
+
+    /// The payload, unless it is binary. A log record in another encoding arrives as bytes, but is text.
+    pub(crate) fn text(&self) -> Option<Cow<'_, str>> {
+        let Some(base64) = &self.payload_base64 else {
+            let json = self.payload.map_or("null", RawValue::get);
+            return Some(serde_json::from_str::<String>(json).map_or(Cow::Borrowed(json), Cow::Owned));
+        };
+        let bytes = self.is_log().then(|| STANDARD.decode(&**base64))?.ok()?;
+        let is_binary = bytes
+            .iter()
+            .any(|byte| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte));
+        (!is_binary).then(|| Cow::Owned(decoded(&bytes).into_owned()))
+    }
+
+    /// What the message says, if it is on `logging`.
+    pub(crate) fn record(&self) -> Option<LogRecord> {
+        let text = self.is_log().then(|| self.text())??;
+        Some(LogRecord::read(&self.topic, text.as_bytes()))
+    }
+
+    fn is_log(&self) -> bool {
+        self.instance == Instance::Logging.name()
     }
 }
 

@@ -100,6 +100,24 @@ impl Subscribe {
     }
 }
 
+/// The next item; `None` after the end. Shows everything so far before it waits.
+pub(super) async fn next_item(subscription: &mut Subscription, output: &mut Output) -> Result<Option<Item>, Failure> {
+    if let Some(item) = subscription.received_item() {
+        return Ok(Some(item));
+    }
+    output.flush()?;
+    match subscription.next_item().await {
+        None => Ok(None),
+        Some(Ok(item)) => Ok(Some(item)),
+        Some(Err(StreamError::Lost { loss })) => Err(Failure::new(describe_loss(&loss, subscription.node()))),
+        Some(Err(err)) => Err(err.into()),
+    }
+}
+
+pub(super) fn print_loss(loss: &Loss, node: &NodeAddress) {
+    print_stderr(format_args!("{}; trying until it is back", describe_loss(loss, node)));
+}
+
 /// Describes how a subscription was lost.
 fn describe_loss(loss: &Loss, node: &NodeAddress) -> String {
     match loss {
@@ -134,33 +152,18 @@ impl Printer {
     /// Prints items until the subscription ends or the requested number of messages is reached.
     async fn print_all(&mut self, subscription: &mut Subscription) -> Result<(), Failure> {
         while self.remaining != Some(0)
-            && let Some(item) = self.next_item(subscription).await?
+            && let Some(item) = next_item(subscription, &mut self.output).await?
         {
             self.on_item(item, subscription)?;
         }
         self.output.flush()
     }
 
-    /// The next item; `None` after the end. Shows everything so far before it waits.
-    async fn next_item(&mut self, subscription: &mut Subscription) -> Result<Option<Item>, Failure> {
-        if let Some(item) = subscription.received_item() {
-            return Ok(Some(item));
-        }
-        self.output.flush()?;
-        match subscription.next_item().await {
-            None => Ok(None),
-            Some(Ok(item)) => Ok(Some(item)),
-            Some(Err(StreamError::Lost { loss })) => Err(Failure::new(describe_loss(&loss, subscription.node()))),
-            Some(Err(err)) => Err(err.into()),
-        }
-    }
-
     fn on_item(&mut self, item: Item, subscription: &Subscription) -> Result<(), Failure> {
         match item {
             Item::Json(json) => self.print(notice_of(&json), &json, subscription.cursor()),
             Item::Lost(loss) => {
-                let words = describe_loss(&loss, subscription.node());
-                print_stderr(format_args!("{words}; trying until it is back"));
+                print_loss(&loss, subscription.node());
                 Ok(())
             }
             Item::Reconnected(reconnected) => {
@@ -172,7 +175,10 @@ impl Printer {
     }
 
     /// Prints an item: `notice`, or without one the message in `json`. `cursor` is the position after it.
-    fn print(&mut self, notice: Option<Delivery>, json: &Bytes, cursor: Option<&Cursor>) -> Result<(), Failure> {
+    fn print(&mut self, mut notice: Option<Delivery>, json: &Bytes, cursor: Option<&Cursor>) -> Result<(), Failure> {
+        if notice.as_mut().is_some_and(|notice| !self.filter.keeps(notice)) {
+            return Ok(());
+        }
         match (&notice, self.format) {
             (Some(Delivery::Subscribed(report)), _) => {
                 self.output.flush()?;
@@ -194,6 +200,10 @@ impl Printer {
             _ => {}
         }
         let text = match (notice, self.format) {
+            (Some(Delivery::Live(live)), Format::Json) if !self.filter.origins.is_empty() => {
+                let json = serde_json::json!({"live": live}).to_string();
+                return self.output.line(with_cursor(json.into(), cursor));
+            }
             (_, Format::Json) => return self.output.line(with_cursor(on_one_line(json), cursor)),
             (None, Format::Text) => self.renderer.render(json).unwrap_or_else(|_| raw(json)),
             (Some(notice), Format::Text) => {

@@ -97,7 +97,13 @@ fn parts<'a>(message: &'a Message<'_>, colour: Colour) -> Vec<(Option<Colour>, C
     let event = Some(&*message.event).filter(|event| *event != DEFAULT_EVENT);
     let event = event.map(|event| (Some(Colour::Cyan), Cow::Borrowed(event)));
     let payload = (None, message.payload());
-    let Some((words, is_whole)) = message.payload.and_then(words) else {
+    let said = match message.record() {
+        // An object without a text says less than its topic.
+        Some(record) if record.text.is_empty() || record.is_whole && record.text.starts_with('{') => None,
+        Some(record) => Some((record.text, record.is_whole)),
+        None => message.payload.and_then(words),
+    };
+    let Some((words, is_whole)) = said else {
         let topic = (Some(colour), Cow::Borrowed(&*message.topic));
         let instance = (Some(Colour::Dim), Cow::Borrowed(&*message.instance));
         return [topic]
@@ -169,6 +175,10 @@ mod tests {
             (
                 message("logging", "message", r#""two\nlines""#),
                 "          two\\nlines  logging/a:b  a".to_owned(),
+            ),
+            (
+                message("logging", "message", r#"{"PRIORITY":"3","MESSAGE":"no disk"}"#),
+                r#"error     no disk  logging/a:b  a  {"PRIORITY":"3","MESSAGE":"no disk"}"#.to_owned(),
             ),
             (
                 message("events", "order_placed", r#"{"order":7}"#),

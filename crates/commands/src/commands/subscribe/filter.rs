@@ -1,7 +1,6 @@
 //! Selects the messages to print. Pure.
 
-use std::borrow::Cow;
-
+use bellwether_client::Delivery;
 use bellwether_message::{Instance, NodeId, Severity};
 
 use crate::message_line::Message;
@@ -38,6 +37,26 @@ impl Filter {
         serde_json::from_slice(json).map_or(true, |message| self.matches(&message))
     }
 
+    /// Whether to print a notice. Takes the nodes that were not asked for out of it.
+    pub(super) fn keeps(&self, notice: &mut Delivery) -> bool {
+        match notice {
+            Delivery::Gap(gap) => return self.is_about(&gap.node),
+            Delivery::EpochEnded(ended) => return self.is_about(&ended.node),
+            Delivery::Live(live) => live.incomplete.retain(|node| self.is_about(node)),
+            Delivery::Subscribed(report) => {
+                report.unreached.retain(|node| self.is_about(node));
+                report.not_yet.retain(|node| self.is_about(node));
+            }
+            _ => {}
+        }
+        true
+    }
+
+    /// Whether the user wants to know what is missing of a node.
+    pub(super) fn is_about(&self, node: &NodeId) -> bool {
+        self.origins.is_empty() || self.origins.contains(node)
+    }
+
     fn matches(&self, message: &Message<'_>) -> bool {
         let is_one_of = |nodes: &[NodeId], node: &str| nodes.iter().any(|origin| origin.as_str() == node);
         if self.without_reserved && message.topic.starts_with('$') {
@@ -64,10 +83,9 @@ impl Text {
     }
 
     fn is_in(&self, message: &Message<'_>) -> bool {
-        let payload = message.payload.map_or(Cow::Borrowed("null"), |value| {
-            serde_json::from_str::<String>(value.get()).map_or(Cow::Borrowed(value.get()), Cow::Owned)
-        });
-        [&*message.topic, &*message.event, &*payload]
+        let payload = message.text().unwrap_or_default();
+        let words = message.record().map(|record| record.text).unwrap_or_default();
+        [&*message.topic, &*message.event, &*payload, &*words]
             .iter()
             .any(|text| match self.case_sensitive {
                 true => text.contains(&self.needle),

@@ -83,7 +83,13 @@ pub(in crate::commands) fn gap_text(gap: &Gap) -> String {
         ..
     } = gap;
     let bound = if gap.exact { "" } else { "up to " };
-    let cause = match gap.cause.as_str() {
+    let cause = cause_text(&gap.cause);
+    format!("-- missing: {bound}{count} messages of {instance} from node {node} (seq {first} to {last}): {cause}")
+}
+
+/// Why the messages of a gap are missing.
+pub(in crate::commands) fn cause_text(cause: &str) -> String {
+    let text = match cause {
         "slow_subscriber" => "this subscriber read too slowly",
         "disconnected" => "this subscriber read too slowly and is disconnected",
         "link_overrun" => "the link to this node fell too far behind",
@@ -96,7 +102,7 @@ pub(in crate::commands) fn gap_text(gap: &Gap) -> String {
         "storage" => "the files of that node are damaged",
         other => &printable(other),
     };
-    format!("-- missing: {bound}{count} messages of {instance} from node {node} (seq {first} to {last}): {cause}")
+    text.to_owned()
 }
 
 fn ended_text(ended: &EpochEnded) -> String {

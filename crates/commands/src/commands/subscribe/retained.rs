@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::notice::notice_of;
 use super::until::Until;
-use super::{Printer, Subscribe};
+use super::{Printer, Subscribe, next_item};
 use crate::failure::{Failure, print_warnings};
 use crate::past::End;
 
@@ -91,7 +91,7 @@ struct Reader {
 impl Reader {
     /// The next message of a subscription that belongs to the period; `None` if no more are retained.
     async fn next_of(&mut self, subscription: &mut Subscription) -> Result<Option<Next>, Failure> {
-        while let Some(item) = self.printer.next_item(subscription).await? {
+        while let Some(item) = next_item(subscription, &mut self.printer.output).await? {
             let json = match item {
                 Item::Json(json) => json,
                 Item::Lost(_) if !std::mem::replace(&mut self.is_loss_known, true) => {
@@ -119,8 +119,9 @@ impl Reader {
                 // On how many nodes it is live matters for new messages only.
                 Some(Delivery::Subscribed(report)) => print_warnings(report.warning),
                 Some(Delivery::Live(mut live)) => {
-                    live.incomplete
-                        .retain(|node| !self.until.has_passed(live.instance, node));
+                    live.incomplete.retain(|node| {
+                        self.printer.filter.is_about(node) && !self.until.has_passed(live.instance, node)
+                    });
                     self.is_complete &= live.incomplete.is_empty();
                     self.printer.print(Some(Delivery::Live(live)), &json, cursor)?;
                     return Ok(None);

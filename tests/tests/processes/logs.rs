@@ -1,0 +1,209 @@
+//! `bellwether logs` in a mesh of processes: with hosts that have died, other zones, earlier releases, and permissions.
+
+use std::ops::Range;
+
+use bellwether_tests::deadline::{eventually, soon};
+use bellwether_tests::environment::earlier_releases;
+use bellwether_tests::program::{Finished, bellwether, spawn};
+use bellwether_tests::{Lab, NodeCommand, Process, wait_until_linked};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+/// Publishes the lines `NAME 0`, `NAME 1`, … Every tenth is an error of `db`, the others are of `web`.
+async fn log(node: &Process, numbers: Range<u32>) {
+    let line = |number: u32| {
+        let (level, program) = if number.is_multiple_of(10) {
+            ("err", "db")
+        } else {
+            ("info", "web")
+        };
+        json!({"level": level, "program": program, "message": format!("{} {number}", node.name())}).to_string() + "\n"
+    };
+    let lines: String = numbers.map(line).collect();
+    Finished::reading(&mut node.command("pub logging app --lines -"), lines.as_bytes())
+        .await
+        .expect(0, &[]);
+}
+
+fn text(line: &str) -> &str {
+    line.rsplit("  ").next().unwrap()
+}
+
+fn texts(finished: &Finished) -> String {
+    Vec::from_iter(finished.stdout.lines().map(text)).join(", ")
+}
+
+/// Expects these texts, and that nothing is said to be missing.
+async fn finds(node: &Process, options: &str, expected: &str) {
+    let found = node.run(&format!("logs {options}")).await;
+    found.expect(0, &[]);
+    assert_eq!(
+        (&*texts(&found), &*found.stderr),
+        (expected, ""),
+        "{options} at {}",
+        node.name()
+    );
+}
+
+#[tokio::test]
+async fn lines_are_filtered_counted_and_followed_in_all_zones() {
+    let lab = Lab::default();
+    let tagged = lab.write("tagged.toml", "[tags]\nrole = \"db\"\n");
+    let a = lab.node("a").option("--zone", "x").start().await;
+    let b = lab
+        .node("b")
+        .option("--zone", "x")
+        .config(&tagged)
+        .seed(a.mesh())
+        .start()
+        .await;
+    let c = lab.node("c").option("--zone", "y").seed(a.mesh()).start().await;
+    wait_until_linked(&[&a, &b, &c]).await;
+    for node in [&a, &b, &c] {
+        log(node, 0..25).await;
+    }
+    b.run("pub logging app --originating-node switch jammed")
+        .await
+        .expect(0, &[]);
+    let last_error = a.ask("logs --host b -u db -n 1 --format json").await;
+    assert_eq!(
+        last_error["record"],
+        json!({"text": "b 20", "level": "error", "program": "db"})
+    );
+    let time = c.ask("logs -n 1 --format json").await["timestamp"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    for node in [&a, &b, &c] {
+        finds(node, "-n 2", "c 24, jammed").await;
+        finds(node, "-p err -n 4", "b 20, c 0, c 10, c 20").await;
+        finds(node, "-g 17", "a 17, b 17, c 17").await;
+    }
+    finds(&a, "--host a,c -u web -g 21", "a 21, c 21").await;
+    finds(&a, "--tag role=db -u db", "b 0, b 10, b 20").await;
+    finds(&a, &format!("--until {time} -n 1"), "c 24").await;
+    finds(&a, &format!("--since {time} -n 5"), "jammed").await;
+    assert_eq!(
+        a.run("logs --host switch").await.stdout,
+        format!("{time}  switch  -  -  jammed\n")
+    );
+    a.run("logs --tag role=web")
+        .await
+        .expect(1, &["none of the hosts has the tag"]);
+    a.run("logs -g nowhere").await.expect(0, &["no lines were found"]);
+
+    let mut following = spawn(&mut a.command("logs -f -n 1 --host b -p 3"));
+    let mut lines = BufReader::new(following.stdout.take().unwrap()).lines();
+    for number in [20, 30, 40] {
+        let line = soon("a line follows", lines.next_line()).await.unwrap().unwrap();
+        assert_eq!(text(&line), format!("b {number}"));
+        log(&a, 0..1).await;
+        log(&b, number + 5..number + 15).await;
+    }
+}
+
+#[tokio::test]
+async fn files_and_copies_are_searched_and_only_the_named_hosts_are_missed() {
+    let lab = Lab::default();
+    let config = lab.write("disk.toml", "[instances.logging]\nstorage = \"disk\"\ncopies = 1\n");
+    let on_disk = |node: NodeCommand| node.config(&config);
+    let [a, mut b, mut c] = lab.three_with(on_disk).await;
+    log(&b, 0..500).await;
+    assert_eq!(b.terminate().await, 0);
+    let b = on_disk(lab.node("b")).seed(a.mesh()).start().await;
+    wait_until_linked(&[&a, &b, &c]).await;
+    log(&b, 500..502).await;
+    log(&c, 0..500).await;
+    let is_copied = async || c.run("pub logging app --confirm 1 end").await.stderr.is_empty();
+    eventually("the lines of c are copied", is_copied).await;
+    c.kill().await;
+    for node in [&a, &b] {
+        finds(node, "--host b -n 3", "b 499, b 500, b 501").await;
+        finds(node, "--host b -g 77", "b 77, b 177, b 277, b 377, b 477").await;
+        let found = node.run("logs -g 77 -n 6").await;
+        assert_eq!(texts(&found), "b 477, c 77, c 177, c 277, c 377, c 477");
+        assert!(
+            found.stderr.starts_with("-- c: ") && found.stderr.lines().count() == 1,
+            "{found:?}"
+        );
+    }
+    for (origin, code) in [("a", 0), ("c", 1)] {
+        let tail = a
+            .run(&format!("tail logging --origin {origin} --since 1h --until now"))
+            .await;
+        tail.expect(code, &[]);
+        assert_eq!(tail.stdout.is_empty(), origin == "a", "{tail:?}");
+    }
+}
+
+#[tokio::test]
+async fn nodes_that_cannot_filter_give_the_same_lines() {
+    for earlier in earlier_releases(|_| true) {
+        let lab = Lab::default();
+        let old = lab.node("old").program(&earlier).start().await;
+        let new = lab.node("new").seed(old.mesh()).start().await;
+        wait_until_linked(&[&old, &new]).await;
+        for line in ["ERROR one", "ERROR two", "ERROR three", "INFO four"] {
+            old.client().await.publish("logging", "app", line).await;
+        }
+        finds(&new, "-p err -n 2", "ERROR two, ERROR three").await;
+        finds(&new, "--host old -g one", "ERROR one").await;
+        old.run("logs").await.expect(1, &["cannot search logs"]);
+    }
+}
+
+#[tokio::test]
+async fn lines_that_a_client_may_not_receive_are_neither_shown_nor_counted() {
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    for (topic, line) in [("app", "one"), ("app", "two"), ("secret", "three"), ("secret", "four")] {
+        a.client().await.publish("logging", topic, line).await;
+    }
+    let b = lab
+        .node("b")
+        .config(&lab.write("b.toml", "[access]\n"))
+        .seed(a.mesh())
+        .start()
+        .await;
+    let new_token = "token new --name web --allow-subscribe logging:* --deny-subscribe logging:secret";
+    let token = Finished::of(
+        bellwether()
+            .args(new_token.split(' '))
+            .env("SECRET_KEY_BASE", lab.secret()),
+    )
+    .await;
+    finds(&b, &format!("-n 1 --token {}", token.last_line()), "two").await;
+    let client = b.client().await.with_token(token.last_line());
+    let mut answer = client.open("pattern=logging/*&text=three&until=now").await;
+    assert_ne!(answer.next_json().await["subscribed"], Value::Null);
+    assert_eq!(answer.next_json().await["live"]["replayed"], 0);
+    assert_eq!(answer.next().await, None);
+}
+
+#[tokio::test]
+async fn a_record_in_latin_1_is_found_and_a_wrong_search_is_refused() {
+    let lab = Lab::default();
+    let a = lab.node("a").start().await;
+    let record = b"{\"level\":\"err\",\"message\":\"M\xfcller\"}\n";
+    Finished::reading(&mut a.command("pub logging app --lines -"), record)
+        .await
+        .expect(0, &[]);
+    finds(&a, "-p err -g müller", "Müller").await;
+    let tail = a.run("tail logging --until now --severity error --grep müller").await;
+    assert!(tail.stdout.contains("Müller"), "{tail:?}");
+    for (query, words) in [
+        ("last=0", "from 1 to 65536"),
+        ("text=", "1 to 512 bytes"),
+        ("until=soon", "`until` is `soon`"),
+        ("until=now&from=live", "leave `from` out"),
+        ("host=a&origin=a", "not both"),
+        (&["service=s"; 65].join("&"), "up to 64 times"),
+    ] {
+        let answer = a
+            .client()
+            .await
+            .get(&format!("/v1/subscribe?pattern=logging/*&{query}"))
+            .await;
+        answer.expect_error("400 bad_query", words);
+    }
+}
