@@ -1,0 +1,120 @@
+"""`bellwether logs` on five nodes, beside `grep -F` on a file with the same lines.
+
+Run by `scripts/bench logs`, in a network namespace of its own. Both read from the page cache, and must find as many lines.
+"""
+
+import argparse
+import json
+import os
+import random
+import statistics
+import subprocess
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+NODES = range(1, 6)
+# One line in RARITY has this text.
+RARE, RARITY = "connection reset by peer", 10_000
+# Lines per second that each node gets. History may leave out parts of a flood.
+RATE = 10_000
+# The highest ratios: of a search to grep, and of `-n 100` to its time with a tenth of the lines.
+GOALS = {"search_to_grep": 3, "last_100_growth": 1.5}
+USUAL = (
+    "GET /api/orders/{} answered with status 200 in {} ms",
+    "connection from 10.0.3.7 port {} closed after {} requests",
+    "payment {} was confirmed by the provider, amount {} EUR",
+    "worker [{}] has finished the export of {} rows",
+)
+
+
+def line(number: int) -> str:
+    text = random.choice(USUAL).format(number, random.randrange(1000))
+    level, text = ("info", text) if number % RARITY else ("error", f"order {number} has failed: {RARE}")
+    record = {"time": "2026-12-23T03:00:00.123456+00:00", "level": level, "program": "shop", "message": text}
+    return json.dumps(record, separators=(",", ":")) + "\n"
+
+
+def at(program: str, node: int, *arguments: str) -> list[str]:
+    return [program, "--node", f"http://127.0.1.{node}:7480", *arguments]
+
+
+def start(stack: ExitStack, program: str, folder: Path) -> None:
+    environment = {**os.environ, "SECRET_KEY_BASE": "the secret of the benchmark, which is long enough"}
+    for node in NODES:
+        command = [program, "start", f"--name=n{node}", f"--data-dir={folder}/n{node}", "--seed=127.0.1.1:7400"]
+        command += [f"--listen=127.0.1.{node}:7400", f"--http=127.0.1.{node}:7480"]
+        process = stack.enter_context(subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL))
+        stack.callback(process.kill)
+    for _ in range(300):
+        members = subprocess.run(at(program, 1, "members", "--format=json"), capture_output=True)
+        if members.returncode == 0 and len(json.loads(members.stdout)) == len(NODES):
+            return
+        time.sleep(0.2)
+    raise TimeoutError("the nodes do not join")
+
+
+def publish(program: str, folder: Path, numbers: range) -> None:
+    """Gives each node a part of the lines, and appends all to the file for grep."""
+    publishers = []
+    for node in NODES:
+        part = numbers[(node - 1) * len(numbers) // len(NODES) : node * len(numbers) // len(NODES)]
+        text = "".join(map(line, part))
+        (folder / f"{node}.log").write_text(text)
+        with open(folder / "all.log", "a") as file:
+            file.write(text)
+        command = at(program, node, "pub", "logging", f"syslog:n{node}", f"--lines={folder}/{node}.log", f"--rate={RATE}")
+        publishers.append(subprocess.Popen(command, stdout=subprocess.DEVNULL))
+    if any([publisher.wait() for publisher in publishers]):
+        raise RuntimeError("lines were not published")
+    # Until the nodes have written and copied them.
+    time.sleep(5)
+
+
+def measure(commands: dict[str, list[str]], lines: int, passes: int) -> dict[str, float]:
+    """The median milliseconds of commands that run in turns. Each has to print this many lines."""
+    times: dict[str, list[float]] = {name: [] for name in commands}
+    for _ in range(passes):
+        for name, command in commands.items():
+            began = time.perf_counter()
+            done = subprocess.run(command, capture_output=True, check=True)
+            times[name].append(1000 * (time.perf_counter() - began))
+            if (found := len(done.stdout.splitlines())) != lines:
+                raise RuntimeError(f"{name}: {found} lines in place of {lines}; {done.stderr.decode()}")
+    return {name: statistics.median(each) for name, each in times.items()}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program")
+    parser.add_argument("--lines", type=int, default=1_000_000)
+    parser.add_argument("--passes", type=int, default=9)
+    options = parser.parse_args()
+    random.seed(1)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    logs = at(options.program, 1, "logs")
+    with tempfile.TemporaryDirectory(dir=".") as name, ExitStack() as stack:
+        folder, tenth = Path(name).resolve(), options.lines // 10
+        start(stack, options.program, folder)
+        publish(options.program, folder, range(tenth))
+        figures = measure({"last_100_of_a_tenth_ms": [*logs, "-n100"]}, 100, options.passes)
+        publish(options.program, folder, range(tenth, options.lines))
+        figures |= measure({"last_100_ms": [*logs, "-n100"]}, 100, options.passes)
+        searches = {
+            "grep_ms": ["grep", "-F", RARE, f"{folder}/all.log"],
+            "search_ms": [*logs, "--grep", RARE],
+            "by_severity_ms": [*logs, "--service=shop", "--severity=error"],
+        }
+        figures |= measure(searches, len(range(0, options.lines, RARITY)), options.passes)
+    figures["search_to_grep"] = figures["search_ms"] / figures["grep_ms"]
+    figures["last_100_growth"] = figures["last_100_ms"] / figures["last_100_of_a_tenth_ms"]
+    print(f"| {options.lines:,} lines | median | goal |\n| --- | ---: | --- |")
+    for name, value in figures.items():
+        goal = f"at most {GOALS[name]}: {'met' if value <= GOALS[name] else 'missed'}" if name in GOALS else ""
+        print(f"| {name} | {value:.1f} | {goal} |")
+    print("\n" + json.dumps({"benchmark": "logs", "lines": options.lines, "cores": os.cpu_count(), **figures}))
+
+
+if __name__ == "__main__":
+    main()
