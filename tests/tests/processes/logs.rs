@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use bellwether_tests::deadline::{eventually, soon};
+use bellwether_tests::deadline::{soon, until};
 use bellwether_tests::environment::earlier_releases;
 use bellwether_tests::program::{Finished, bellwether, spawn};
-use bellwether_tests::{Lab, NodeCommand, Process, wait_until_linked};
+use bellwether_tests::{Lab, Process, wait_until_linked};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -65,15 +65,12 @@ async fn lines_are_filtered_counted_and_followed_in_all_zones() {
     b.run("pub logging app --originating-node switch jammed")
         .await
         .expect(0, &[]);
-    let last_error = a.ask("logs --host b -u db -n 1 --format json").await;
+    let last_error = a.ask("logs --host b -u db -n 1").await;
     assert_eq!(
         last_error["record"],
         json!({"text": "b 20", "level": "error", "program": "db"})
     );
-    let time = c.ask("logs -n 1 --format json").await["timestamp"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let time = c.ask("logs -n 1").await["timestamp"].as_str().unwrap().to_owned();
     for node in [&a, &b, &c] {
         finds(node, "-n 2", "c 24, jammed").await;
         finds(node, "-p err -n 4", "b 20, c 0, c 10, c 20").await;
@@ -105,21 +102,24 @@ async fn lines_are_filtered_counted_and_followed_in_all_zones() {
 #[tokio::test]
 async fn files_and_copies_are_searched_and_only_the_named_hosts_are_missed() {
     let lab = Lab::default();
-    let config = lab.write("disk.toml", "[instances.logging]\nstorage = \"disk\"\ncopies = 1\n");
-    let on_disk = |node: NodeCommand| node.config(&config);
-    let [a, mut b, mut c] = lab.three_with(on_disk).await;
+    let [a, mut b, mut c] = lab.three().await;
     log(&b, 0..500).await;
     assert_eq!(b.terminate().await, 0);
-    let b = on_disk(lab.node("b")).seed(a.mesh()).start().await;
+    let b = lab.node("b").seed(a.mesh()).start().await;
     wait_until_linked(&[&a, &b, &c]).await;
     log(&b, 500..502).await;
     log(&c, 0..500).await;
-    let is_copied = async || c.run("pub logging app --confirm 1 end").await.stderr.is_empty();
-    eventually("the lines of c are copied", is_copied).await;
+    let has_last_line = |holder: &str| {
+        let files = lab.folder().join(holder).join("history/logging/c").read_dir();
+        let mut contents = files.into_iter().flatten().flat_map(|file| std::fs::read(file?.path()));
+        contents.any(|bytes| bytes.windows(5).any(|part| part == b"c 499"))
+    };
+    until("the lines of c are copied", || has_last_line("a") || has_last_line("b")).await;
     c.kill().await;
     for node in [&a, &b] {
         finds(node, "--host b -n 3", "b 499, b 500, b 501").await;
         finds(node, "--host b -g 77", "b 77, b 177, b 277, b 377, b 477").await;
+        assert_eq!(texts(&node.run("logs --host c -n 2").await), "c 498, c 499");
         let found = node.run("logs -g 77 -n 6").await;
         assert_eq!(texts(&found), "b 477, c 77, c 177, c 277, c 377, c 477");
         assert!(
