@@ -140,6 +140,8 @@ fn top_reacts_to_keys_and_restores_the_terminal() {
     for end in ["q", "\x03", "SIGTERM"] {
         let mut terminal = Terminal::run(&mut bellwether(&["--node", &node.url, "top"]));
         terminal.wait_for(ENTER_SCREEN);
+        terminal.wait_for("SERVICE");
+        terminal.press("\t");
         terminal.wait_for("alive");
         assert!(!terminal.is_cooked());
         terminal.press("\t");
@@ -159,7 +161,7 @@ fn top_reacts_to_keys_and_restores_the_terminal() {
 fn top_ends_with_its_terminal() {
     let node = RunningNode::start();
     let mut terminal = Terminal::run(&mut bellwether(&["--node", &node.url, "top"]));
-    terminal.wait_for("alive");
+    terminal.wait_for("SERVICE");
     // It gets no SIGHUP, since this is not its controlling terminal.
     let Terminal { mut child, ours, .. } = terminal;
     drop(ours);

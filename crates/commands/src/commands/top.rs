@@ -51,9 +51,9 @@ const MAX_KEYS_PER_REDRAW: usize = 64;
 /// Watch members, services, instances, groups and streams live
 #[derive(Debug, Args)]
 pub(crate) struct Top {
-    /// View to open first
-    #[arg(long, value_enum, default_value_t = View::Members)]
-    view: View,
+    /// View to open first [default: members; the live display without `--sort` opens on problems and services]
+    #[arg(long, value_enum)]
+    view: Option<View>,
     /// Column to sort that view by, in any letter case: numbers in descending order, text from a to z. Streams begin
     /// sorted by `state`, and services by `failing` [default: `node` for members, `published/s` for instances, `full` for
     /// subscribers, `pending` for groups]
@@ -71,22 +71,32 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let state = State::new(self.view, self.sort()?);
+        let is_live = self.node.format() == Format::Text && !self.once && std::io::stdout().is_terminal();
+        let view = self.first_view(is_live);
+        let state = State::new(view, self.sort(view)?);
         block_on(async {
             let client = self.node.connect().await?;
             match self.node.format() {
-                Format::Json => Self::print_json(&client, self.view).await,
-                Format::Text if self.once || !std::io::stdout().is_terminal() => Self::print(client, state).await,
-                Format::Text => Self::show(client, state).await,
+                Format::Json => Self::print_json(&client, view).await,
+                Format::Text if is_live => Self::show(client, state).await,
+                Format::Text => Self::print(client, state).await,
             }
         })
     }
 
-    fn sort(&self) -> Result<Sort, Failure> {
+    /// Scripts expect the members, and so does `--sort` without `--view`.
+    fn first_view(&self, is_live: bool) -> View {
+        self.view.unwrap_or(match is_live && self.sort.is_none() {
+            true => View::Services,
+            false => View::Members,
+        })
+    }
+
+    fn sort(&self, view: View) -> Result<Sort, Failure> {
         let mut sort = match &self.sort {
-            None => self.view.default_sort(),
-            Some(column) => self.view.sort_by(column).ok_or_else(|| {
-                let (name, columns) = (self.view.name(), self.view.titles().join(", "));
+            None => view.default_sort(),
+            Some(column) => view.sort_by(column).ok_or_else(|| {
+                let (name, columns) = (view.name(), view.titles().join(", "));
                 arguments::error(format!(
                     "the view `{name}` has no column `{column}`; its columns are {columns}"
                 ))
@@ -188,7 +198,8 @@ impl Top {
                 node,
                 summary: String::new(),
                 error: Some("waiting for the first snapshot".to_owned()),
-                problem: None,
+                problems: Vec::new(),
+                is_checked: false,
             },
             state,
             mesh,
@@ -343,7 +354,8 @@ impl LiveView {
         self.header.summary = summary(&self.mesh, now);
         // Until then, a node without a snapshot is not silent.
         let has_waited = now >= self.opened + SILENT_AFTER;
-        self.header.problem = self.mesh.worst_problem(has_waited);
+        self.header.problems = self.mesh.shown_problems(has_waited);
+        self.header.is_checked = has_waited || self.mesh.problems().next().is_none();
         let rows = self.state.view.rows(&self.mesh, self.state.per_node, now);
         let rows = self.state.arrange(rows);
         let (header, state, with_colours) = (&self.header, &self.state, output::colours_allowed());
@@ -369,11 +381,24 @@ mod tests {
             ("--view instances", 2, true),
             ("--view subscribers --sort 'all queued'", 7, true),
         ] {
+            let top = parsed::<Top>(line);
             assert_eq!(
-                parsed::<Top>(line).sort().unwrap(),
+                top.sort(top.first_view(false)).unwrap(),
                 Sort { column, descending },
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn only_the_live_display_without_options_opens_on_services() {
+        for (line, is_live, view) in [
+            ("", true, View::Services),
+            ("", false, View::Members),
+            ("--sort rtt", true, View::Members),
+            ("--view groups", true, View::Groups),
+        ] {
+            assert_eq!(parsed::<Top>(line).first_view(is_live), view, "{line}");
         }
     }
 }

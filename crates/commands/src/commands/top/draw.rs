@@ -1,5 +1,7 @@
 //! Draws the screen. Pure: the result depends on the arguments only.
 
+use bellwether_message::Severity;
+use bellwether_problems::Problem;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -10,6 +12,7 @@ use unicode_width::UnicodeWidthStr;
 use super::rows::{Health, Row, text_columns};
 use super::state::State;
 use super::view::View;
+use crate::output::printable;
 use crate::table::TextColumn;
 
 /// Space between two columns of the table, in terminal columns.
@@ -20,7 +23,7 @@ const MAX_PROBLEM_LINES: usize = 5;
 
 const KEYS: &str = "Tab view  <> sort  r reverse  / filter  n per node  p pause  ? help  q quit";
 const HELP: [&str; 12] = [
-    "Tab, 1 to 6   members, instances, subscribers, work groups, streams, services",
+    "Tab, 1 to 6   members, instances, subscribers, work groups, streams, problems and services",
     "< > or ← →    sort by the previous or next column",
     "r             reverse the sort order",
     "/             show only rows with a text; Enter keeps the filter, Esc removes it",
@@ -43,8 +46,55 @@ pub(super) struct Header {
     pub(super) summary: String,
     /// Why no data arrives; none while it does.
     pub(super) error: Option<String>,
-    /// The worst problem, which all views show.
-    pub(super) problem: Option<String>,
+    /// The problems, worst first. All views show the worst, and that of the services lists the others.
+    pub(super) problems: Vec<Problem>,
+    /// False while the first answers of the nodes are awaited.
+    pub(super) is_checked: bool,
+}
+
+impl Header {
+    fn worst_problem(&self) -> String {
+        let text = match &self.problems[..] {
+            [] => String::new(),
+            [worst] => format!("{worst}. To do: {}", worst.remedy),
+            [worst, others @ ..] => format!("{worst} (+{}). To do: {}", others.len(), worst.remedy),
+        };
+        printable(&text).into_owned()
+    }
+
+    /// Up to `most` lines with the problems after the worst, or a line that there is no problem.
+    fn other_problems(&self, most: usize) -> Vec<(String, Color)> {
+        let Some((_, others)) = self.problems.split_first() else {
+            return vec![match self.is_checked && self.error.is_none() {
+                true => ("No problems.".to_owned(), Color::Green),
+                false => ("Waiting for the nodes…".to_owned(), Color::Reset),
+            }];
+        };
+        let listed = if others.len() > most {
+            most.saturating_sub(1)
+        } else {
+            most
+        };
+        let line = |problem: &Problem| {
+            let colour = if problem.severity > Severity::Warning {
+                Color::Red
+            } else {
+                Color::Yellow
+            };
+            (
+                printable(&format!("{}: {problem}", problem.severity)).into_owned(),
+                colour,
+            )
+        };
+        let mut lines = Vec::from_iter(others.iter().take(listed).map(line));
+        if others.len() > listed {
+            lines.push((
+                format!("and {} more; `bellwether doctor` lists all", others.len() - listed),
+                Color::Reset,
+            ));
+        }
+        lines
+    }
 }
 
 /// Draws these rows, which are filtered and sorted already.
@@ -53,13 +103,18 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
         true => Style::new().fg(colour),
         false => Style::new(),
     };
-    let problem = header.problem.as_deref().unwrap_or_default();
+    let problem = header.worst_problem();
+    let others = match state.view {
+        View::Services => header.other_problems(usize::from(frame.area().height / 3)),
+        _ => Vec::new(),
+    };
     // Breaks between words leave some of each line empty.
     let per_line = usize::from(frame.area().width).saturating_sub(12).max(1);
     let lines = problem.width().div_ceil(per_line).min(MAX_PROBLEM_LINES);
-    let [top, worst, tabs, table, bottom] = Layout::vertical([
+    let [top, worst, listed, tabs, table, bottom] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(columns(lines)),
+        Constraint::Length(columns(others.len())),
         Constraint::Length(1),
         Constraint::Min(1),
         Constraint::Length(1),
@@ -85,6 +140,10 @@ pub(super) fn draw(frame: &mut Frame<'_>, header: &Header, state: &State, rows: 
     frame.render_widget(Line::from(title), top);
     let problem = Paragraph::new(problem).wrap(Wrap { trim: true });
     frame.render_widget(problem.style(paint(Color::Red)), worst);
+    let others = others
+        .into_iter()
+        .map(|(text, colour)| Line::styled(text, paint(colour)));
+    frame.render_widget(Paragraph::new(Vec::from_iter(others)), listed);
     let grid = Grid::of(state, rows, table.width.into());
     frame.render_widget(views(state, grid.hidden), tabs);
     frame.render_widget(grid.table(state, rows, &paint), table);
@@ -248,7 +307,8 @@ mod tests {
             node: "http://127.0.0.1:7480".to_owned(),
             summary: summary(&mesh, now),
             error: error.map(str::to_owned),
-            problem: mesh.worst_problem(false),
+            problems: mesh.shown_problems(false),
+            is_checked: true,
         };
         let rows_of = state.view.rows(&mesh, state.per_node, now);
         let shown = state.arrange(rows_of);
@@ -281,6 +341,21 @@ mod tests {
         assert_eq!(shown[1], "orders lost (+1). To do: act");
         assert!(shown[4].starts_with("orders  stream  a     lost "), "{shown:#?}");
         assert_eq!(screen("51", (100, 8), None)[1], shown[1]);
+    }
+
+    #[test]
+    fn all_problems_are_above_the_services() {
+        let shown = screen("56", (100, 8), None);
+        assert_eq!(
+            shown[1..3],
+            ["orders lost (+1). To do: act", "warning: mail near_limit"]
+        );
+        assert!(shown[4].starts_with("SERVICE"), "{shown:#?}");
+        assert_eq!(screen("6", (100, 8), None)[1], "No problems.");
+        assert_eq!(
+            screen("6", (100, 8), Some("the node is gone"))[1],
+            "Waiting for the nodes…"
+        );
     }
 
     #[test]
@@ -331,7 +406,7 @@ mod tests {
             "{shown:#?}"
         );
         for size in [(1, 1), (3, 2), (20, 4), (300, 100)] {
-            for keys in ["", "2n", "3?"] {
+            for keys in ["", "2n", "3?", "56"] {
                 terminal(keys, size, None, true);
             }
         }

@@ -10,8 +10,6 @@ use bellwether_message::{Instance, NodeId, Severity};
 use bellwether_problems::{Facts, Judged, Judgement, Kind, judge};
 use tokio::time::Instant;
 
-use crate::output::printable;
-
 /// Time without a snapshot after which a node counts as silent. Nodes send one every second.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(4);
 /// Time without a snapshot after which a node is removed, if no other node knows it.
@@ -122,17 +120,12 @@ impl Mesh {
             .filter(|problem| problem.severity > Severity::Info)
     }
 
-    /// The first problem, with its remedy. Missing answers count only after `has_waited` for them.
-    pub(super) fn worst_problem(&self, has_waited: bool) -> Option<String> {
-        let mut problems = self
-            .problems()
-            .filter(|problem| has_waited || !matches!(problem.kind, Kind::NodeSilent | Kind::NotChecked));
-        let worst = problems.next()?;
-        let text = match problems.count() {
-            0 => format!("{worst}. To do: {}", worst.remedy),
-            more => format!("{worst} (+{more}). To do: {}", worst.remedy),
-        };
-        Some(printable(&text).into_owned())
+    /// The problems, worst first. Missing answers count only after `has_waited` for them.
+    pub(super) fn shown_problems(&self, has_waited: bool) -> Vec<Problem> {
+        self.problems()
+            .filter(|problem| has_waited || !matches!(problem.kind, Kind::NodeSilent | Kind::NotChecked))
+            .cloned()
+            .collect()
     }
 
     /// Members that have sent no snapshot and are not [absent](Self::absent), each as the first node that knows it sees it.
