@@ -120,8 +120,14 @@ impl Silences {
 
 /// Shares and stores the records, and removes those that are no longer needed.
 pub(crate) fn spawn(node: &AlertsPart) {
-    node.uses.spawn(node);
-    node.supervisor.spawn_forever("prune silences", prune(node.clone()));
+    let (serving, pruning) = (node.uses.serve(node), prune(node.clone()));
+    node.supervisor.spawn_forever("silences", async move {
+        tokio::select! {
+            biased;
+            () = serving => {}
+            () = pruning => {}
+        }
+    });
 }
 
 async fn prune(node: AlertsPart) {

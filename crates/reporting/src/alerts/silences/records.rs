@@ -88,20 +88,26 @@ impl Records {
         self.register.read()
     }
 
-    pub(super) fn spawn(&self, node: &Context) {
-        if self.has_journal {
-            node.supervisor
-                .spawn_forever("store silences", self.clone().keep_stored());
-        }
-        if let Some(mesh) = node.mesh().cloned() {
-            let (answering, sharing) = (self.clone(), self.clone());
+    /// Answers other nodes from now on. The future shares and stores the records, and never ends.
+    pub(super) fn serve(&self, node: &Context) -> impl Future<Output = ()> + use<> {
+        let (this, answering, mesh) = (self.clone(), self.clone(), node.mesh().cloned());
+        if let Some(mesh) = &mesh {
             mesh.answer(&KEEP, move |records| {
                 let this = answering.clone();
                 this.change(|known| known.learn(records));
                 async move { Some(this.store().await) }
             });
-            node.supervisor
-                .spawn_forever("share silences", async move { mesh.share(&sharing).await });
+        }
+        async move {
+            tokio::select! {
+                biased;
+                () = this.keep_stored(), if this.has_journal => {}
+                Some(()) = async {
+                    mesh?.share(&this).await;
+                    Some(())
+                } => {}
+                else => std::future::pending().await,
+            }
         }
     }
 
@@ -146,7 +152,7 @@ impl Records {
     }
 
     /// Retries after an error, which the health of the disk reports.
-    async fn keep_stored(self) {
+    async fn keep_stored(&self) {
         let (mut changes, mut stored) = (self.register.changes(), 0);
         loop {
             let present = self.read().register.changes();
