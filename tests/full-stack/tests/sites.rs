@@ -373,28 +373,29 @@ impl NarrowPath {
 
 #[test]
 fn a_flood_after_a_quiet_time_fills_the_path_but_not_its_buffer() {
-    flood_after_a_quiet_time(["", ""]);
+    flood_after_a_quiet_time(["", ""], ONE_OF_EACH_LANE.map(|instance| (instance, 1)));
 }
 
-/// For `events`, 3 of 20 seeds of the network miss a bound, so any change in the order of tasks can make this test fail.
 #[test]
 fn a_flood_after_a_quiet_time_fills_the_path_between_zones_but_not_its_buffer() {
-    flood_after_a_quiet_time(["a", "b"]);
+    flood_after_a_quiet_time(["a", "b"], ONE_OF_EACH_LANE.map(|instance| (instance, 1)));
+    // Acknowledgements that are too rare show only with some seeds.
+    flood_after_a_quiet_time(["a", "b"], (2..=12).map(|seed| (Instance::Events, seed)));
 }
 
-fn flood_after_a_quiet_time(zones: [&str; 2]) {
-    for instance in ONE_OF_EACH_LANE {
+fn flood_after_a_quiet_time(zones: [&str; 2], cases: impl IntoIterator<Item = (Instance, u64)>) {
+    for (instance, seed) in cases {
         // The nodes of a case end with its runtime. Otherwise they would change the order of tasks in the next cases.
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().unwrap();
         let (longest_ms, used) = runtime.block_on(async {
-            let mut path = NarrowPath::new(instance, 10, zones).await;
+            let mut path = NarrowPath::between(Sites::with_seed(seed, 10, 1), instance, zones).await;
             path.carry(10).await;
             path.carry(200).await
         });
         assert!(
             longest_ms < 50 && used > 90,
-            "{instance}, {zones:?}: {longest_ms} ms, {used} %"
+            "{instance}, {zones:?}, seed {seed}: {longest_ms} ms, {used} %"
         );
     }
 }

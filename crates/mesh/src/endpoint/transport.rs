@@ -38,8 +38,9 @@ const COARSE_PRECISION: u16 = (MAX_URGENT_PACKET - SMALLEST_PACKET) / 2 + 1;
 /// missing (draft-ietf-quic-ack-frequency). The bulk lane keeps QUIC's default of one: its floods matter less
 /// than the wait of alerts behind them, which frequent acknowledgements keep short.
 const UNACKED_PACKETS: u32 = 20;
-/// The same number on a line between zones: fewer than the ten with which a connection starts.
-const UNACKED_LINE_PACKETS: u32 = 8;
+/// The same number on a line between zones, where acknowledgements come late otherwise. With 8, one acknowledgement covers half a
+/// round trip of a narrow line: congestion control then overrates the path, and alerts wait behind a flood.
+const UNACKED_LINE_PACKETS: u32 = 2;
 /// On the urgent lane, each packet is acknowledged when it arrives. Gossip sends single packets, and by default an idle
 /// peer would wake up again 25 ms after each of them, only to acknowledge it.
 const UNACKED_URGENT_PACKETS: u32 = 0;
