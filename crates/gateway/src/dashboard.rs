@@ -41,7 +41,7 @@ macro_rules! files {
 }
 
 /// All files of the dashboard.
-const FILES: [File; 36] = files![
+const FILES: [File; 41] = files![
     "index.html": HTML,
     "style.css": STYLE,
     "icon.svg": ICON,
@@ -61,21 +61,26 @@ const FILES: [File; 36] = files![
     "instance_names.js": SCRIPT,
     "instances.js": SCRIPT,
     "keys.js": SCRIPT,
+    "links.js": SCRIPT,
     "lives.js": SCRIPT,
+    "load_plot.js": SCRIPT,
     "members.js": SCRIPT,
     "mesh.js": SCRIPT,
     "message.js": SCRIPT,
     "node.js": SCRIPT,
+    "past.js": SCRIPT,
     "publish_form.js": SCRIPT,
     "series.js": SCRIPT,
     "services.js": SCRIPT,
     "silences.js": SCRIPT,
     "snapshots.js": SCRIPT,
+    "story.js": SCRIPT,
     "streams.js": SCRIPT,
     "processes.js": SCRIPT,
     "subscriptions.js": SCRIPT,
     "tail.js": SCRIPT,
     "theme.js": SCRIPT,
+    "timeline.js": SCRIPT,
     "topology.js": SCRIPT,
     "zones.js": SCRIPT,
 ];

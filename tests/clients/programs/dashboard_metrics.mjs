@@ -1,7 +1,7 @@
 // The dashboard shows the same numbers for three nodes as their /metrics: dashboard_metrics.mjs A B C
 import assert from 'node:assert/strict';
 import net from 'node:net';
-import { open, screenshot, publish, text, until, member, memberIs } from './dashboard_page.mjs';
+import { epochOf, goTo, memberIs, open, screenshot, publish, text, until } from './dashboard_page.mjs';
 
 const urls = Object.fromEntries(['a', 'b', 'c'].map((name, index) => [name, process.argv[2 + index]]));
 /** Totals of an instance, by column of the table, with the metric. */
@@ -71,10 +71,11 @@ try {
   assert.notEqual(paint, null);
   console.log(`log: first paint after ${Math.round(paint)} ms`);
   await until('there are no findings', async () => (await text(page, '#verdict-words')) === 'All is well');
+  await goTo(page, 'Links');
   for (const [name, url] of Object.entries(urls)) {
     const members = await (await fetch(`${url}/v1/members`)).json();
     const epoch = String(members.find((one) => one.node === name).epoch);
-    await until(`the epoch of ${name} is shown`, async () => (await member(page, name).locator('[data-label=Epoch]').innerText()) === epoch);
+    await until(`the epoch of ${name} is shown`, async () => (await (name === 'a' ? text(page, '#links-note') : epochOf(page, name))).endsWith(epoch));
   }
   await until('the links are shown with their round-trip times', async () => (await page.locator('#topology .round-trip').count()) === 3);
   await until('all links are up', async () => (await page.locator('#topology line.edge[data-edge=up]').count()) === 3);

@@ -81,6 +81,12 @@ export const text = async (page, selector) => (await page.locator(selector).firs
 /** The table row of a member. */
 export const member = (page, name) => page.locator(`#members-table tr[data-node="${name}"]`);
 
+/** The epoch of a peer, as the table of links has it. */
+export const epochOf = (page, name) => page.locator(`#links-table tr[data-peer="${name}"] [data-label=Epoch]`).innerText();
+
+/** Opens a section by its link in the header. */
+export const goTo = (page, name) => page.getByRole('navigation').getByRole('link', { name }).click();
+
 /** Waits until the row of a member shows a state, in its attribute and its text. */
 export function memberIs(page, name, state) {
   return until(`${name} is ${state}`, async () => {

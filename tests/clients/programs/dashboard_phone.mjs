@@ -8,14 +8,14 @@ const isFolded = async (id) => (await page.locator(`#${id}`).getAttribute('data-
 try {
   await memberIs(page, 'b', 'alive');
   await until('idle instances are folded', async () => /^Show \d idle instances: /.test(await text(page, '#instances-idle')));
-  for (const id of ['members', 'alerts', 'gaps', 'subscriptions', 'groups', 'endpoints']) assert.ok(await isFolded(id), id);
+  for (const id of ['members', 'alerts', 'gaps', 'links', 'subscriptions', 'groups', 'endpoints']) assert.ok(await isFolded(id), id);
   console.log(`log: the page is ${await page.evaluate(() => document.documentElement.scrollHeight)} px long`);
   await screenshot(page, 'phone-idle-360-light');
 
   await page.getByRole('button', { name: 'Members' }).press('Enter');
-  assert.equal(await page.locator('#links-table').isVisible(), true, 'a title opens its section');
+  assert.equal(await page.locator('#members-table').isVisible(), true, 'a title opens its section');
   await page.getByRole('button', { name: 'Members' }).press('Enter');
-  assert.equal(await page.locator('#links-table').isVisible(), false, 'and folds it');
+  assert.equal(await page.locator('#members-table').isVisible(), false, 'and folds it');
   await page.getByRole('navigation').getByRole('link', { name: 'Endpoints' }).press('Enter');
   assert.equal(await isFolded('endpoints'), false, 'a link opens its section');
   await page.keyboard.press('6');

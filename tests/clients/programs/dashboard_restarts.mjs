@@ -1,6 +1,6 @@
 // Another node is killed and restarted, and then the one that serves the page: dashboard_restarts.mjs A B C
 import assert from 'node:assert/strict';
-import { member, memberIs, open, screenshot, publish, order, text, until } from './dashboard_page.mjs';
+import { epochOf, memberIs, open, screenshot, publish, order, text, until } from './dashboard_page.mjs';
 
 const [a, b] = process.argv.slice(2);
 for (const url of [a, b]) {
@@ -10,8 +10,8 @@ for (const url of [a, b]) {
 const { browser, page, watch } = await open(a);
 try {
   for (const [name, state] of [['a', 'self'], ['b', 'alive'], ['c', 'alive']]) await memberIs(page, name, state);
-  await until('the epoch of c is shown', async () => /^\d+$/.test(await member(page, 'c').locator('[data-label=Epoch]').innerText()));
-  const before = await member(page, 'c').locator('[data-label=Epoch]').innerText();
+  await until('the epoch of c is shown', async () => /^\d+$/.test(await epochOf(page, 'c')));
+  const before = await epochOf(page, 'c');
 
   await order('kill c');
   await memberIs(page, 'c', 'down');
@@ -35,7 +35,7 @@ try {
   await order('start c');
   await memberIs(page, 'c', 'alive');
   await until('it has a higher epoch', async () => {
-    const epoch = await member(page, 'c').locator('[data-label=Epoch]').innerText();
+    const epoch = await epochOf(page, 'c');
     return /^\d+$/.test(epoch) && Number(epoch) > Number(before);
   });
   await until('the finding is gone', async () => !(await text(page, '#findings')).includes('c is down'));

@@ -1,6 +1,6 @@
 // The section on services with three nodes, and the page with the answers of a mesh of 100: dashboard_services.mjs A B C
 import assert from 'node:assert/strict';
-import { member, open, order, screenshot, text, until } from './dashboard_page.mjs';
+import { goTo, member, open, order, screenshot, text, until } from './dashboard_page.mjs';
 
 const [a, b, c] = process.argv.slice(2);
 
@@ -42,7 +42,7 @@ await report(b, '<b>web', 'unhealthy', { error: '<i>refused' });
 const { browser, page, watch } = await open(a);
 try {
   const shows = (selector, words) => until(`${selector} shows ${words}`, async () => words.test(await text(page, selector)));
-  assert.equal(await page.locator('main > section').nth(1).getAttribute('id'), 'services');
+  assert.equal(await page.locator('main > section:visible').nth(1).getAttribute('id'), 'services');
   await shows('#findings', /<b>web is unhealthy on b\./);
   await shows('#services-table tbody tr', /unhealthy\s+<b>web\s+1 healthy, 1 unhealthy\s+b/);
   await page.locator('#services-table button').first().click();
@@ -59,6 +59,7 @@ try {
   await shows('#services-table tbody tr', /web\s+91 healthy, 2 unhealthy/);
   await shows('#members-table tbody tr', /ip-10-0-50-17\.eu-central-1\.compute\.internal/);
   assert.equal(await page.locator('#findings li').count(), 2);
+  await goTo(page, 'Links');
   assert.equal(await page.locator('#topology').isVisible(), false);
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth && document.body.scrollHeight < 4000));
   await screenshot(page, 'services-100-nodes');

@@ -1,6 +1,6 @@
 // A silence is made and ended on the page of a node, and marks an alert meanwhile: dashboard_silences.mjs NODE OTHER
 import assert from 'node:assert/strict';
-import { open, screenshot, text, until } from './dashboard_page.mjs';
+import { goTo, open, screenshot, text, until } from './dashboard_page.mjs';
 
 const [node, other] = process.argv.slice(2);
 const send = async (method, path, body) => assert.ok((await fetch(`${node}/v1/${path}`, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })).ok);
@@ -11,7 +11,7 @@ try {
   const shows = (selector, words) => until(`${selector} shows ${words}`, async () => words.test(await text(page, selector)));
   const click = (name) => page.locator('#silences').getByRole('button', { name, exact: true }).click();
   const mark = '#alerts-list [data-key^=backup_failure] .silenced';
-  await page.getByRole('navigation').getByRole('link', { name: 'Silences' }).click();
+  await goTo(page, 'Silences');
   await page.getByText('Add a silence').click();
   await page.fill('#silence-reason', '<b>new</b> disk');
   await click('Silence');

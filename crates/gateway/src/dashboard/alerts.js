@@ -2,19 +2,13 @@
 
 import { Children, byId, make, readStorage, setAttribute, setHidden, setText, writeStorage } from './dom.js';
 import { clock, count, duration, list, plural } from './format.js';
-import { createBadge } from './members.js';
+import { SEVERITIES, createBadge } from './members.js';
 import { getJson, postJson } from './node.js';
+import { alertLink } from './story.js';
 
 /** Any more are only counted. */
 const MAX_LISTED = 100;
 const BY = 'bellwether.acknowledges_as';
-
-const SEVERITIES = {
-  critical: ['■', 'critical'],
-  error: ['◆', 'error'],
-  warning: ['▲', 'warning'],
-  info: ['●', 'info'],
-};
 
 export class Alerts {
   /** All alerts that the node remembers, open ones first. */
@@ -58,9 +52,23 @@ function describeNotification({ recipient, notice, status, timestamp, error_reas
   return `${recipient}: ${notice} ${status} at ${clock(timestamp)}${reason ? ` (${reason})` : ''}`;
 }
 
+/** A link to the story of one of several affected hosts. */
+function createHost() {
+  const element = make('a');
+  return {
+    element,
+    update({ node, recovered, alert }) {
+      setText(element, recovered ? `${node} (recovered)` : node);
+      setAttribute(element, 'href', alertLink(alert, node));
+    },
+  };
+}
+
 function createAlert(reload) {
   const badge = createBadge();
-  const title = make('strong');
+  const title = make('a', { title: 'Show the story of its host' });
+  const affected = make('p', { class: 'affected' });
+  const hosts = new Children(affected, createHost);
   const state = make('span', { class: 'state' });
   const facts = make('p', { class: 'muted' });
   const taken = make('p', { class: 'taken' });
@@ -72,7 +80,7 @@ function createAlert(reload) {
   const form = make('form', { class: 'tools', hidden: true }, make('label', {}, 'As ', by), make('label', { class: 'wide' }, 'Note ', note),
     make('button', { class: 'primary' }, 'Acknowledge'), make('button', { type: 'button', class: 'cancel' }, 'Cancel'));
   const open = make('button', { type: 'button' }, 'Acknowledge…');
-  const element = make('li', {}, make('div', { class: 'line' }, badge.element, title, state, open), facts, silenced, told, taken, form, error);
+  const element = make('li', {}, make('div', { class: 'line' }, badge.element, make('strong', {}, title), state, open), facts, affected, silenced, told, taken, form, error);
   let id = null;
   const toggle = (isOpen) => {
     setHidden(form, !isOpen);
@@ -102,10 +110,12 @@ function createAlert(reload) {
       setAttribute(element, 'data-key', alert.key);
       badge.update(alert.severity, SEVERITIES[alert.severity] ?? ['?', alert.severity]);
       setText(title, alert.title);
+      setAttribute(title, 'href', alertLink(alert, alert.node));
       setText(state, alert.state === 'open' ? `open for ${duration(Date.now() - Date.parse(alert.raised_at))}` : alert.state);
       const context = Object.entries(alert.context ?? {}).map(([name, value]) => `; ${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`);
-      const nodes = (alert.nodes ?? []).map(({ node, recovered }) => (recovered ? `${node} (recovered)` : node));
-      if (nodes.length > 1) context.unshift(`; affects ${nodes.join(', ')}`);
+      const nodes = alert.nodes?.length > 1 ? alert.nodes : [];
+      hosts.show(nodes.map((host) => ({ ...host, alert })), ({ node }) => node);
+      setHidden(affected, nodes.length === 0);
       const often = alert.count > 1 ? `, ${count(alert.count)} times, last at ${clock(alert.last_seen)}` : '';
       setText(facts, `${alert.key}, raised at ${clock(alert.raised_at)} by ${alert.source} on ${alert.reporter ?? alert.node}${often}${alert.level === 'level1' ? '' : `, escalated to level ${alert.level.replace('level', '')}`}${context.join('')}`);
       const silences = alert.silenced ?? {};

@@ -22,7 +22,7 @@ const LEVELS = { warning: 'warn', info: 'note' };
  * @type {Record<string, string>}
  */
 const SECTIONS = {
-  node: 'members', address: 'members', links: 'members', names: 'members', versions: 'members', mtu: 'members', zones: 'members',
+  node: 'members', address: 'members', names: 'members', versions: 'members', mtu: 'links', zones: 'members',
   nats: 'members', storage: 'instances', disks: 'instances', messages: 'instances',
 };
 

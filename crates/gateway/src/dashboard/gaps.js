@@ -6,7 +6,7 @@ import { clock, count, plural } from './format.js';
 /** Maximum number of entries; the oldest are dropped. */
 const MAX_KEPT = 100;
 
-const CAUSES = {
+export const CAUSES = {
   slow_subscriber: 'this page read too slowly',
   disconnected: 'the stream was disconnected and resumes where it stopped',
   link_overrun: 'the link to their source was too slow',

@@ -11,6 +11,7 @@ import { Gaps } from './gaps.js';
 import { Groups } from './groups.js';
 import { Instances } from './instances.js';
 import { listenToKeys } from './keys.js';
+import { Links } from './links.js';
 import { Members } from './members.js';
 import { Zones } from './zones.js';
 import { Mesh, instanceTotals } from './mesh.js';
@@ -20,6 +21,7 @@ import { watchSnapshots } from './snapshots.js';
 import { Processes } from './processes.js';
 import { Services } from './services.js';
 import { Silences } from './silences.js';
+import { Story } from './story.js';
 import { Streams } from './streams.js';
 import { Subscriptions } from './subscriptions.js';
 import { Tail } from './tail.js';
@@ -70,9 +72,11 @@ const services = new Services(invalidate);
 const streams = new Streams(invalidate);
 const processes = new Processes(invalidate);
 const endpoints = new Endpoints(invalidate);
-const members = new Members(choose);
+const story = new Story(mesh, alerts, setScope);
+const members = new Members((name) => story.toggle(name));
+const links = new Links();
 const zones = new Zones();
-const topology = new Topology(choose);
+const topology = new Topology((name) => setScope(name === scope ? null : name));
 const instances = new Instances(redraw);
 const deadLetters = new DeadLetters({ mesh, invalidate });
 const groups = new Groups((group) => deadLetters.list(group));
@@ -82,7 +86,8 @@ const found = new Children(byId('findings'), createFinding);
 const nodeHealth = new Children(byId('nodes'), createNodeHealth);
 const metrics = createMetrics();
 
-byId('scope').addEventListener('change', (event) => choose(event.target.value || null));
+const scopeSelects = [byId('scope'), byId('links-scope')];
+for (const select of scopeSelects) select.addEventListener('change', () => setScope(select.value || null));
 listenToKeys(tail, folds);
 
 watchSnapshots({
@@ -165,9 +170,9 @@ function tick() {
   }
 }
 
-/** Selects a node, or deselects it. */
-function choose(name) {
-  scope = name === scope ? null : name;
+/** Shows the instances and links of one node, or with null those of the whole mesh. */
+function setScope(name) {
+  scope = name;
   redraw();
 }
 
@@ -190,10 +195,10 @@ function draw() {
   if (scope !== null && !mesh.nodes.has(scope)) scope = null;
   showSummary();
   showMetrics();
-  showScope();
-  members.show(mesh, scope, services.hosts, troubledNodes, judgement?.members);
+  scopeSelects.forEach(showScope);
+  story.show();
+  members.show(mesh, story.host, services.hosts, troubledNodes, judgement?.members);
   zones.show(mesh);
-  topology.show(mesh, scope);
   frame = requestAnimationFrame(drawRest);
 }
 
@@ -207,6 +212,9 @@ function drawRest() {
   instances.show(mesh, scope);
   tail.show(mesh);
   fold('gaps', gaps.show());
+  links.show(mesh, scope);
+  topology.show(mesh, scope);
+  fold('links', false);
   subscriptions.show(mesh.viewer);
   fold('subscriptions', false);
   fold('groups', groups.show(mesh, scope));
@@ -262,18 +270,18 @@ function showNodes(problems) {
   setText(byId('nodes-rest'), rest === 0 ? '' : `${plural(rest, 'node has', 'nodes have')} no problem.`);
 }
 
-/** A button that selects the node, with its worst problem as a symbol and all of them as text. */
+/** A button that opens the story of a host, with its worst problem as a symbol and all of them as text. */
 function createNodeHealth({ name }) {
   const shape = make('i', { 'aria-hidden': 'true' });
   const button = make('button', { type: 'button', 'data-node': name }, shape, name);
-  button.addEventListener('click', () => choose(name));
+  button.addEventListener('click', () => story.toggle(name));
   return {
     element: make('li', {}, button),
     update({ problems }) {
       const level = worstOf(problems) ?? 'good';
       const words = problems.map((finding) => finding.words).join('\n') || 'no problem';
       setAttribute(button, 'data-level', level);
-      setAttribute(button, 'aria-pressed', name === scope ? 'true' : 'false');
+      setAttribute(button, 'aria-pressed', name === story.host ? 'true' : 'false');
       setAttribute(button, 'aria-label', `${name}: ${words}`);
       setAttribute(button, 'title', words);
       setText(shape, LEVELS[level]);
@@ -346,8 +354,7 @@ function showMetrics() {
   setAttribute(metrics.alerts, 'data-level', open > 0 ? 'warn' : null);
 }
 
-function showScope() {
-  const select = byId('scope');
+function showScope(select) {
   const wanted = ['', ...mesh.list().map((node) => node.name)];
   const shown = [...select.options].map((option) => option.value);
   if (wanted.join('\n') !== shown.join('\n')) {

@@ -1,7 +1,7 @@
-// The tables of running and of absent members, and the links of one member.
+// The tables of running and of absent members.
 
 import { Children, byId, make, setAttribute, setHidden, setText, tableRow } from './dom.js';
-import { bytes, clock, count, duration, plural, rate, roundTrip } from './format.js';
+import { bytes, clock, count, duration, list, rate } from './format.js';
 import { isOverdue, remedy } from './lives.js';
 
 /** Symbol and label of each state. */
@@ -15,15 +15,15 @@ const STATES = {
   retiring: ['–', 'retiring'],
   unknown: ['?', 'unknown'],
 };
-const EDGES = {
-  up: ['●', 'linked'],
-  'one-way': ['▲', 'one way'],
-  broken: ['✕', 'not linked'],
-  unknown: ['?', 'unknown'],
+export const SEVERITIES = {
+  critical: ['■', 'critical'],
+  error: ['◆', 'error'],
+  warning: ['▲', 'warning'],
+  info: ['●', 'info'],
 };
 
-const LABELS = ['State', 'Node', 'Tags', 'Host CPU', 'Host memory', 'Up for', 'Published/s', 'Own CPU', 'Own memory', 'Version', 'Epoch'];
-const NUMBERS = ['Host CPU', 'Host memory', 'Up for', 'Published/s', 'Own CPU', 'Own memory', 'Epoch'];
+const LABELS = ['State', 'Node', 'Tags', 'Host CPU', 'Host memory', 'Up for', 'Published/s', 'Own CPU', 'Own memory', 'Version'];
+const NUMBERS = ['Host CPU', 'Host memory', 'Up for', 'Published/s', 'Own CPU', 'Own memory'];
 
 /** In a larger mesh, links are not drawn, members with problems come first, and only links with problems are listed. */
 export const MAX_DRAWN = 10;
@@ -31,44 +31,35 @@ export const MAX_DRAWN = 10;
 /** Tags as `dc=fra1 role=web`. */
 export const tagsText = (tags = {}) => Object.entries(tags).map(([name, value]) => `${name}=${value}`).join(' ');
 
+/** Names the carriers of a link; empty for a direct link. */
+export const carriedWords = (carriers) => (carriers?.length ? ` carried by ${list(carriers)}` : '');
+
 const percent = (number) => (Number.isFinite(number) ? `${Math.round(number)} %` : '–');
 
 export class Members {
   #rows;
-  #absent = new Children(byId('absent-table').tBodies[0], createAbsent);
-  #links = new Children(byId('links-table').tBodies[0], createLink);
+  #absent;
 
   constructor(onChoose) {
     this.#rows = new Children(byId('members-table').tBodies[0], (item) => createMember(item, onChoose));
+    this.#absent = new Children(byId('absent-table').tBodies[0], (life) => createAbsent(life, onChoose));
   }
 
   /** `hosts` has the tags and the load of each host, `troubled` the names of the members with a problem, and `counted` how many are up. */
   show(mesh, chosen, hosts, troubled, counted) {
     const isCrowded = mesh.list().length > MAX_DRAWN;
     const members = isCrowded ? mesh.list().toSorted((a, b) => troubled.has(b.name) - troubled.has(a.name)) : mesh.list();
-    setAttribute(byId('members-split'), 'data-crowded', isCrowded);
     const host = ({ name }) => (Object.hasOwn(hosts, name) ? hosts[name] : undefined);
     this.#rows.show(members.map((node) => ({ mesh, node, host: host(node), isChosen: node.name === chosen })), ({ node }) => `member ${node.name}`);
     this.#absent.show(mesh.absent(), ({ node }) => node);
     setHidden(byId('absent'), mesh.absent().length === 0);
-    setText(byId('members-note'), counted === undefined ? '' : `${count(counted.up)} of ${count(counted.all)} up, as seen by ${mesh.viewer ?? 'this node'}. Select one to see only its metrics.`);
-    const from = mesh.nodes.get(chosen ?? mesh.viewer);
-    let others = from ? members.filter((node) => node !== from) : [];
-    let title = from ? `Links of ${from.name}` : 'Links';
-    if (from && isCrowded && chosen === null) {
-      others = others.filter((other) => mesh.isUp(other) && mesh.link(from, other).state !== 'up');
-      title += `: ${others.length === 0 ? 'all running members are linked' : 'only those with a problem'}. Select a member to see all of its links.`;
-    }
-    setText(byId('links-title'), title);
-    setHidden(byId('links-title'), members.length < 2);
-    setHidden(byId('links-table'), others.length === 0);
-    this.#links.show(others.map((other) => ({ mesh, from, other })), ({ other }) => `link ${other.name}`);
+    setText(byId('members-note'), counted === undefined ? '' : `${count(counted.up)} of ${count(counted.all)} up, as seen by ${mesh.viewer ?? 'this node'}. Select one to see its story.`);
   }
 }
 
 function createMember({ node }, onChoose) {
   const { element, cells } = tableRow(LABELS, NUMBERS);
-  const [state, name, tags, hostCpu, hostMemory, uptime, published, cpu, memory, version, epoch] = cells;
+  const [state, name, tags, hostCpu, hostMemory, uptime, published, cpu, memory, version] = cells;
   const badge = createBadge();
   state.append(badge.element);
   const button = make('button', { type: 'button', class: 'choose' });
@@ -85,7 +76,7 @@ function createMember({ node }, onChoose) {
       setAttribute(element, 'aria-selected', isChosen ? 'true' : 'false');
       const changed = mesh.parting(node) ? mesh.lives.get(node.name).since : node.sawChange && node.since;
       const since = changed ? ` since ${clock(changed)}` : '';
-      badge.update(shown, STATES[shown] ?? ['?', shown], since);
+      badge.update(shown, STATES[shown] ?? ['?', shown], carriedWords(mesh.lives.get(node.name)?.carried_by) || since);
       setText(button, node.name);
       setAttribute(button, 'aria-pressed', isChosen ? 'true' : 'false');
       const { snapshot } = node;
@@ -101,15 +92,16 @@ function createMember({ node }, onChoose) {
       setText(memory, isFresh && snapshot.process?.resident_bytes ? bytes(snapshot.process.resident_bytes) : '–');
       const status = snapshot ?? mesh.nodes.get(mesh.viewer)?.knownMembers.get(node.name);
       setText(version, status?.version ?? '–');
-      setText(epoch, status?.epoch ?? '–');
-      setAttribute(epoch, 'title', status ? `started at ${clock(status.epoch)}` : null);
     },
   };
 }
 
-function createAbsent() {
+function createAbsent({ node }, onChoose) {
   const { element, cells } = tableRow(['State', 'Node', 'Expected back']);
   const [state, name, back] = cells;
+  const button = make('button', { type: 'button', class: 'choose' }, node);
+  button.addEventListener('click', () => onChoose(node));
+  name.append(button);
   const badge = createBadge();
   state.append(badge.element);
   return {
@@ -122,42 +114,7 @@ function createAbsent() {
       else if (isOverdue(life, Date.now())) [colour, symbol, words] = ['suspect', '▲', `overdue since ${clock(life.back_by)}: ${remedy(life)}`];
       setAttribute(element, 'data-absent', life.node);
       badge.update(colour, [symbol, life.state], life.since ? ` since ${clock(life.since)}` : '');
-      setText(name, life.node);
       setText(back, words);
-    },
-  };
-}
-
-function createLink() {
-  const { element, cells } = tableRow(['Link', 'State', 'Round trip', 'Lanes'], ['Round trip']);
-  const [name, state, trip, lanes] = cells;
-  const badge = createBadge();
-  state.append(badge.element);
-  const list = new Children(lanes, createLane);
-  return {
-    element,
-    update({ mesh, from, other }) {
-      const link = mesh.link(from, other);
-      setText(name, `${from.name} – ${other.name}`);
-      badge.update(link.state, EDGES[link.state], '');
-      setAttribute(element, 'data-edge', link.state);
-      const own = from.snapshot?.links.find((link) => link.peer === other.name);
-      const isUp = mesh.isUp(from) && mesh.isUp(other) && !mesh.isSilent(from);
-      setText(trip, isUp && own ? roundTrip(own.round_trip_us) : '–');
-      const rows = isUp && own ? own.lanes : [];
-      list.show(rows.map((lane) => ({ lane, rates: from.lanes.get(`${other.name} ${lane.lane}`) })), ({ lane }) => lane.lane);
-    },
-  };
-}
-
-function createLane() {
-  const element = make('span', { class: 'lane' });
-  return {
-    element,
-    update({ lane, rates }) {
-      const flow = rates ? ` ${bytes(rates.sent)} out, ${bytes(rates.received)} in` : '';
-      setText(element, `${lane.lane}${flow}, ${count(lane.lost_packets)} lost`);
-      setAttribute(element, 'title', `window ${bytes(lane.congestion_window_bytes)}, largest packet ${plural(lane.mtu_bytes, 'byte')}`);
     },
   };
 }

@@ -113,7 +113,7 @@ export class Tail {
     const showsSnapshots = pattern.startsWith('$');
     setHidden(byId('tail-error'), true);
     this.#live = null;
-    const stream = new EventStream(`v1/subscribe?${query}&from=last:${BEGIN_WITH}&format=sse`, {
+    const stream = new EventStream(`v1/subscribe?${query}&from=last:${BEGIN_WITH}&records=true&format=sse`, {
       silenceMs: SILENCE_MS,
       lastEventId,
       onState: (state, words, reason) => {
@@ -326,7 +326,7 @@ function createRow(onOpen) {
       if (shown === message) return;
       shown = message;
       setAttribute(element, 'id', `message-${message.number}`);
-      const texts = [exactClock(message.timestamp), message.instance, message.topic, message.event, message.originating_node, message.payloadText.slice(0, PREVIEW_CHARACTERS)];
+      const texts = [exactClock(message.timestamp), message.instance, message.topic, message.event, message.originating_node, (message.record?.text ?? message.payloadText).slice(0, PREVIEW_CHARACTERS)];
       for (const [index, text] of texts.entries()) setText(cells[index], text);
     },
   };

@@ -3,10 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use bellwether_tests::deadline::eventually;
 use bellwether_tests::program::{Finished, bellwether};
 use bellwether_tests::{Lab, Process, WebhookReceiver};
 
 use crate::program::node_js_with_orders;
+
+/// The configuration with which the order `restart` starts a node.
+const CONFIG: &str = "bellwether.toml";
 
 /// The nodes of a test. The browser program can order them to be killed and restarted.
 struct NodeController {
@@ -41,6 +45,36 @@ impl NodeController {
                 let seed = self.running.values().next().expect("another node is running");
                 let node = self.lab.restart(&killed, seed).await;
                 self.running.insert(name.to_owned(), node);
+            }
+            "copied" => {
+                // The last messages of the story are its alert, a log line, and a report of health.
+                for (instance, text, times) in [
+                    ("alerts", "disk_errors", 1),
+                    ("logging", "I/O error", 1),
+                    ("health", r#""db""#, 4),
+                ] {
+                    let holders = || self.running.keys().filter(|holder| *holder != name);
+                    let has_it = |holder: &String| {
+                        let folder = self.lab.folder().join(format!("{holder}/history/{instance}/{name}"));
+                        let files = folder.read_dir().into_iter().flatten();
+                        let bytes = Vec::from_iter(files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()));
+                        String::from_utf8_lossy(&bytes).matches(text).count() >= times
+                    };
+                    eventually(text, async || holders().any(has_it)).await;
+                }
+            }
+            "restart" => {
+                let mut node = self.running.remove(name).expect("the node is running");
+                assert_eq!(node.terminate().await, 0);
+                let again = self
+                    .lab
+                    .node(name)
+                    .listen(node.mesh())
+                    .http(node.http())
+                    .with_integration();
+                let config = self.lab.folder().join(CONFIG);
+                self.running
+                    .insert(name.to_owned(), again.config(&config).start().await);
             }
             _ => panic!("unknown order `{verb} {name}`"),
         }
@@ -78,6 +112,20 @@ async fn the_dashboard_shows_lost_hosts_also_once_they_are_acknowledged() {
     }
     NodeController::new(lab, nodes)
         .run_program("dashboard_losses.mjs", &[])
+        .await;
+}
+
+#[tokio::test]
+async fn the_dashboard_tells_the_story_of_a_dead_host_after_all_others_have_restarted() {
+    let (lab, receiver) = (Lab::default(), WebhookReceiver::start().await);
+    let on_call = format!(
+        "[[endpoints]]\nname = 'on-call'\nkind = 'slack'\nurl = '{}'",
+        receiver.url("/in")
+    );
+    let config = lab.write(CONFIG, &on_call);
+    let nodes = lab.three_with(|node| node.config(&config).with_integration()).await;
+    NodeController::new(lab, nodes)
+        .run_program("dashboard_story.mjs", &[])
         .await;
 }
 
