@@ -131,6 +131,11 @@ def check_chart() -> None:
     check_refused({"storage": {"size": "4Gi"}}, bare.all, "Add volumes")
     check_refused({"storage": {"size": "none"}}, claimed.all, "cannot remove")
     check_refused({"seeds": ["192.0.2.1:7400"]}, [], "networkPolicy.mesh")
+    for carry in (False, True):
+        nodes = render(CHART, {"carry": carry, "networkPolicy": {"mesh": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}}, None)
+        rules = nodes.of("NetworkPolicy")[0]["spec"]["ingress"]
+        opened = sum({"port": 7400, "protocol": "TCP"} in rule["ports"] for rule in rules)
+        expect((nodes.settings.get("carry", False), opened) == (carry, 2 * carry), f"`carry` is {carry}: only carriers admit TCP 7400")
     for tag in ("0.2.0", "0.3.0", "0.30.0", "latest"):
         pinned = render(CHART, {"image": {"tag": tag}}, None)
         expect(pinned.votes == (tag != "0.3.0"), f"the image {tag}: only 0.3 gets `stream_votes` turned off")

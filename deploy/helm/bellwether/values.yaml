@@ -34,6 +34,9 @@ domainFromZone: false
 # created through them live at the lasting nodes in `seeds`, and are refused if there are none.
 ephemeral: false
 
+# Makes the nodes carriers, for hosts that cannot reach all others by UDP. Opens TCP 7400, also for `networkPolicy.mesh`.
+carry: false
+
 secret:
   # A secret whose key `secret` contains the output of `bellwether secret new`. Default: RELEASE-secret.
   name: ""

@@ -1,5 +1,6 @@
 # Nodes may connect to each other. Pods with the label below, in any namespace, and all pods in the namespace `monitoring` may
 # connect to the HTTP port. Probes come from the pod's host, which network plugins always allow.
+# For nodes with `carry = true`, add a rule that admits TCP 7400 from the hosts that they carry.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

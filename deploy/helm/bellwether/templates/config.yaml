@@ -17,6 +17,9 @@ data:
     {{- if .Values.ephemeral }}
     ephemeral = true
     {{- end }}
+    {{- if .Values.carry }}
+    carry = true
+    {{- end }}
     seeds = {{ prepend (.Values.seeds | default list) (printf "%s-mesh:7400" (include "bellwether.name" .)) | toJson }}
     drain_timeout_ms = {{ mul (include "bellwether.drain" .) 1000 }}
     {{- with include "bellwether.copy" . }}

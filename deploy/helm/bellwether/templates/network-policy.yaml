@@ -22,12 +22,20 @@ spec:
       ports:
         - port: 7400
           protocol: UDP
+        {{- if $.Values.carry }}
+        - port: 7400
+          protocol: TCP
+        {{- end }}
     {{- with .Values.networkPolicy.mesh }}
     - from:
         {{- toYaml . | nindent 8 }}
       ports:
         - port: 7400
           protocol: UDP
+        {{- if $.Values.carry }}
+        - port: 7400
+          protocol: TCP
+        {{- end }}
     {{- end }}
     {{- with .Values.networkPolicy.from }}
     - from:
@@ -48,12 +56,19 @@ spec:
       ports:
         - port: 7400
           protocol: UDP
+        {{- if $.Values.carry }}
+        - port: 7400
+          protocol: TCP
+        {{- end }}
     {{- with .Values.networkPolicy.mesh }}
     # These nodes may listen on any port.
     - to:
         {{- toYaml . | nindent 8 }}
       ports:
         - protocol: UDP
+        # To carriers.
+        - port: 7400
+          protocol: TCP
     {{- end }}
     # DNS.
     - ports:

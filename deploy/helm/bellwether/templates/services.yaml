@@ -15,6 +15,11 @@ spec:
     - name: mesh
       port: 7400
       protocol: UDP
+    {{- if .Values.carry }}
+    - name: carry
+      port: 7400
+      protocol: TCP
+    {{- end }}
 ---
 # For clients.
 apiVersion: v1

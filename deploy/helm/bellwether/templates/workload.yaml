@@ -157,6 +157,11 @@ spec:
             - name: mesh
               containerPort: 7400
               protocol: UDP
+            {{- if .Values.carry }}
+            - name: carry
+              containerPort: 7400
+              protocol: TCP
+            {{- end }}
             - name: http
               containerPort: 7480
             {{- if include "bellwether.nats" . }}
