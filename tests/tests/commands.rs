@@ -124,7 +124,7 @@ async fn the_demo_exits_with_0_on_ctrl_c() {
     let mut demo = spawn(&mut command(&lab, "", "bellwether demo"));
     let mut lines = BufReader::new(demo.stdout.take().unwrap()).lines();
     let mut shown = Vec::new();
-    while shown.len() < 7 {
+    while shown.len() < 4 {
         let line = soon("the demo shows deliveries", lines.next_line()).await.unwrap();
         shown.push(line.expect("the demo is still running"));
     }

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use crate::program::run::{Run, bellwether, lines_of, run, signal};
 
-/// Starts a demo that runs until it is stopped. Only its standard error can be read.
+/// Starts a demo that runs until it is stopped.
 fn start_demo() -> Child {
     bellwether(&["demo"])
-        .stdout(Stdio::null())
+        .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap()
@@ -89,31 +89,34 @@ fn the_commands_that_the_demo_prints_work_in_another_terminal() {
 }
 
 #[test]
-fn the_demo_kills_a_node_and_loses_nothing() {
+fn the_demo_tells_its_story_and_loses_nothing() {
     let mut demo = start_demo();
     let mut shown = lines_of(demo.stderr.take());
-    let mut told = Vec::new();
-    for line in shown
-        .by_ref()
-        .filter(|line| line.starts_with("==>") || line.starts_with("error"))
-    {
-        let is_last = line.contains("No message was lost");
-        told.push(line);
-        if is_last {
-            break;
-        }
-    }
+    let told = Vec::from_iter(
+        shown
+            .by_ref()
+            .take_while(|line| line != "The nodes run on until Ctrl-C."),
+    );
     signal(&demo, Signal::TERM);
-    told.extend(shown);
+    assert_eq!(shown.next(), None, "the demo is quiet after its story");
     assert!(demo.wait().unwrap().success(), "{told:#?}");
+    let mut rest = told.iter();
     for words in [
+        "$ bellwether services",
+        "would page: db is unhealthy on c",
+        "$ bellwether silence add",
         "killed with SIGKILL",
-        "an alert is open",
-        "new home",
+        "an alert is open: Node c is down",
+        "I/O error",
         "shipping = free",
         "c is back",
         " 0 missing",
     ] {
-        assert!(told.iter().any(|line| line.contains(words)), "{words}: {told:#?}");
+        assert!(rest.any(|line| line.contains(words)), "{words}: {told:#?}");
     }
+    assert_eq!(
+        lines_of(demo.stdout.take()).count(),
+        4,
+        "the titles, and three messages"
+    );
 }

@@ -1,9 +1,9 @@
 //! `bellwether demo`: three nodes that find each other, publish and receive, and go on when one is killed.
 
-mod failure_scene;
 mod ledger;
 mod messages;
 mod nodes;
+mod story;
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -17,9 +17,9 @@ use clap::Args;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use self::failure_scene::{KILLED, Progress};
 use self::ledger::Ledger;
 use self::nodes::Nodes;
+use self::story::{KILLED, Progress};
 use crate::duration;
 use crate::failure::{Failure, print_stderr};
 use crate::message_line;
@@ -33,6 +33,9 @@ const DELIVERIES_QUEUE: usize = 256;
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for the last messages to arrive.
 const LAST_DELIVERIES_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// As text, only the first messages are printed, each once.
+const PRINTED_MESSAGES: usize = 3;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -49,20 +52,15 @@ Dashboard: URL/dashboard
 NATS clients: nats://ADDRESS
 In another terminal:
   PROGRAM --node URL sub alerts 'system_alerts:*'
-  PROGRAM --node URL pub alerts system_alerts:critical --event critical_alert '{\"message\":\"disk full\"}'
-";
+  PROGRAM --node URL pub alerts system_alerts:critical --event critical_alert '{\"message\":\"disk full\"}'";
 
-/// Shown at the end, with the program for `PROGRAM`.
+/// Shown after the summary, with the program for `PROGRAM`.
 const NEXT_STEPS: &str = "
-To do the same by hand, start each node in its own terminal after `export SECRET_KEY_BASE=...`:
-  PROGRAM secret new                 generates the secret, the same for all three
-  PROGRAM start --name a --listen 127.0.0.1:7400 --http 127.0.0.1:7480
-  PROGRAM start --name b --listen 127.0.0.1:7401 --http 127.0.0.1:7481 --seed 127.0.0.1:7400
-  PROGRAM start --name c --listen 127.0.0.1:7402 --http 127.0.0.1:7482 --seed 127.0.0.1:7400
-  PROGRAM --node http://127.0.0.1:7482 sub alerts 'system_alerts:*'
-  PROGRAM --node http://127.0.0.1:7480 pub alerts system_alerts:critical '{\"message\":\"disk full\"}'";
+The tutorial does the same by hand, and `PROGRAM --help` says where it is. It begins with:
+  export SECRET_KEY_BASE=$(PROGRAM secret new)
+  PROGRAM start --name a";
 
-/// Run a demo mesh of three nodes, and kill one of them
+/// Watch three nodes tell of a failing service and a dead host
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
     /// Run time, such as `5s` or `2m` [default: until Ctrl-C]
@@ -83,6 +81,7 @@ impl Demo {
                 format,
                 output: Output::stdout(),
                 renderer: theme.renderer(),
+                printed: 0,
             };
             let outcome = self.show(&mut nodes, &mut signals, printer).await;
             nodes.stop().await;
@@ -102,9 +101,6 @@ impl Demo {
         ));
         let clients = nodes.clients.clone();
         let mut deliveries = subscribe(&clients).await?;
-        print_stderr(
-            "They publish in turn, two messages per second, and every node receives all of them. Ctrl-C ends it.",
-        );
         let typed = std::env::args_os().next().unwrap_or_else(|| "bellwether".into());
         let program = in_a_shell(Path::new(&typed));
         let for_clients = FOR_CLIENTS.replace("URL", &format!("http://{}", nodes.http[0]));
@@ -114,13 +110,25 @@ impl Demo {
                 .replace("PROGRAM", &program),
         );
 
+        let next_steps = NEXT_STEPS.replace("PROGRAM", &program);
+        let until = self
+            .duration
+            .map_or("Ctrl-C", |_| "the time of --for is over, or Ctrl-C");
+        let closing = format!(
+            "{next_steps}\n\nThe story of c: http://{}/dashboard#story?host=c\nThe nodes run on until {until}.",
+            nodes.http[0]
+        );
+        story::tell(
+            "The nodes publish in turn, twice a second. A subscriber at each node receives all messages, such as:",
+        );
         printer.print_titles()?;
         let progress = RefCell::new(Progress {
             ledger: Ledger::new(NAMES.len()),
             unbilled: None,
             is_killed: false,
+            is_told: false,
         });
-        let mut scene = Box::pin(failure_scene::play(nodes, &progress));
+        let mut story = Box::pin(story::play(nodes, &progress, &closing));
         let mut ticks = interval(PUBLISH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut end = pin!(sleep(self.duration.unwrap_or(Duration::MAX)));
@@ -136,12 +144,15 @@ impl Demo {
                     publish(&clients, number, &progress).await?;
                     number += 1;
                 }
-                Err(err) = &mut scene => return Err(err.into()),
+                Err(err) = &mut story => return Err(err.into()),
             }
         }
-        drop(scene);
+        drop(story);
         let Progress {
-            mut ledger, is_killed, ..
+            mut ledger,
+            is_killed,
+            is_told,
+            ..
         } = progress.into_inner();
         if is_killed {
             print_stderr("\nNode c is not back yet. The messages that wait for it are not counted.");
@@ -158,12 +169,15 @@ impl Demo {
         if let Ok(printed) = timeout(LAST_DELIVERIES_TIMEOUT, last_deliveries).await {
             printed?;
         }
-        print_stderr(format_args!("\n{ledger}"));
-        if ledger.is_clean() {
-            print_stderr(NEXT_STEPS.replace("PROGRAM", &program));
-            return Ok(());
+        if !ledger.is_clean() {
+            return Err(Failure::new(format!(
+                "not every message reached every node once and in order: {ledger}"
+            )));
         }
-        Err(Failure::new("not every message reached every node once and in order"))
+        if !is_told {
+            print_stderr(format_args!("\n{ledger}\n{next_steps}"));
+        }
+        Ok(())
     }
 }
 
@@ -177,8 +191,6 @@ async fn subscribe(clients: &[Client; 3]) -> Result<mpsc::Receiver<(usize, Deliv
         let subscription = subscribed.with_context(|| format!("cannot subscribe at {}", NAMES[node]))?;
         tokio::spawn(forward(subscription, node, sender.clone()));
     }
-    let patterns = patterns.map(|(instance, pattern)| format!("{instance} {pattern}"));
-    print_stderr(format_args!("Each has a subscriber of {}.", patterns.join(", ")));
     Ok(deliveries)
 }
 
@@ -240,6 +252,8 @@ struct Printer {
     format: Format,
     output: Output,
     renderer: Renderer,
+    /// Number of messages that were printed as text.
+    printed: usize,
 }
 
 impl Printer {
@@ -272,7 +286,10 @@ impl Printer {
         let json = [format!(r#"{{"received_on":"{}","#, NAMES[node]).as_bytes(), fields].concat();
         match self.format {
             Format::Json => self.output.line(json)?,
+            // Each message is shown where it arrives at the next node.
+            Format::Text if self.printed == PRINTED_MESSAGES || message.id.node.as_str() != NAMES[(node + 2) % 3] => {}
             Format::Text => {
+                self.printed += 1;
                 let text = self.renderer.render(&json).context("cannot read our own JSON")?;
                 self.output.line(text)?;
             }

@@ -9,10 +9,13 @@ use anyhow::Context;
 use bellwether::config::DEFAULT_HTTP;
 use bellwether_client::Client;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::NAMES;
+use super::story::KILLED;
 use crate::commands::message_command::{Guard, Running};
 use crate::commands::secret;
 use crate::failure::Failure;
@@ -26,6 +29,30 @@ const ATTEMPTS: usize = 4;
 const NATS_PORT: u16 = 4222;
 const NO_CLIENT: &str = "cannot create a client";
 
+/// Stands for the database that node `c` checks: a port that accepts connections.
+pub(super) struct Database {
+    address: SocketAddr,
+    accepting: AbortOnDropHandle<()>,
+}
+
+impl Database {
+    pub(super) fn start() -> anyhow::Result<Self> {
+        let socket = TcpSocket::new_v4()?;
+        socket
+            .bind((Ipv4Addr::LOCALHOST, 0).into())
+            .context("cannot find a free TCP port on 127.0.0.1")?;
+        let listener = socket.listen(8)?;
+        Ok(Self {
+            address: listener.local_addr()?,
+            accepting: AbortOnDropHandle::new(tokio::spawn(async move { while listener.accept().await.is_ok() {} })),
+        })
+    }
+
+    pub(super) fn stop(&self) {
+        self.accepting.abort();
+    }
+}
+
 /// The three nodes. Dropping them kills them.
 pub(super) struct Nodes {
     processes: [Option<Running>; 3],
@@ -35,13 +62,14 @@ pub(super) struct Nodes {
     pub(super) http: [SocketAddr; 3],
     /// The NATS listener of the first node.
     pub(super) nats: SocketAddr,
+    pub(super) database: Database,
     secret: String,
     guard: Guard,
     data: TempDir,
 }
 
 impl Nodes {
-    /// Chooses ports and a secret. Starts nothing yet.
+    /// Chooses ports and a secret. Starts no node yet.
     pub(super) fn new() -> Result<Self, Failure> {
         let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         // All sockets are held until the end, so that no port is chosen twice.
@@ -67,6 +95,7 @@ impl Nodes {
             mesh: [udp()?, udp()?, udp()?],
             http,
             nats: tcp(NATS_PORT)?,
+            database: Database::start()?,
             secret: secret::random()?.as_str().to_owned(),
             // A container image may have no shell. There, all processes end together anyway.
             guard: Guard::start().unwrap_or_default(),
@@ -99,11 +128,9 @@ impl Nodes {
 
     /// Starts a node, with the data that it had before.
     pub(super) fn start(&mut self, node: usize) -> anyhow::Result<()> {
-        let program = std::env::current_exe().context("cannot find this program's own file")?;
         let log = std::fs::File::create(self.log(node)).context("cannot create the log of a node")?;
-        let mut command = Command::new(program);
-        // The user's settings are meant for other nodes.
-        command.env_clear().env("SECRET_KEY_BASE", &self.secret);
+        let mut command = this_program()?;
+        command.env("SECRET_KEY_BASE", &self.secret);
         command.args(["start", "--name", NAMES[node]]);
         command.arg("--data-dir").arg(self.data.path().join(NAMES[node]));
         command.args([
@@ -116,9 +143,23 @@ impl Nodes {
             0 => command.args(["--nats", &self.nats.to_string()]),
             _ => command.args(["--seed", &self.mesh[0].to_string()]),
         };
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        if node == KILLED {
+            let (file, address) = (self.data.path().join("checks.toml"), self.database.address);
+            let check = format!("[checks.db]\ntcp = '{address}'\ninterval_ms = 1000\ngrace_ms = 1000\n");
+            std::fs::write(&file, check).context("cannot write the configuration of a node")?;
+            command.arg("--config").arg(file);
+        }
+        command.stdout(Stdio::null()).stderr(log);
         self.processes[node] = Some(self.guard.run(&mut command)?);
         Ok(())
+    }
+
+    /// Runs a command against the first node, and returns its standard output.
+    pub(super) async fn run(&self, arguments: &str) -> anyhow::Result<String> {
+        let mut command = this_program()?;
+        command.env("BELLWETHER_NODE", format!("http://{}", self.http[0]));
+        let output = command.args(arguments.split(' ')).kill_on_drop(true).output().await?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Ends a node by SIGKILL.
@@ -179,4 +220,11 @@ impl Nodes {
     fn log(&self, node: usize) -> PathBuf {
         self.data.path().join(format!("{}.log", NAMES[node]))
     }
+}
+
+fn this_program() -> anyhow::Result<Command> {
+    let mut command = Command::new(std::env::current_exe().context("cannot find this program's own file")?);
+    // The user's settings are meant for other nodes.
+    command.env_clear().stdin(Stdio::null());
+    Ok(command)
 }
