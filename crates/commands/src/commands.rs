@@ -71,16 +71,25 @@ macro_rules! commands {
 }
 
 commands! {
+    "Every day" {
+        Top(top::Top),
+        Services(services::Services),
+        Alerts(alerts::Alerts),
+        Ack(alerts::Acknowledge),
+        Silence(silence::Silence),
+        Logs(logs::Logs),
+        Members(lists::Members),
+        Doctor(doctor::Doctor),
+        Pub(publish::Publish),
+        Sub(sub::Sub),
+    }
     "Run a node" {
         Start(start::Start),
         Demo(demo::Demo),
     }
-    "Publish and receive messages" {
-        Pub(publish::Publish),
+    "More about messages" {
         Later(later::Later),
-        Sub(sub::Sub),
         Tail(tail::Tail),
-        Logs(logs::Logs),
         Trace(trace::Trace),
         Request(request::Request),
         Reply(reply::Reply),
@@ -102,20 +111,13 @@ commands! {
         Say(say::Say),
         Broadcast(broadcast::Broadcast),
     }
-    "See the state of the mesh" {
-        Services(services::Services),
-        Members(lists::Members),
+    "Look into one node" {
         Instances(lists::Instances),
         Subscribers(lists::Subscribers),
-        Top(top::Top),
-        Doctor(doctor::Doctor),
         Healthcheck(healthcheck::Healthcheck),
     }
-    "Handle reports and alerts" {
+    "Handle reports" {
         Integration(integration::Integration),
-        Alerts(alerts::Alerts),
-        Ack(alerts::Acknowledge),
-        Silence(silence::Silence),
         Thresholds(thresholds::Thresholds),
         Health(health::Health),
         Subsystems(subsystems::Subsystems),

@@ -64,7 +64,7 @@ fn the_program_lists_every_command_in_its_group_on_one_line() {
         rest = &rest[at + line.len() - 1..];
         assert!(manual.contains(&format!("`{name}`")), "the manual lacks {name}");
     }
-    assert!(help.contains("\nCommands:\n\nRun a node\n  start "), "{help}");
+    assert!(help.contains("\nCommands:\n\nEvery day\n  top "), "{help}");
     assert!(help.contains("\n\nOptions:\n      --ca <FILE> "), "{help}");
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct Drain {
     node: NodeOptions,
 }
 
-/// Make a node leave the mesh and stop, without waiting for clients
+/// Stop or retire a node; to wait for its clients, take `drain`
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
     /// Retire: pass streams and copies to other nodes, then leave for good. The node and the members forget each other

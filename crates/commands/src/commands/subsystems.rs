@@ -20,7 +20,7 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Pause before a node that is away is asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// List subsystems, or wait until they are ready
+/// Wait until subsystems have started; for health, take `services`
 #[derive(Debug, Args)]
 pub(crate) struct Subsystems {
     /// Subsystems that must be ready, each at any node, or as NAME@NODE [default: list all]

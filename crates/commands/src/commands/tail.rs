@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::past::Period;
 use crate::theme::PrintOptions;
 
-/// Follow the messages of the whole mesh, one line each
+/// Follow all instances; for logs take `logs`, in scripts `sub`
 #[derive(Debug, Args)]
 pub(crate) struct Tail {
     /// Instances to follow, each with an optional topic pattern [default: all ten]

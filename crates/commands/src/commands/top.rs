@@ -48,7 +48,7 @@ const ROSTER_PAUSE: Duration = Duration::from_secs(1);
 /// Most keys that are processed before the next redraw.
 const MAX_KEYS_PER_REDRAW: usize = 64;
 
-/// Watch members, services, instances, groups and streams live
+/// Watch problems, services, members, groups and streams live
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     /// View to open first [default: members; the live display without `--sort` opens on problems and services]
