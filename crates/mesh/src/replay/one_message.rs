@@ -25,7 +25,7 @@ pub async fn find_message(broker: &Broker, mesh: Option<&Mesh>, id: &MessageId, 
     }
     let mesh = mesh?;
     let source = mesh.shared.sources.of(&id.node)?.source.clone();
-    let mut parts = mesh.replay(&source, instance, &patterns, start, seq);
+    let mut parts = mesh.replay(&source, instance, (&patterns, None), start, seq);
     loop {
         let part = parts.recv().await?.ok()?;
         if !part.deliveries.is_empty() {
