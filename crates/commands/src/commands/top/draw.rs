@@ -1,7 +1,7 @@
 //! Draws the screen. Pure: the result depends on the arguments only.
 
 use bellwether_message::Severity;
-use bellwether_problems::Problem;
+use bellwether_problems::Judged;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -47,7 +47,7 @@ pub(super) struct Header {
     /// Why no data arrives; none while it does.
     pub(super) error: Option<String>,
     /// The problems, worst first. All views show the worst, and that of the services lists the others.
-    pub(super) problems: Vec<Problem>,
+    pub(super) problems: Vec<Judged>,
     /// False while the first answers of the nodes are awaited.
     pub(super) is_checked: bool,
 }
@@ -75,7 +75,7 @@ impl Header {
         } else {
             most
         };
-        let line = |problem: &Problem| {
+        let line = |problem: &Judged| {
             let colour = if problem.severity > Severity::Warning {
                 Color::Red
             } else {

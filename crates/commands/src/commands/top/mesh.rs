@@ -121,7 +121,7 @@ impl Mesh {
     }
 
     /// The problems, worst first. Missing answers count only after `has_waited` for them.
-    pub(super) fn shown_problems(&self, has_waited: bool) -> Vec<Problem> {
+    pub(super) fn shown_problems(&self, has_waited: bool) -> Vec<Judged> {
         self.problems()
             .filter(|problem| has_waited || !matches!(problem.kind, Kind::NodeSilent | Kind::NotChecked))
             .cloned()
