@@ -4,9 +4,16 @@ use bytes::{Bytes, BytesMut};
 
 use crate::encoding::Decoder;
 
+/// A text that has a `\r` and no `\n` in this many bytes has lines that end with `\r`.
+const PROBE_BYTES: usize = 64 * 1024;
+/// The memory of a longer line is not kept for the next lines.
+const KEPT_BYTES: usize = 64 * 1024;
+
 /// Splits a text that arrives in pieces into lines, which end with `\n` or `\r\n`. What follows the last of these is a
 /// line too. Buffers at most one incomplete line and the last piece. A byte order mark before the first line is
 /// removed, and UTF-16 is decoded.
+///
+/// A lone `\r` ends lines only if the text has no `\n` in its first 64 KiB, or in the length of a line if that is less.
 #[derive(Debug)]
 pub struct Lines {
     decoder: Decoder,
@@ -19,6 +26,10 @@ pub struct Lines {
     /// Whether the rest of an oversized line is being skipped. The line has been reported already.
     is_skipping: bool,
     has_ended: bool,
+    /// Whether a lone `\r` ends a line. `None` until enough of the text has arrived.
+    ends_at_return: Option<bool>,
+    /// Whether the last byte was a `\r` that has ended a line.
+    is_after_return: bool,
 }
 
 /// A line without its line ending.
@@ -44,18 +55,54 @@ impl Lines {
             number: 1,
             is_skipping: false,
             has_ended: false,
+            ends_at_return: None,
+            is_after_return: false,
         }
     }
 
     /// Appends the next piece of the stream.
     pub fn push(&mut self, bytes: &[u8]) {
+        let from = self.buffer.len();
         self.buffer.extend_from_slice(&self.decoder.push(bytes));
+        self.replace_returns(from);
     }
 
     /// Marks the end of the stream: what is left is the last line.
     pub fn end(&mut self) {
+        let from = self.buffer.len();
         self.buffer.extend_from_slice(&self.decoder.finish());
         self.has_ended = true;
+        self.replace_returns(from);
+    }
+
+    /// If lines end with `\r`, gives `\n` to the lines that have arrived from this index on.
+    fn replace_returns(&mut self, mut from: usize) {
+        if self.ends_at_return.is_none() {
+            let enough = PROBE_BYTES.min(self.limit.saturating_add(2));
+            let probe = &self.buffer[..enough.min(self.buffer.len())];
+            if probe[from..].contains(&b'\n') {
+                self.ends_at_return = Some(false);
+            } else if self.has_ended || probe.len() == enough {
+                // The last byte may be the first half of `\r\n`.
+                self.ends_at_return = Some(probe.split_last().is_some_and(|(_, before)| before.contains(&b'\r')));
+                (from, self.searched) = (0, 0);
+            }
+        }
+        if self.ends_at_return == Some(true) {
+            let arrived = self.buffer.split_off(from);
+            self.buffer.extend(arrived.into_iter().filter_map(|byte| {
+                match (std::mem::replace(&mut self.is_after_return, byte == b'\r'), byte) {
+                    (true, b'\n') => None,
+                    (_, b'\r') => Some(b'\n'),
+                    _ => Some(byte),
+                }
+            }));
+        }
+    }
+
+    /// Number of bytes that have arrived and were not returned yet.
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
     }
 
     /// Whether the end of a line has arrived, so that [`next_line`](Self::next_line) returns it.
@@ -92,6 +139,9 @@ impl Lines {
             };
             let mut line = self.buffer.split_to(end + 1).freeze();
             self.searched = 0;
+            if end > KEPT_BYTES.max(self.buffer.len()) {
+                self.buffer = BytesMut::from(&self.buffer[..]);
+            }
             line.truncate(end);
             if std::mem::take(&mut self.is_skipping) {
                 self.number += 1;
@@ -102,7 +152,7 @@ impl Lines {
     }
 
     fn clear_buffer(&mut self) {
-        self.buffer.clear();
+        self.buffer = BytesMut::new();
         self.searched = 0;
     }
 
@@ -155,6 +205,20 @@ mod tests {
         );
         assert_eq!(lines_of(&[b"", b"a\n"], 10), [(1, text("a"))]);
         assert_eq!(lines_of(&[b""], 10), []);
+    }
+
+    #[test]
+    fn a_lone_cr_ends_lines_only_in_a_text_that_begins_without_lf() {
+        for (text, expected) in [
+            ("a\rb\r", "a|b"),
+            ("one\rtwo\r\rthree\r\nfour\nfive", "one|two||three|four|five"),
+            ("1%\r2%\nb\rc", "1%\r2%|b\rc"),
+        ] {
+            let lines = lines_of(&[text.as_bytes()], 10)
+                .into_iter()
+                .map(|(_, line)| line.unwrap());
+            assert_eq!(Vec::from_iter(lines).join("|"), expected);
+        }
     }
 
     #[test]
