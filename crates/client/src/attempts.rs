@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::backoff::Backoff;
 use crate::client::Client;
-use crate::error::{CallError, STOPPING};
+use crate::error::{CallError, NO_ROOM, STOPPING, UNAUTHENTICATED};
 use crate::publish::PublishError;
 use crate::query::Query;
 
@@ -97,12 +97,13 @@ impl<'a> Attempts<'a> {
     /// # Errors
     /// The outcome, if no further attempt makes sense or the node does not come back in time.
     pub(crate) async fn next(&mut self, err: PublishError) -> Result<(), PublishError> {
+        let is_cut_short = is_cut_short(&err);
         let (may_succeed, failed) = match self.failed.take() {
             None => (is_interruption(&err), err),
             Some(unknown @ PublishError::Ambiguous { .. }) => (may_succeed_next(&err), unknown),
             Some(_) => (may_succeed_next(&err), err),
         };
-        if !may_succeed {
+        if !may_succeed && !is_cut_short {
             return Err(failed);
         }
         let since = Instant::now();
@@ -133,6 +134,11 @@ fn is_interruption(err: &PublishError) -> bool {
         Some(err) => err.reason() == Some(STOPPING),
         None => false,
     }
+}
+
+/// Whether the node has ended a batch early, because the token has expired meanwhile or memory was short.
+fn is_cut_short(err: &PublishError) -> bool {
+    matches!(err, PublishError::Ambiguous { source } if matches!(source.reason(), Some(UNAUTHENTICATED | NO_ROOM)))
 }
 
 /// Whether a further attempt may succeed: the node is restarting, or the connection was lost again. Not after a

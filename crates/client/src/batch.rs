@@ -111,7 +111,10 @@ impl Client {
         assurance.add_to(&mut query);
         let mut attempts = Attempts::begin(self);
         loop {
-            let request = attempts.request(&query).header(CONTENT_TYPE, NDJSON);
+            let mut request = attempts.request(&query).header(CONTENT_TYPE, NDJSON);
+            if self.settings().options.slows_down {
+                request = request.header("bellwether-slow-down", "true");
+            }
             let answered = outcomes.answered;
             let unanswered = without_first(&lines, answered);
             let Err(err) = self.publish_lines(request, unanswered, assurance, outcomes).await else {

@@ -17,10 +17,11 @@ use tokio::time::{Instant, sleep_until};
 use crate::NodeAddress;
 use crate::backoff::Backoff;
 use crate::connection::{Connection, SendError};
-use crate::error::CallError;
+use crate::error::{CallError, UNAUTHENTICATED};
 use crate::options::{AsAddress, ConnectError, Options, Settings};
 use crate::pool::{Lease, Pool};
 use crate::query::Path;
+use crate::token::Token;
 
 /// Pause between two connections that are only opened to notice when the node is gone.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
@@ -320,8 +321,43 @@ impl Client {
         }
     }
 
-    /// Sends a request and waits up to `longest` for the head of the answer.
+    /// Whether a stream that the node has ended with this error is opened again: the node is stopping, or the token has
+    /// expired and its file may have a new token.
+    pub(crate) fn may_resume_after(&self, err: &CallError) -> bool {
+        err.may_heal() || (err.reason() == Some(UNAUTHENTICATED) && self.token_file().is_some())
+    }
+
+    fn token_file(&self) -> Option<&Token> {
+        self.settings()
+            .options
+            .token
+            .as_ref()
+            .filter(|token| matches!(token, Token::File(_)))
+    }
+
+    /// Sends a request and waits up to `longest` for the head of the answer. If the node rejects a token whose file has been
+    /// renewed, the request was not executed, and is sent again with the new token.
     pub(crate) async fn send(
+        &self,
+        request: Request<Full<Bytes>>,
+        longest: Duration,
+        retry: Retry,
+    ) -> Result<(Lease, hyper::Response<Incoming>), CallError> {
+        let renewable = self.token_file().map(|token| (token, request.clone()));
+        let (mut lease, response) = self.send_on_any(request, longest, retry).await?;
+        match renewable {
+            Some((token, request))
+                if response.status() == StatusCode::UNAUTHORIZED && lease.start_request().is_renewed(token) =>
+            {
+                drop(lease);
+                self.send_on_new(request, longest).await
+            }
+            _ => Ok((lease, response)),
+        }
+    }
+
+    /// Sends a request on an idle connection, or else on a new one.
+    async fn send_on_any(
         &self,
         mut request: Request<Full<Bytes>>,
         longest: Duration,
@@ -337,7 +373,16 @@ impl Client {
             Err(SendError::Failed(err)) => return Err(err),
         };
         drop(lease);
+        self.send_on_new(request, longest).await
+    }
+
+    async fn send_on_new(
+        &self,
+        mut request: Request<Full<Bytes>>,
+        longest: Duration,
+    ) -> Result<(Lease, hyper::Response<Incoming>), CallError> {
         let mut lease = self.pool.dial().await?;
+        lease.start_request().complete(&mut request);
         match lease.start_request().send(request, longest).await {
             Ok(response) => Ok((lease, response)),
             Err(SendError::Failed(err)) => Err(err),

@@ -18,6 +18,7 @@ use crate::NodeAddress;
 use crate::address::Socket;
 use crate::error::{CallError, describe_loss, means_away};
 use crate::options::Settings;
+use crate::token::Token;
 
 /// Longest answer that is not a stream, in bytes. A list of a thousand members has about 150 KiB.
 const ANSWER_BYTES: usize = 64 * 1024 * 1024;
@@ -146,6 +147,11 @@ impl Connection {
                 headers.insert(name, value.clone());
             }
         }
+    }
+
+    /// Whether the token is another by now than when the connection was opened.
+    pub(crate) fn is_renewed(&self, token: &Token) -> bool {
+        token.header().is_ok_and(|present| Some(present) != self.authorization)
     }
 
     /// Reads the whole body of an answer.

@@ -7,9 +7,11 @@ use std::time::Duration;
 use crate::NodeAddress;
 
 /// Reason code of a node that has no capacity for another message.
-const NO_ROOM: &str = "no_room";
+pub(crate) const NO_ROOM: &str = "no_room";
 /// Reason code of a node that is stopping and accepts no more messages.
 pub(crate) const STOPPING: &str = "stopping";
+/// Reason code of a node that does not accept the token, or no longer.
+pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
 /// Reason of a node while the home of a stream does not answer it.
 const HOME_AWAY: &str = "home_away";
 /// Reason code of a node that has other events on a topic than an append expects.

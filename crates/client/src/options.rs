@@ -36,6 +36,7 @@ pub struct Options {
     pub(crate) answer_timeout: Duration,
     pub(crate) silence_timeout: Duration,
     pub(crate) repeat_within: Duration,
+    pub(crate) slows_down: bool,
     pub(crate) connections: usize,
     pub(crate) user_agent: Option<String>,
 }
@@ -60,6 +61,7 @@ impl Default for Options {
             silence_timeout: Duration::from_secs(45),
             // A node that its supervisor restarts is back within a second or two.
             repeat_within: Duration::from_secs(5),
+            slows_down: false,
             connections: 8,
             user_agent: None,
         }
@@ -74,8 +76,8 @@ impl Options {
     }
 
     /// Authenticates the program with a token from a file, which holds one word of at most 8 KiB. The file is read for
-    /// each new connection, and a rejected token leads to a new connection, so the file can be replaced while the
-    /// program runs.
+    /// each new connection, and when the node rejects the token. So the file can be replaced while the program runs:
+    /// requests, subscriptions and workers go on with the new token.
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.token = Some(Token::File(path.into()));
         self
@@ -121,6 +123,13 @@ impl Options {
     /// answers that the node is away.
     pub fn repeat_within(mut self, longest: Duration) -> Self {
         self.repeat_within = longest;
+        self
+    }
+
+    /// Asks the node to slow batches down at the client's rate limit. Nodes up to 0.4 refuse the messages all the same.
+    #[doc(hidden)]
+    pub fn slow_down(mut self) -> Self {
+        self.slows_down = true;
         self
     }
 

@@ -299,8 +299,7 @@ impl Worker {
             }
             Notice::Error { error, reason } => CallError::refused_line(&reason, &error),
         };
-        // A node that is stopping ends the stream, too.
-        if err.may_heal() {
+        if self.request.client.may_resume_after(&err) {
             return None;
         }
         self.stream.end();

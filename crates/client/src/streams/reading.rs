@@ -371,8 +371,7 @@ impl StreamReader {
                 }
             },
         };
-        // A node that is stopping ends the stream, too.
-        if err.may_heal() {
+        if self.read.client.may_resume_after(&err) {
             return None;
         }
         self.stream.end();
