@@ -92,6 +92,11 @@ impl<L> PendingPublishes<L> {
         self.pending.len() >= MAX_PENDING || self.bytes >= MAX_PENDING_BYTES
     }
 
+    /// Size of the pending payloads.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Whether no publish is pending.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()

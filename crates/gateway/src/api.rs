@@ -35,12 +35,14 @@ impl Api {
         let by = (self.access.clone(), self.node.clone());
         let guard = move |request, next| guard::guard(hosts.clone(), origins.clone(), request, next);
         let authenticate = move |request, next| client::authenticate(by.clone(), request, next);
+        let count = middleware::from_fn_with_state(body::Budget::default(), body::Budget::count);
         routes::router()
             .fallback(unknown_path)
             .method_not_allowed_fallback(wrong_method)
+            .layer(count.clone())
             .layer(middleware::from_fn(body::unpack))
             .layer(middleware::from_fn(authenticate))
-            .merge(crate::phoenix::router(self.node.clone(), self.access.clone()))
+            .merge(crate::phoenix::router(self.node.clone(), self.access.clone()).route_layer(count))
             .merge(dashboard::router())
             .layer(middleware::from_fn(guard))
             .with_state(self)

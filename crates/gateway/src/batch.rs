@@ -7,19 +7,23 @@
 mod unread;
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use axum::body::{Body, HttpBody};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use bellwether_access::Caller;
-use bellwether_delivery::{Outcome, PendingPublishes, PublishOptions, PublishReceipt, Reason, Refusal};
+use bellwether_delivery::{Outcome, PendingPublishes, Publication, PublishOptions, PublishReceipt, Reason, Refusal};
 use bellwether_text::{Line, Lines};
 use bytes::Bytes;
 use serde::Serialize;
+use tokio::time::{Sleep, sleep};
 
 use self::unread::UnreadAnswers;
 use crate::api::Api;
-use crate::body::refusal_of_body;
+use crate::body::{Share, refusal_of_body};
 use crate::client::Client;
 use crate::message_line::MessageLine;
 use crate::shared_headers::SharedHeaders;
@@ -32,6 +36,8 @@ const CHUNK_BYTES: usize = 16 * 1024;
 const ALWAYS_SENT_BYTES: u64 = 32 * 1024;
 /// Maximum length of `ref`.
 const MAX_REF_BYTES: usize = 128;
+/// Header of a client whose lines wait at its rate limit. If it sent refused lines again, they would lose their order.
+const SLOW_DOWN: &str = "bellwether-slow-down";
 
 /// Starts a batch. Its answer is a stream that publishes while it is polled. `begin` is the part of the body that was
 /// read already, `body` the rest.
@@ -39,18 +45,23 @@ pub(crate) fn publish(
     api: Api,
     client: &Client,
     mut defaults: PublishOptions,
-    headers: SharedHeaders,
+    headers: &HeaderMap,
     begin: &Bytes,
-    body: Body,
+    (body, share): (Body, Share),
 ) -> Result<Response, Refusal> {
     let mut lines = Lines::new(api.max_line_bytes());
     lines.push(begin);
-    let headers = headers.with_key(defaults.assurance()?.key);
+    let slows_down = headers.get(SLOW_DOWN).is_some_and(|value| value == "true");
+    let headers = SharedHeaders::of(headers).with_key(defaults.assurance()?.key);
     let is_always_sent = body.size_hint().upper().is_some_and(|bytes| bytes <= ALWAYS_SENT_BYTES);
     defaults.idempotency_key = None;
     let batch = Batch {
         lines,
         body: Some(body),
+        share,
+        unread_bytes: Arc::default(),
+        slows_down,
+        held_back: None,
         defaults,
         headers,
         pending: PendingPublishes::default(),
@@ -74,7 +85,13 @@ struct Batch {
     headers: SharedHeaders,
     /// `None` once the body has ended.
     body: Option<Body>,
+    share: Share,
+    /// Size of the answers that wait for the client.
+    unread_bytes: Arc<AtomicUsize>,
     lines: Lines,
+    slows_down: bool,
+    /// The next message, while it waits for the client's rate.
+    held_back: Option<(Pin<Box<Sleep>>, Label, Publication)>,
     pending: PendingPublishes<Label>,
     tally: Tally,
     /// Why the rest of the lines is not published.
@@ -125,6 +142,17 @@ impl Items for Batch {
             if self.pending.poll_capacity(context).is_pending() {
                 return;
             }
+            if self
+                .held_back
+                .as_mut()
+                .is_some_and(|(wait, ..)| wait.as_mut().poll(context).is_pending())
+            {
+                return;
+            }
+            if let Some((_, label, publication)) = self.held_back.take() {
+                self.start(label, Ok(publication), out, context);
+                continue;
+            }
             if let Some((number, line)) = self.lines.next_line() {
                 let is_blank = matches!(&line, Line::Whole(text) if text.trim_ascii().is_empty());
                 if !is_blank {
@@ -132,6 +160,7 @@ impl Items for Batch {
                 }
                 continue;
             }
+            self.update_share();
             let Some(body) = &mut self.body else {
                 // Pending publishes wake this task.
                 if self.pending.is_empty() {
@@ -195,8 +224,29 @@ impl Batch {
             line: number,
             reference,
         };
-        let session = out.watch.session();
-        self.pending.start(context, label, publication, &self.api.node, session);
+        self.start(label, publication, out, context);
+    }
+
+    fn start(
+        &mut self,
+        label: Label,
+        publication: Result<Publication, Refusal>,
+        out: &Output,
+        context: &mut Context<'_>,
+    ) {
+        let (node, session) = (&self.api.node, out.watch.session());
+        let slowed = publication.as_ref().ok().filter(|_| self.slows_down);
+        let wait = slowed.map(|next| session.time_until(next.draft.payload.len(), node.uptime()));
+        match (publication, wait) {
+            (Ok(next), Some(wait)) if !wait.is_zero() => self.held_back = Some((Box::pin(sleep(wait)), label, next)),
+            (publication, _) => self.pending.start(context, label, publication, node, session),
+        }
+    }
+
+    fn update_share(&self) {
+        let unread = self.unread_bytes.load(Ordering::Relaxed);
+        self.share
+            .set(self.lines.buffered_bytes() + self.pending.bytes() + unread);
     }
 
     fn answer(&mut self, label: Label, outcome: &Outcome, out: &mut Output) {

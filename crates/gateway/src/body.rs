@@ -1,9 +1,11 @@
-//! Reads request bodies within limits of size and time.
+//! Reads request bodies within limits of size, time and memory.
 
+mod budget;
 mod json;
 mod unpacking;
 
 use std::error::Error;
+use std::ops::Range;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -11,14 +13,14 @@ use axum::body::{Body, HttpBody};
 use bellwether_delivery::{Reason, Refusal};
 use bytes::{Bytes, BytesMut};
 
+pub(crate) use self::budget::{Budget, Share};
 pub(crate) use self::json::{
     List, parse_beside, parse_flat, parse_json, parse_optional, parse_typed, read_json, refusal_of, with_tree,
 };
-use self::unpacking::NotUnpacked;
 pub(crate) use self::unpacking::unpack;
 
 /// Time for a client to send the whole body.
-const BODY_READ_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const BODY_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Up to this much of a body that is too large is still read: the largest payload any node can be configured to accept.
 const DISCARD_BYTES: u64 = bellwether::MAX_PAYLOAD_BYTES as u64;
 /// A client that sends nothing for this long is considered to have stopped sending.
@@ -102,17 +104,29 @@ pub(crate) fn too_large(bytes: std::fmt::Arguments<'_>, limit: usize) -> Refusal
 /// The answer to a body that cannot be read to its end.
 pub(crate) fn refusal_of_body(err: &axum::Error) -> Refusal {
     let mut causes = std::iter::successors(err.source(), |cause| (*cause).source());
-    match causes.find_map(|cause| cause.downcast_ref::<NotUnpacked>()) {
-        Some(NotUnpacked(refusal)) => refusal.clone(),
+    match causes.find_map(|cause| cause.downcast_ref::<Unreadable>()) {
+        Some(Unreadable(refusal)) => refusal.clone(),
         None => Refusal::new(Reason::BadBody, format!("the body ended early: {err}")),
     }
 }
 
-/// Reads the next piece of a body that may have any length. `None` at its end.
-pub(crate) async fn next_piece_in_time(body: &mut Body) -> Option<Result<Bytes, Refusal>> {
-    let reading = tokio::time::timeout(BODY_READ_TIMEOUT, next_piece(body)).await;
-    reading.unwrap_or_else(|_| {
-        let words = format!("nothing of the body has arrived for {} s", BODY_READ_TIMEOUT.as_secs());
-        Some(Err(Refusal::new(Reason::SlowBody, words)))
-    })
+/// Why a body cannot be unpacked, or read any further.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.words())]
+struct Unreadable(Refusal);
+
+/// The place of a record in a body. It is small, since a record may have only two bytes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Span(u32, u32);
+
+impl Span {
+    /// `part` is a slice of `body`, which has less than 4 GiB.
+    pub(crate) fn of(part: &[u8], body: &[u8]) -> Self {
+        let start = part.as_ptr().addr() - body.as_ptr().addr();
+        Self(start as u32, (start + part.len()) as u32)
+    }
+
+    pub(crate) fn range(self) -> Range<usize> {
+        self.0 as usize..self.1 as usize
+    }
 }

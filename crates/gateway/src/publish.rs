@@ -26,7 +26,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::batch;
-use crate::body::{next_piece, read_within};
+use crate::body::{Share, next_piece, read_within};
 use crate::cloud_event::{self, CloudEvent, EventDestination};
 use crate::cloud_event_list;
 use crate::idempotency::request_key;
@@ -109,6 +109,7 @@ list_routes! {
     /// As application/x-ndjson: any number of lines, each a MessageLine. The answer has a line for each, in order, sent
     /// while the body is still being read, and ends with `{"done":{"published","failed"}}`. A client must read while it
     /// writes. As CloudEvents: one, or a list of at most 10,000. With `ce-…` headers the body is the data of one event.
+    /// header bellwether-slow-down 'true' - lines beyond the client's rate wait, and are not refused
     /// header ce-specversion '1.0' - for a CloudEvent in headers
     /// header ce-id text<256> - for a CloudEvent in headers
     /// header ce-source text<256> - for a CloudEvent in headers
@@ -152,6 +153,7 @@ pub(crate) async fn publish(
     Call { api, client, mut query }: Call<PublishQuery>,
     path: InPath<(String, String)>,
     headers: HeaderMap,
+    share: Share,
     body: Body,
 ) -> Result<Response, Refusal> {
     let Path((instance, topic)) = path.map_err(|err| Refusal::new(Reason::BadTopic, err.body_text()))?;
@@ -187,7 +189,14 @@ pub(crate) async fn publish(
             draft,
             assurance,
         };
-        return records::publish((&api, &client), model, SharedHeaders::of(&headers), split, body).await;
+        return records::publish(
+            (&api, &client),
+            model,
+            SharedHeaders::of(&headers),
+            split,
+            (body, share),
+        )
+        .await;
     }
     draft.payload = read_within(body, limit).await?.into();
     draft.content_type = content_type.unwrap_or_else(|| ContentType::detect(&draft.payload));
@@ -210,6 +219,7 @@ pub(crate) async fn permitted(Call { client, .. }: Call) -> Response {
 pub(crate) async fn publish_body(
     Call { api, client, query }: Call<PublishOptions>,
     headers: HeaderMap,
+    share: Share,
     mut body: Body,
 ) -> Result<Response, Refusal> {
     let format = BodyFormat::of(&headers)?;
@@ -220,7 +230,7 @@ pub(crate) async fn publish_body(
                 true => next_piece(&mut body).await.transpose()?.unwrap_or_default(),
                 false => Bytes::new(),
             };
-            batch::publish(api, &client, query, SharedHeaders::of(&headers), &begin, body)
+            batch::publish(api, &client, query, &headers, &begin, (body, share))
         }
         BodyFormat::Events => cloud_event_list::publish(api, client, &query, SharedHeaders::of(&headers), body).await,
         BodyFormat::Event | BodyFormat::EventData => {

@@ -4,26 +4,27 @@
 //! 200 only if nothing could be gained by a repetition, and some record was published.
 
 use std::future::poll_fn;
-use std::task::Poll;
+use std::pin::pin;
+use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bellwether::ContentType;
-use bellwether_delivery::{Outcome, PendingPublishes, Publication, Reason, Refusal, Turn};
+use bellwether_delivery::{Outcome, PendingPublishes, Publication, Reason, Refusal, SessionWatch, Turn};
 use bellwether_text::{Line, Lines, marked_text};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Api;
-use crate::body::{List, discard, next_piece_in_time, read_within, with_tree};
+use crate::body::{BODY_READ_TIMEOUT, List, Share, Span, discard, next_piece, read_within, with_tree};
 use crate::client::Client;
 use crate::response::json;
 use crate::shared_headers::SharedHeaders;
 
-/// Largest JSON list, which is read as a whole. Shippers send up to 10 MB. Lines have no such limit.
+/// Largest list, which is read as a whole. Shippers send up to 10 MB. Lines have no such limit.
 const LIST_BYTES: usize = 16 * 1024 * 1024;
-const MAX_LIST_ITEMS: usize = 100_000;
+pub(crate) const MAX_LIST_ITEMS: usize = 100_000;
 /// Failed records that the answer names. Further ones are only counted.
 const MAX_ERRORS: usize = 10;
 /// Records that are published before other clients have their turn.
@@ -38,7 +39,7 @@ pub(crate) enum Split {
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Tally {
+pub(crate) struct Tally {
     published: u64,
     failed: u64,
     /// Log entries that a published filter leaves out.
@@ -56,11 +57,10 @@ struct Failed {
     refusal: Refusal,
 }
 
-struct Records<'a> {
+/// Publishes the records of one request in order.
+pub(crate) struct Records<'a> {
     api: &'a Api,
     client: &'a Client,
-    /// All that the messages have in common.
-    model: Publication,
     headers: SharedHeaders,
     pending: PendingPublishes<u64>,
     turn: Turn,
@@ -73,40 +73,62 @@ pub(crate) async fn publish(
     mut model: Publication,
     headers: SharedHeaders,
     split: Split,
-    mut body: Body,
+    (mut body, share): (Body, Share),
 ) -> Result<Response, Refusal> {
-    let mut records = Records {
-        api,
-        client,
-        headers: headers.with_key(model.assurance.key.take()),
-        model,
-        pending: PendingPublishes::default(),
-        turn: Turn::new(TURN_RECORDS),
-        tally: Tally::default(),
+    let mut records = Records::new(api, client, headers.with_key(model.assurance.key.take()));
+    let outcome = match split {
+        Split::Lines => records.publish_lines(&model, &mut body, &share).await,
+        Split::List => records.publish_list(&model, std::mem::take(&mut body)).await,
     };
-    let mut outcome = match split {
-        Split::Lines => records.publish_lines(&mut body).await,
-        Split::List => records.publish_list(std::mem::take(&mut body)).await,
-    };
-    while !records.pending.is_empty() {
-        let (number, result) = poll_fn(|context| {
-            let _ = records.pending.poll_capacity(context);
-            records.pending.poll_first(context)
-        })
-        .await;
-        outcome = outcome.and(records.tally.count(number, result));
+    let is_unread = outcome.is_err();
+    let tally = records.finish(outcome).await;
+    if is_unread {
+        // A stream of lines may never end.
+        let _ = tokio::time::timeout(BODY_READ_TIMEOUT, discard(&mut body)).await;
     }
-    if outcome.is_err() {
-        discard(&mut body).await;
+    let tally = tally?;
+    let mut response = json(&tally);
+    if tally.is_unconfirmed {
+        *response.status_mut() = StatusCode::ACCEPTED;
     }
-    records.tally.into_answer(outcome)
+    Ok(response)
 }
 
-impl Records<'_> {
-    async fn publish_lines(&mut self, body: &mut Body) -> Result<(), Refusal> {
-        let mut lines = Lines::new(self.api.max_payload_bytes(self.model.instance));
+/// Reads a body whose records are divided only when it is complete.
+pub(crate) async fn read_list(body: Body) -> Result<Bytes, Refusal> {
+    read_within(body, LIST_BYTES).await.map_err(|err| match err.reason() {
+        Reason::TooLarge => err.map_words(|_| format!("a list has at most {LIST_BYTES} bytes; send smaller batches")),
+        _ => err,
+    })
+}
+
+impl<'a> Records<'a> {
+    pub(crate) fn new(api: &'a Api, client: &'a Client, headers: SharedHeaders) -> Self {
+        Self {
+            api,
+            client,
+            headers,
+            pending: PendingPublishes::default(),
+            turn: Turn::new(TURN_RECORDS),
+            tally: Tally::default(),
+        }
+    }
+
+    /// The client may pause for as long as its token is valid.
+    async fn publish_lines(&mut self, model: &Publication, body: &mut Body, share: &Share) -> Result<(), Refusal> {
+        let mut lines = Lines::new(self.api.max_payload_bytes(model.instance));
+        let mut watch = SessionWatch::new(self.client.session().clone());
         loop {
-            let piece = next_piece_in_time(body).await.transpose()?;
+            let reading = poll_fn(|context| {
+                if let Poll::Ready(refusal) = watch.poll_unauthenticated(context) {
+                    return Poll::Ready(Err(refusal));
+                }
+                // Earlier records go on during a pause.
+                let _ = self.poll_capacity(context)?;
+                share.set(lines.buffered_bytes() + self.pending.bytes());
+                pin!(next_piece(body)).poll(context).map(Option::transpose)
+            });
+            let piece = reading.await?;
             match &piece {
                 Some(piece) => lines.push(piece),
                 None => lines.end(),
@@ -114,7 +136,7 @@ impl Records<'_> {
             while let Some((number, line)) = lines.next_line() {
                 match line {
                     Line::Whole(text) if text.trim_ascii().is_empty() => {}
-                    Line::Whole(text) => self.start(number, Ok(text)).await?,
+                    Line::Whole(text) => self.start(number, Ok(like(model, text))).await?,
                     Line::TooLong { limit } => {
                         let words = format!("the line has more than {limit} bytes (`max_payload_bytes`)");
                         self.start(number, Err(Refusal::new(Reason::TooLarge, words))).await?;
@@ -127,13 +149,8 @@ impl Records<'_> {
         }
     }
 
-    async fn publish_list(&mut self, body: Body) -> Result<(), Refusal> {
-        let body = read_within(body, LIST_BYTES).await.map_err(|err| match err.reason() {
-            Reason::TooLarge => {
-                err.map_words(|_| format!("a list has at most {LIST_BYTES} bytes; send smaller batches, or lines"))
-            }
-            _ => err,
-        })?;
+    async fn publish_list(&mut self, model: &Publication, body: Body) -> Result<(), Refusal> {
+        let body = read_list(body).await?;
         let whole = body.clone();
         let items = with_tree(body, move |json| {
             let whole = marked_text(json).map_or(whole, Bytes::from);
@@ -142,57 +159,93 @@ impl Records<'_> {
                 let words = format!("there are {count} records; a list has at most {MAX_LIST_ITEMS}");
                 return Err(Refusal::new(Reason::TooManyCalls, words));
             }
-            Ok(Vec::from_iter(
-                items.iter().map(|item| whole.slice_ref(item.get().as_bytes())),
-            ))
+            let spans = Vec::from_iter(items.iter().map(|item| Span::of(item.get().as_bytes(), &whole)));
+            Ok((whole, spans))
         });
-        for (item, number) in items.await?.into_iter().zip(1..) {
-            self.start(number, Ok(item)).await?;
+        let (whole, spans) = items.await?;
+        for (span, number) in spans.into_iter().zip(1..) {
+            let item = whole.slice(span.range());
+            let text = item
+                .starts_with(b"\"")
+                .then(|| serde_json::from_slice::<String>(&item).ok());
+            self.start(number, Ok(like(model, text.flatten().map_or(item, Bytes::from))))
+                .await?;
         }
         Ok(())
     }
 
     /// Starts to publish a record, once there is capacity. Fails if an earlier record may succeed when it is repeated.
-    async fn start(&mut self, number: u64, record: Result<Bytes, Refusal>) -> Result<(), Refusal> {
-        let bytes = record.as_ref().map_or(0, Bytes::len);
+    pub(crate) async fn start(&mut self, number: u64, mut record: Result<Publication, Refusal>) -> Result<(), Refusal> {
+        let mut bytes = 0;
+        if let Ok(publication) = &mut record {
+            bytes = publication.draft.payload.len();
+            self.headers.apply_to(publication, number);
+        }
+        poll_fn(|context| self.poll_capacity(context)).await?;
+        self.count_work(bytes).await;
         // A batch above the client's rate would otherwise fail at the same record each time that it is repeated.
-        let wait = self.client.session().time_until(bytes, self.api.node.uptime());
-        if !wait.is_zero() {
+        while let wait = self.client.session().time_until(bytes, self.api.node.uptime())
+            && !wait.is_zero()
+        {
             tokio::time::sleep(wait).await;
         }
+        let mut record = Some(record);
         poll_fn(|context| {
-            let mut capacity = self.pending.poll_capacity(context);
-            while let Poll::Ready((number, outcome)) = self.pending.poll_first(context) {
-                self.tally.count(number, outcome)?;
-                capacity = self.pending.poll_capacity(context);
-            }
-            std::task::ready!(capacity);
-            self.turn.poll_next(context).map(Ok::<(), Refusal>)
-        })
-        .await?;
-        self.turn.count(bytes);
-        let mut publication = Some(record.map(|record| self.publication(record, number)));
-        poll_fn(|context| {
-            if let Some(publication) = publication.take() {
+            if let Some(record) = record.take() {
                 self.pending
-                    .start(context, number, publication, &self.api.node, self.client.session());
+                    .start(context, number, record, &self.api.node, self.client.session());
             }
             Poll::Ready(Ok(()))
         })
         .await
     }
 
-    fn publication(&self, record: Bytes, number: u64) -> Publication {
-        let mut publication = Publication {
-            instance: self.model.instance,
-            draft: self.model.draft.clone(),
-            assurance: self.model.assurance.clone(),
-        };
+    /// Counts the work on this many bytes, and lets other clients have their turn.
+    pub(crate) async fn count_work(&mut self, bytes: usize) {
+        poll_fn(|context| self.turn.poll_next(context)).await;
+        self.turn.count(bytes);
+    }
+
+    /// Waits for the pending records. `outcome` says whether all records were started.
+    pub(crate) async fn finish(mut self, mut outcome: Result<(), Refusal>) -> Result<Tally, Refusal> {
+        while !self.pending.is_empty() {
+            let (number, result) = poll_fn(|context| {
+                let _ = self.pending.poll_capacity(context);
+                self.pending.poll_first(context)
+            })
+            .await;
+            outcome = outcome.and(self.tally.count(number, result));
+        }
+        let published = self.tally.published;
+        outcome.map_err(|err| {
+            err.map_words(|words| format!("{words}; {published} records of this request were published"))
+        })?;
+        match self.tally.failures() {
+            Some((_, first)) if published == 0 => {
+                Err(first.map_words(|words| format!("{words}; no record was published")))
+            }
+            _ => Ok(self.tally),
+        }
+    }
+
+    /// Counts the records that are finished. Ready when another record may start.
+    fn poll_capacity(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Refusal>> {
+        let mut capacity = self.pending.poll_capacity(context);
+        while let Poll::Ready((number, outcome)) = self.pending.poll_first(context) {
+            self.tally.count(number, outcome)?;
+            capacity = self.pending.poll_capacity(context);
+        }
+        capacity.map(Ok)
+    }
+}
+
+/// A message like `model`, with a record as its payload.
+fn like(model: &Publication, record: Bytes) -> Publication {
+    Publication {
+        instance: model.instance,
         // A line that is not the JSON which its request announces is still worth keeping.
-        publication.draft.content_type = ContentType::detect(&record);
-        publication.draft.payload = record.into();
-        self.headers.apply_to(&mut publication, number);
-        publication
+        draft: model.draft.clone().payload(ContentType::detect(&record), record),
+        assurance: model.assurance.clone(),
     }
 }
 
@@ -216,20 +269,10 @@ impl Tally {
         Ok(())
     }
 
-    fn into_answer(mut self, outcome: Result<(), Refusal>) -> Result<Response, Refusal> {
-        let published = self.published;
-        outcome.map_err(|err| {
-            err.map_words(|words| format!("{words}; {published} records of this request were published"))
-        })?;
-        if published == 0 && !self.errors.is_empty() {
-            let Failed { record, refusal } = self.errors.remove(0);
-            return Err(at_record(record, refusal).map_words(|words| format!("{words}; no record was published")));
-        }
-        let mut response = json(&self);
-        if self.is_unconfirmed {
-            *response.status_mut() = StatusCode::ACCEPTED;
-        }
-        Ok(response)
+    /// The number of failed records, and why the first has failed.
+    pub(crate) fn failures(&self) -> Option<(u64, Refusal)> {
+        let first = self.errors.first()?;
+        Some((self.failed, at_record(first.record, first.refusal.clone())))
     }
 }
 

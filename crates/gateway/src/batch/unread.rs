@@ -4,6 +4,8 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::Batch;
-use crate::body::next_piece;
+use crate::body::{Share, next_piece};
 use crate::stream::ItemStream;
 
 /// Time for a client to read something once the maximum is unread. Then the rest of the batch is not published.
@@ -29,6 +31,9 @@ const PART_BYTES: usize = 16 * 1024;
 pub(super) struct UnreadAnswers {
     answers: DuplexStream,
     part: BytesMut,
+    unread_bytes: Arc<AtomicUsize>,
+    /// The answers count until they are read, also after the batch has ended.
+    _share: Share,
     _batch: AbortOnDropHandle<()>,
 }
 
@@ -36,10 +41,13 @@ impl UnreadAnswers {
     /// Starts the batch. When `max_unread` bytes of answers wait, it pauses for the client.
     pub(super) fn of(batch: ItemStream<Batch>, max_unread: usize) -> Self {
         let (sender, answers) = duplex(max_unread);
+        let (unread_bytes, share) = (batch.items.unread_bytes.clone(), batch.items.share.clone());
         let running = tokio::spawn(run(batch, sender, max_unread).in_current_span());
         Self {
             answers,
             part: BytesMut::new(),
+            unread_bytes,
+            _share: share,
             _batch: AbortOnDropHandle::new(running),
         }
     }
@@ -49,9 +57,15 @@ impl Stream for UnreadAnswers {
     type Item = io::Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Self { answers, part, .. } = &mut *self;
+        let Self {
+            answers,
+            part,
+            unread_bytes,
+            ..
+        } = &mut *self;
         part.reserve(PART_BYTES);
         let bytes = ready!(pin!(answers.read_buf(part)).poll(context))?;
+        unread_bytes.fetch_sub(bytes, Ordering::Relaxed);
         Poll::Ready((bytes > 0).then(|| Ok(part.split().freeze())))
     }
 }
@@ -59,6 +73,7 @@ impl Stream for UnreadAnswers {
 /// Publishes the lines of a batch, and sends the answers.
 async fn run(mut batch: ItemStream<Batch>, mut answers: DuplexStream, max_unread: usize) {
     while let Some(Ok(mut chunk)) = poll_fn(|context| Pin::new(&mut batch).poll_next(context)).await {
+        batch.items.unread_bytes.fetch_add(chunk.len(), Ordering::Relaxed);
         while chunk.has_remaining() {
             let sending = answers.write_buf(&mut chunk);
             let sent = match batch.items.refusal {
@@ -85,7 +100,9 @@ impl Batch {
         self.refusal = Some(Refusal::new(Reason::TooLarge, words));
         self.lines = Lines::new(self.api.max_line_bytes());
         if let Some(mut body) = self.body.take() {
-            while let Some(Ok(_)) = next_piece(&mut body).await {}
+            while let Some(Ok(_)) = next_piece(&mut body).await {
+                self.update_share();
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes};
 use flate2::bufread::MultiGzDecoder;
 use futures_core::Stream;
 
-use super::{BODY_READ_TIMEOUT, discard};
+use super::{BODY_READ_TIMEOUT, Unreadable, discard};
 
 /// Largest size of a body after unpacking, also for routes that take any length.
 const MAX_UNPACKED_BYTES: usize = 64 * 1024 * 1024;
@@ -25,7 +25,7 @@ const PIECE_BYTES: usize = 32 * 1024;
 const ZSTD_WINDOW_LOG: u32 = 23;
 
 /// Middleware that replaces a compressed body by its content.
-pub(crate) async fn unpack(request: Request, next: Next) -> Response {
+pub(crate) async fn unpack(mut request: Request, next: Next) -> Response {
     let values = request.headers().get_all(header::CONTENT_ENCODING).iter();
     let values: Vec<String> = values
         .map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase())
@@ -50,6 +50,9 @@ pub(crate) async fn unpack(request: Request, next: Next) -> Response {
             return Refusal::new(Reason::BadContentEncoding, words).into_response();
         }
     };
+    if let Encoding::Zstd = encoding {
+        request.extensions_mut().insert(Window(1 << ZSTD_WINDOW_LOG));
+    }
     let unpacked = |body| Unpacked {
         body,
         encoding,
@@ -61,10 +64,9 @@ pub(crate) async fn unpack(request: Request, next: Next) -> Response {
     next.run(request.map(|body| Body::from_stream(unpacked(body)))).await
 }
 
-/// Why a body cannot be unpacked.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", .0.words())]
-pub(super) struct NotUnpacked(pub(super) Refusal);
+/// The decoder of a request keeps up to this many of the bytes that it has unpacked.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Window(pub(super) usize);
 
 #[derive(Debug, Clone, Copy)]
 enum Encoding {
@@ -182,7 +184,7 @@ impl Unpacked {
 }
 
 impl Stream for Unpacked {
-    type Item = Result<Bytes, NotUnpacked>;
+    type Item = Result<Bytes, Unreadable>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.has_ended {
@@ -204,6 +206,6 @@ impl Stream for Unpacked {
         });
         self.has_yielded = false;
         self.has_ended = piece.as_ref().is_ok_and(Bytes::is_empty) || piece.is_err();
-        Poll::Ready(Some(piece.map_err(NotUnpacked)))
+        Poll::Ready(Some(piece.map_err(Unreadable)))
     }
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::extract::ws::{Message, Utf8Bytes, close_code};
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
@@ -32,14 +32,13 @@ use bellwether_mesh::{Lane, Raw, Subject};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
+use crate::body::read_within;
 use crate::phoenix::opening::{HttpError, Opener, Params, bearer};
 use crate::phoenix::polled_socket::{Ended, PolledSocket, PollingClient};
 use crate::phoenix::socket::serve;
 
 /// Longest wait of a request for messages. Clients give up after 20 s, and proxies after 30 s or more.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Time for a client to send its messages.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a client can still take the last messages of its socket.
 const KEPT_AFTER_END: Duration = Duration::from_secs(15);
 /// Messages of the largest size in one request. Larger requests are refused with status 413.
@@ -114,17 +113,10 @@ pub(crate) async fn send(
         return Ok(response(ended(Ended { code: None })));
     }
     let limit = LARGEST_PER_REQUEST * opener.max_frame_bytes();
-    let body = match timeout(BODY_TIMEOUT, to_bytes(body, limit)).await {
-        Ok(Ok(body)) => body,
-        Ok(Err(_)) => {
-            let words = format!("the body ended early, or has more than {limit} bytes, the maximum");
-            return Err(Refusal::new(Reason::TooLarge, words).into());
-        }
-        Err(_) => {
-            let words = format!("the body did not arrive within {} s", BODY_TIMEOUT.as_secs());
-            return Err(Refusal::new(Reason::SlowBody, words).into());
-        }
-    };
+    let body = read_within(body, limit).await.map_err(|err| match err.reason() {
+        Reason::TooLarge => err.map_words(|_| format!("the body has more than {limit} bytes, the maximum")),
+        _ => err,
+    })?;
     Ok(exchange(&opener, token, Some(&body)).await)
 }
 

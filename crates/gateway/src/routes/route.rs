@@ -47,9 +47,10 @@ const ALWAYS: [Reason; 6] = [
     Reason::TooManyConnections,
 ];
 /// Errors that any request with a body can cause.
-const WITH_BODY: [Reason; 5] = [
+const WITH_BODY: [Reason; 6] = [
     Reason::BadBody,
     Reason::BadContentEncoding,
+    Reason::NoRoom,
     Reason::SlowBody,
     Reason::TooLarge,
     Reason::Internal,

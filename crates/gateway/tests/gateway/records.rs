@@ -1,6 +1,7 @@
 //! Batches of log shippers, and compressed bodies.
 
 use std::io::Write;
+use std::time::Duration;
 
 use bellwether::Instance;
 use bellwether_access::{Limits, Policy};
@@ -8,6 +9,8 @@ use bellwether_tests::json::AssertHas;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 use crate::access::{grant, server};
 use crate::server::{MAX_PAYLOAD_BYTES, TestServer};
@@ -49,6 +52,12 @@ async fn each_record_becomes_a_message_in_every_format_and_compression() {
                 "application/json",
                 "\u{feff}[{\"n\":1},\n {\"n\":2}]",
                 json!({"payload": {"n": 2}}),
+            ),
+            (
+                "&split=list",
+                "application/json",
+                r#"[{"n":1},"\"C:\\\u00fc\""]"#,
+                json!({"content_type": "text/plain", "payload": "\"C:\\ü\""}),
             ),
         ] {
             // Shippers join compressed parts.
@@ -128,4 +137,24 @@ async fn limits_apply_to_what_is_unpacked_and_damage_is_refused() {
         }
     }
     assert_eq!(server.published(Instance::Events), 0);
+}
+
+#[tokio::test]
+async fn streamed_lines_are_published_as_they_come_and_may_pause() {
+    let (server, mut lines) = TestServer::subscribed("pattern=events/web").await;
+    let mut pipe = TcpStream::connect(server.addr).await.unwrap();
+    let head = format!(
+        "POST /v1/publish/events/web?split=lines HTTP/1.1\r\nhost: {}\r\n",
+        server.addr
+    );
+    for (sent, expected) in [
+        (head + "transfer-encoding: chunked\r\n\r\n2\r\na\n\r\n", "a"),
+        ("2\r\nb\n\r\n".to_owned(), "b"),
+    ] {
+        pipe.write_all(sent.as_bytes()).await.unwrap();
+        while lines.next_json().await["payload"] != expected {}
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        tokio::time::resume();
+    }
 }
