@@ -99,10 +99,11 @@ pub(crate) async fn authenticate((access, node): (Access, Node), mut request: Re
 }
 
 /// Paths where programs publish and receive messages. All other paths are for probes and operators.
-const MESSAGE_PATHS: [&str; 10] = [
+const MESSAGE_PATHS: [&str; 11] = [
     "/v1/publish",
     "/v1/messages",
     "/v1/broadcast",
+    "/v1/logs",
     "/v1/later",
     "/v1/subscribe",
     "/v1/work",

@@ -27,6 +27,7 @@ mod body;
 mod cloud_event;
 mod cloud_event_list;
 mod message_line;
+mod otlp;
 mod patterns;
 mod phoenix;
 mod publication;

@@ -26,7 +26,7 @@ use crate::api::Api;
 use crate::request::accepts;
 use crate::{
     alerts, backup, broadcast, buckets, catalogue, circuit_breaker, control, dead_letters, endpoints, event_types,
-    groups, integration, job_answer, later, mesh_view, metrics, probes, problems, processes, publish, services,
+    groups, integration, job_answer, later, mesh_view, metrics, otlp, probes, problems, processes, publish, services,
     silences, socket, streams, subscribe, subscription_health, subsystems, thresholds, topics, typed_publish, views,
     work,
 };
@@ -56,6 +56,7 @@ fn all() -> Vec<Route> {
         publish::routes(),
         typed_publish::routes(),
         broadcast::routes(),
+        otlp::routes(),
         later::routes(),
         subscribe::routes(),
         socket::routes(),

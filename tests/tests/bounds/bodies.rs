@@ -17,7 +17,7 @@ use crate::{MIB, peak_of};
 
 /// Memory of a request, beside four times its body: an alert has its context twice, each as a tree and as a typed message. And
 /// the memory of the check of an event type.
-const REQUEST_BYTES: usize = 128 * MIB;
+pub(crate) const REQUEST_BYTES: usize = 128 * MIB;
 const CHECK_BYTES: usize = 160 * MIB;
 /// Memory that the node takes to read a message that was published.
 const READER_BYTES: usize = 40 * MIB;

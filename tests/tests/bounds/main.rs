@@ -12,6 +12,7 @@ mod many_subjects;
 mod nowhere;
 mod redefining;
 mod server;
+mod shippers;
 mod unread;
 
 use peak_alloc::PeakAlloc;

@@ -68,7 +68,7 @@ const CHANGES: &str = r#"
 
 /// The operations that publish, append or answer messages, or report on a call. What they do is in those messages.
 const OF_MESSAGES: &str = "acknowledge answer_jobs append broadcast broadcast_batch delete_bucket_value permit_call publish \
-    publish_body publish_typed receive_alerts report_failure report_subscription_health report_success set_bucket_value \
+    export_logs publish_body publish_typed receive_alerts report_failure report_subscription_health report_success set_bucket_value \
     run_checks test_endpoint validate";
 /// The program records a reload, which it also does on a signal. Its own tests check that.
 const OF_THE_PROGRAM: &str = "reload";

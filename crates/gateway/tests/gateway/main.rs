@@ -30,6 +30,7 @@ mod limits;
 mod listeners;
 mod metrics;
 mod openapi;
+mod otlp;
 mod phoenix;
 mod policy_changes;
 mod problems;
