@@ -22,6 +22,7 @@ mod program {
     mod run;
     mod screen;
     mod shell;
+    mod shipping;
     mod store;
     mod stream_problems;
     mod streams;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use bellwether_client::{CallError, Client};
+use bellwether_client::{CallError, Client, Options};
 use bytes::Bytes;
 use clap::Args;
 use serde::Deserialize;
@@ -62,9 +62,9 @@ impl NodeOptions {
         self.node.connect().await
     }
 
-    /// Connects to the node with a client that repeats a message whose answer was lost, however long the node is away.
-    pub(crate) async fn connect_patiently(&self) -> Result<Client, Failure> {
-        self.node.connect_patiently().await
+    /// A client with further options, which connects at its first request.
+    pub(crate) fn client_with(&self, change: impl FnOnce(Options) -> Options) -> Result<Client, Failure> {
+        self.node.client_with(change)
     }
 
     /// A client that connects at its first request.

@@ -100,8 +100,7 @@ impl ConnectOptions {
 
     /// A client that connects at its first request.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let target = self.target()?;
-        Ok(target.options().client(target.node())?)
+        self.client_with(|options| options)
     }
 
     /// Connects to the node for a call whose answer may take up to `timeout`.
@@ -111,14 +110,10 @@ impl ConnectOptions {
         Ok(options.connect(target.node()).await?)
     }
 
-    /// Connects to the node with a client that repeats a message whose answer was lost, however long the node is away.
-    pub(crate) async fn connect_patiently(&self) -> Result<Client, Failure> {
+    /// A client with further options, which connects at its first request.
+    pub(crate) fn client_with(&self, change: impl FnOnce(Options) -> Options) -> Result<Client, Failure> {
         let target = self.target()?;
-        Ok(target
-            .options()
-            .repeat_within(Duration::MAX)
-            .connect(target.node())
-            .await?)
+        Ok(change(target.options()).client(target.node())?)
     }
 
     fn target(&self) -> Result<Context, Failure> {

@@ -1,15 +1,17 @@
 //! Payloads from arguments, files and standard input.
 
+mod packed;
+
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{Cursor, Read};
+use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::PathBuf;
 
 use anyhow::Context as _;
 use bellwether_message::{ContentType, MAX_PAYLOAD_BYTES};
 use bellwether_text::{Line, decode, expand_home, marked_text};
 use bytes::Bytes;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::mpsc;
 
 use crate::failure::Failure;
 
@@ -49,7 +51,7 @@ impl Input {
     pub(crate) fn read(&self) -> Result<Bytes, Failure> {
         let read = match self {
             Self::Text(text) => Ok(text.clone()),
-            Self::Stdin => read_payload(std::io::stdin().lock()),
+            Self::Stdin => read_payload(io::stdin().lock()),
             Self::File(path) => expand_home(path)
                 .map_err(anyhow::Error::from)
                 .and_then(|path| Ok(File::open(path)?))
@@ -73,17 +75,16 @@ impl Input {
     }
 
     /// Opens the input for reading line by line.
-    pub(crate) async fn lines(&self) -> Result<Lines<impl AsyncRead + Unpin + use<>>, Failure> {
-        let source: Box<dyn AsyncRead + Unpin> = match self {
-            Self::Text(text) => Box::new(Cursor::new(text.clone())),
-            Self::Stdin => Box::new(tokio::io::stdin()),
+    pub(crate) async fn lines(&self) -> Result<Lines, Failure> {
+        Ok(match self {
+            Self::Text(text) => Lines::new(Cursor::new(text.clone())),
+            Self::Stdin => Lines::new(io::stdin()),
             Self::File(path) => {
                 let path = expand_home(path).with_context(|| self.unreadable())?;
                 let file = tokio::fs::File::open(path).await;
-                Box::new(file.with_context(|| self.unreadable())?)
+                Lines::new(file.with_context(|| self.unreadable())?.into_std().await)
             }
-        };
-        Ok(Lines::new(source))
+        })
     }
 }
 
@@ -111,21 +112,29 @@ pub(crate) fn typed_payload(payload: Bytes, content_type: Option<ContentType>) -
     (content_type.unwrap_or_else(|| ContentType::detect(&payload)), payload)
 }
 
-/// Reads a stream line by line.
-pub(crate) struct Lines<R> {
-    source: R,
+/// Reads a stream line by line, and unpacks it if it is compressed.
+pub(crate) struct Lines {
+    /// From the thread that reads, which waits while one piece is not taken.
+    pieces: mpsc::Receiver<io::Result<Vec<u8>>>,
     lines: bellwether_text::Lines,
-    /// Memory to read into.
-    piece: Vec<u8>,
     has_ended: bool,
 }
 
-impl<R: AsyncRead + Unpin> Lines<R> {
-    fn new(source: R) -> Self {
+impl Lines {
+    pub(crate) fn new(source: impl Read + Send + 'static) -> Self {
+        let (sender, pieces) = mpsc::channel(1);
+        std::thread::spawn(move || {
+            let read = packed::unpacked(source).and_then(|mut content| {
+                while read_piece(&mut content)?.is_some_and(|piece| sender.blocking_send(Ok(piece)).is_ok()) {}
+                Ok(())
+            });
+            if let Err(err) = read {
+                let _ = sender.blocking_send(Err(err));
+            }
+        });
         Self {
-            source,
+            pieces,
             lines: bellwether_text::Lines::new(MAX_PAYLOAD_BYTES),
-            piece: vec![0; READ_BYTES],
             has_ended: false,
         }
     }
@@ -136,7 +145,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     }
 
     /// Reads the next line; `None` at the end. Cancel safe.
-    pub(crate) async fn next(&mut self) -> std::io::Result<Option<Line>> {
+    pub(crate) async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
             if let Some((_, line)) = self.lines.next_line() {
                 return Ok(Some(line));
@@ -144,15 +153,28 @@ impl<R: AsyncRead + Unpin> Lines<R> {
             if self.has_ended {
                 return Ok(None);
             }
-            match self.source.read(&mut self.piece).await? {
-                0 => {
+            match self.pieces.recv().await.transpose()? {
+                None => {
                     self.has_ended = true;
                     self.lines.end();
                 }
-                read => self.lines.push(&self.piece[..read]),
+                Some(piece) => self.lines.push(&piece),
             }
         }
     }
+}
+
+/// Waits for some bytes; `None` at the end.
+fn read_piece(source: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
+    let mut piece = vec![0; READ_BYTES];
+    let bytes = loop {
+        match source.read(&mut piece) {
+            Err(err) if err.kind() == ErrorKind::Interrupted => {}
+            read => break read?,
+        }
+    };
+    piece.truncate(bytes);
+    Ok((bytes > 0).then_some(piece))
 }
 
 #[cfg(test)]
@@ -163,7 +185,7 @@ mod tests {
     async fn a_stream_is_read_line_by_line() {
         let mut text = vec![b'x'; MAX_PAYLOAD_BYTES + 1];
         text.extend_from_slice(b"\n{}\r\n\nlast");
-        let mut lines = Lines::new(&text[..]);
+        let mut lines = Lines::new(Cursor::new(text));
         let limit = MAX_PAYLOAD_BYTES;
         assert_eq!(lines.next().await.unwrap(), Some(Line::TooLong { limit }));
         for expected in ["{}", "", "last"] {

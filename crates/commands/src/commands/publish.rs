@@ -1,22 +1,25 @@
-//! `bellwether pub`: publishes one message, or each line of a file or of standard input.
+//! `bellwether pub`: publishes one message, each line of a file or of standard input, or the journal.
 
+mod journal;
 mod lasting;
 mod pace;
 mod tally;
 
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context;
+use bellwether::catalogue::level;
+use bellwether::config::host_name;
 use bellwether_client::{PublishError, PublishedLater};
 use bellwether_message::{Draft, Due, IDEMPOTENCY_KEY, Instance, NodeId, Timestamp, Topic};
 use bellwether_text::Line;
 use bytes::Bytes;
 use clap::Args;
-use tokio::io::AsyncRead;
 
-use self::lasting::{Outcomes, publish_all, report_absences};
+use self::lasting::{Outcomes, Patience, Sender, report_absences};
 use self::pace::Pace;
 use self::tally::{LineError, PUBLISHED_AS_BYTES, Tally};
 use crate::arguments::error;
@@ -36,13 +39,15 @@ use crate::stderr::Progress;
 const BATCH_LINES: usize = 1024;
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Publish a message, or each line of a file or of standard input
+/// Publish a message, each line of a file or a pipe, or the journal
 #[derive(Debug, Args)]
 pub(crate) struct Publish {
     /// Instance to publish to, one of the ten that `bellwether instances` shows
-    instance: Instance,
+    #[arg(required_unless_present = "journal", requires = "topic")]
+    instance: Option<Instance>,
     /// Topic to publish to: levels joined by `:`, such as `orders:new`
-    topic: Topic,
+    #[arg(required_unless_present = "journal")]
+    topic: Option<Topic>,
     /// Payload: text, `@FILE`, or `@-` for standard input [default: empty]
     #[arg(default_value = "", hide_default_value = true)]
     payload: Input,
@@ -71,8 +76,8 @@ pub(crate) struct Publish {
     /// Publish the message at this time, such as `2026-11-21T10:57:54Z`, up to a year from now
     #[arg(long, value_name = "TIME", conflicts_with = "lines")]
     deliver_at: Option<Timestamp>,
-    /// Publish each line of this file, or of standard input (`-`), as a separate message
-    #[arg(long, value_name = "FILE", conflicts_with = "payload", value_parser = Input::file)]
+    /// Publish each line of this file, or of standard input (`-`), as a separate message; gzip and zstd are unpacked
+    #[arg(long, value_name = "FILE", group = "many", conflicts_with = "payload", value_parser = Input::file)]
     lines: Option<Input>,
     /// Maximum number of lines per second, evenly spaced [default: no limit]
     #[arg(long, value_name = "N", requires = "lines", conflicts_with = "payload")]
@@ -80,6 +85,20 @@ pub(crate) struct Publish {
     /// Exit with code 1 if the node is lost, instead of waiting until it is back
     #[arg(long, requires = "lines", conflicts_with = "payload")]
     no_reconnect: bool,
+    /// Never give up, as a log shipper needs it: wait for a node that has not started, for room on its disk, and for a
+    /// valid token; after a crash of the node, the last lines may be published twice
+    #[arg(long, requires = "many", conflicts_with_all = ["payload", "no_reconnect"])]
+    keep_trying: bool,
+    /// Follow the journal of systemd from where the last run has ended, and publish each record, by default on
+    /// `logging journal:HOST`; implies --keep-trying
+    #[arg(long, group = "many", conflicts_with_all = [
+        "payload", "content_type", "idempotency_key", "delay", "deliver_at", "rate", "no_reconnect"
+    ])]
+    journal: bool,
+    /// File that keeps the position in the journal [default: `cursor` in $STATE_DIRECTORY, or else in
+    /// ~/.local/state/bellwether/journal]
+    #[arg(long, value_name = "FILE", requires = "journal", conflicts_with_all = ["payload", "lines"])]
+    cursor_file: Option<PathBuf>,
     #[command(flatten)]
     assurance: AssuranceOptions,
     #[command(flatten)]
@@ -89,18 +108,33 @@ pub(crate) struct Publish {
 impl Publish {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let template = self.template()?;
-        print_warnings(dots_warning(&self.topic));
+        print_warnings(self.topic.as_ref().and_then(dots_warning));
         block_on(async {
             match &self.lines {
                 Some(source) => self.publish_lines(&template, source.lines().await?).await,
+                None if self.journal => journal::publish(&self, &template).await,
                 None => self.publish_one(&template, self.payload.read()?).await,
             }
         })
     }
 
+    fn instance(&self) -> Instance {
+        self.instance.unwrap_or(Instance::Logging)
+    }
+
+    fn patience(&self) -> Patience {
+        match self.lines {
+            _ if self.keep_trying => Patience::Endless,
+            _ if self.no_reconnect => Patience::None,
+            Some(Input::Stdin) => Patience::Start,
+            _ => Patience::Restarts,
+        }
+    }
+
     /// The message without its payload.
     fn template(&self) -> Result<Draft, Failure> {
-        let mut draft = self.draft.draft(self.topic.clone())?;
+        let of_journal = || Topic::new(&format!("journal:{}", level(host_name().as_str()))).map_err(Failure::usage);
+        let mut draft = self.draft.draft(self.topic.clone().map_or_else(of_journal, Ok)?)?;
         draft.originating_node.clone_from(&self.originating_node);
         draft.correlation_id.clone_from(&self.correlation_id);
         draft.causation_id.clone_from(&self.causation_id);
@@ -131,10 +165,10 @@ impl Publish {
         let draft = self.with_payload(template, payload);
         let assurance = self.assurance.assurance();
         let Some(due) = self.delay.map(Due::After).or(self.deliver_at.map(Due::At)) else {
-            let published = client.publish_assured(self.instance, &draft, &assurance).await?;
+            let published = client.publish_assured(self.instance(), &draft, &assurance).await?;
             return Ok(published.id.to_string());
         };
-        match client.publish_later(self.instance, &draft, due, &assurance).await? {
+        match client.publish_later(self.instance(), &draft, due, &assurance).await? {
             PublishedLater::Waiting { id, .. } => Ok(id.to_string()),
             PublishedLater::Published(id) => Ok(id.to_string()),
         }
@@ -142,7 +176,7 @@ impl Publish {
 
     /// Publishes until the input ends, a signal arrives or, with `--no-reconnect`, the node is lost. However it ends, the last line on standard
     /// output has the correct totals.
-    async fn publish_lines(&self, template: &Draft, lines: Lines<impl AsyncRead + Unpin>) -> Result<(), Failure> {
+    async fn publish_lines(&self, template: &Draft, lines: Lines) -> Result<(), Failure> {
         let mut tally = Tally::default();
         let outcome = self.publish_each(template, lines, &mut tally).await;
         let printed = tally.print(self.node.format());
@@ -154,18 +188,8 @@ impl Publish {
         Ok(())
     }
 
-    async fn publish_each(
-        &self,
-        template: &Draft,
-        mut lines: Lines<impl AsyncRead + Unpin>,
-        tally: &mut Tally,
-    ) -> Result<(), Failure> {
-        let client = match self.no_reconnect {
-            true => self.node.connect().await?,
-            false => self.node.connect_patiently().await?,
-        };
-        client.reach().await?;
-        let assurance = self.assurance.assurance();
+    async fn publish_each(&self, template: &Draft, mut lines: Lines, tally: &mut Tally) -> Result<(), Failure> {
+        let mut sender = Sender::connect(self, self.patience()).await?;
         let mut signals = StopSignals::new()?;
         let mut pace = Pace::new(self.rate);
         let mut progress = Progress::new();
@@ -177,7 +201,7 @@ impl Publish {
                 biased;
                 signal = signals.next() => return Err(stopped_by(signal)),
                 line = lines.next() => line.context("cannot read the input any further")?,
-                err = client.unreachable(), if self.no_reconnect => return Err(err.into()),
+                err = sender.client.unreachable(), if self.no_reconnect => return Err(err.into()),
                 never = &mut absences, if !self.no_reconnect => match never {},
             };
             let Some(line) = line else { return Ok(()) };
@@ -192,13 +216,7 @@ impl Publish {
                         None => break,
                     }
                 }
-                Ok::<_, anyhow::Error>(match self.no_reconnect {
-                    true => {
-                        let batch = client.publish_batch(&pending.drafts, &assurance).await;
-                        (batch.outcomes, batch.failure)
-                    }
-                    false => publish_all(&client, &pending.drafts, &assurance).await,
-                })
+                Ok::<_, anyhow::Error>(sender.publish_all(&pending.drafts).await)
             };
             let published = tokio::select! {
                 biased;
@@ -222,7 +240,7 @@ impl Publish {
                 }
                 let content_type = self.draft.content_type_of(&payload);
                 let draft = template.clone().payload(content_type, payload);
-                pending.drafts.push((self.instance, draft));
+                pending.drafts.push((self.instance(), draft));
             }
             Line::TooLong { .. } => pending.has_long_line = true,
         }
@@ -320,7 +338,7 @@ mod tests {
              --causation-id 6 --reply-to events/answers:7 --content-type text/csv -H 'Trace-Id: 17' --header a: \
              -H 'Trace-Id:a: b ' --idempotency-key k 1;2",
         );
-        assert_eq!(publish.instance, Instance::Alerts);
+        assert_eq!(publish.instance(), Instance::Alerts);
         let draft = publish.with_payload(&publish.template().unwrap(), publish.payload.read().unwrap());
         assert_eq!(
             (draft.topic.as_str(), &*draft.event),

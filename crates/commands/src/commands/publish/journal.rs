@@ -1,0 +1,172 @@
+//! `bellwether pub --journal`: follows the journal of systemd, from a cursor that moves only past what the node has answered.
+
+mod cursor_file;
+mod record;
+
+use std::pin::pin;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::Context;
+use bellwether_client::{CallError, PublishError, Published};
+use bellwether_message::{ContentType, Draft};
+use bellwether_text::Line;
+use tokio::process::{Child, Command};
+use tokio::time::sleep;
+
+use self::cursor_file::CursorFile;
+use self::record::{Record, shortened};
+use super::lasting::{Patience, Sender, report_absences};
+use super::tally::{LineError, Tally};
+use super::{PendingBatch, Publish};
+use crate::failure::{Failure, print_warnings};
+use crate::input::Lines;
+use crate::runtime::StopSignals;
+
+/// Time for the node to answer the last records after a signal. Without an answer, the next run sends them again.
+const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+/// Publishes records until a signal arrives.
+pub(super) async fn publish(options: &Publish, template: &Draft) -> Result<(), Failure> {
+    let cursor = CursorFile::open(options.cursor_file.as_deref())?;
+    let (_journalctl, lines) = follow(cursor.get()).context("cannot run `journalctl`, which comes with systemd")?;
+    let mut shipper = Shipper {
+        options,
+        template,
+        sender: Sender::connect(options, Patience::Endless).await?,
+        lines,
+        expected_first: cursor.get().map(str::to_owned),
+        cursor,
+        tally: Tally::default(),
+    };
+    let watcher = options.node.client()?;
+    let outcome = tokio::select! {
+        outcome = shipper.run() => outcome,
+        never = report_absences(&watcher) => match never {},
+    };
+    outcome
+        .and(shipper.cursor.save())
+        .and(shipper.tally.print(options.node.format()))
+}
+
+/// Starts `journalctl` at the record of a cursor, or else at the beginning of this boot.
+fn follow(cursor: Option<&str>) -> std::io::Result<(Child, Lines)> {
+    let mut command = Command::new("journalctl");
+    // Without `--all`, fields beyond 4 KiB are `null`.
+    command.args(["--follow", "--no-tail", "--all", "--output=json"]);
+    match cursor {
+        // In some versions, `--follow` leaves out earlier boots, and `--after-cursor` skips a record if the cursor's is gone.
+        Some(cursor) => command.args(["--boot=all", "--cursor", cursor]),
+        None => command.arg("--boot"),
+    };
+    let (reader, writer) = std::io::pipe()?;
+    command.env("SYSTEMD_COLORS", "0").stdin(Stdio::null()).stdout(writer);
+    // In a group of its own, Ctrl-C does not end it before this command knows why.
+    Ok((command.process_group(0).kill_on_drop(true).spawn()?, Lines::new(reader)))
+}
+
+struct Shipper<'a> {
+    options: &'a Publish,
+    template: &'a Draft,
+    sender: Sender,
+    lines: Lines,
+    cursor: CursorFile,
+    /// Cursor of the last record of the previous run, until the first record is read.
+    expected_first: Option<String>,
+    tally: Tally,
+}
+
+impl Shipper<'_> {
+    async fn run(&mut self) -> Result<(), Failure> {
+        let mut signals = StopSignals::new()?;
+        loop {
+            let line = tokio::select! {
+                biased;
+                _ = signals.next() => return Ok(()),
+                () = self.cursor.due() => {
+                    self.cursor.save_or_warn();
+                    continue;
+                }
+                line = self.lines.next() => line.context("cannot read the journal")?,
+            };
+            let Some(line) = line else {
+                let path = self.cursor.path().display();
+                let hint =
+                    format!("It needs root or the group systemd-journal. If it refuses the cursor, delete {path}.");
+                return Err(Failure::new("`journalctl` has ended").hint(hint));
+            };
+            let mut shipping = pin!(self.ship_from(line));
+            tokio::select! {
+                shipped = &mut shipping => shipped?,
+                _ = signals.next() => return tokio::select! {
+                    shipped = shipping => shipped,
+                    () = sleep(LAST_ANSWER_WITHIN) => Ok(()),
+                },
+            }
+        }
+    }
+
+    /// Publishes this line and the lines that have arrived with it, and then moves the cursor.
+    async fn ship_from(&mut self, first: Line) -> Result<(), Failure> {
+        let mut batch = PendingBatch::default();
+        let mut last = self.add(first, &mut batch);
+        while batch.has_capacity()
+            && self.lines.has_next()
+            && let Some(line) = self.lines.next().await.context("cannot read the journal")?
+        {
+            last = self.add(line, &mut batch).or(last);
+        }
+        let (outcomes, failure) = self.sender.publish_all(&batch.drafts).await;
+        failure.map_or(Ok(()), Err)?;
+        for (mut outcome, (instance, draft)) in outcomes.into_iter().zip(batch.drafts) {
+            if reason_of(&outcome) == Some("too_large")
+                && let Some(payload) = shortened(&draft.payload)
+            {
+                outcome = self
+                    .sender
+                    .publish(instance, &draft.payload(ContentType::Json, payload))
+                    .await;
+            }
+            if reason_of(&outcome) != Some("excluded") {
+                self.tally.record(outcome.map(drop).map_err(LineError::Publish))?;
+            }
+        }
+        if batch.has_long_line {
+            self.tally.record(Err(LineError::TooLong))?;
+        }
+        if let Some(cursor) = last {
+            self.cursor.set(cursor);
+        }
+        Ok(())
+    }
+
+    /// Adds the record of a line, if it is to be published. Returns its cursor.
+    fn add(&mut self, line: Line, batch: &mut PendingBatch) -> Option<String> {
+        let Line::Whole(line) = line else {
+            batch.has_long_line = true;
+            return None;
+        };
+        let record = Record::parse(line);
+        match self.expected_first.take_if(|_| record.cursor.is_some()) {
+            None => {}
+            published if published == record.cursor => return None,
+            Some(_) => print_warnings([
+                "the journal no longer has the last published record; records after it may have been deleted, too"
+                    .to_owned(),
+            ]),
+        }
+        if !record.is_own_debug_line {
+            batch.bytes += record.payload.len();
+            let draft = self
+                .template
+                .clone()
+                .payload(ContentType::detect(&record.payload), record.payload);
+            batch.drafts.push((self.options.instance(), draft));
+        }
+        record.cursor
+    }
+}
+
+fn reason_of(outcome: &Result<Published, PublishError>) -> Option<&str> {
+    outcome.as_ref().err()?.call().and_then(CallError::reason)
+}
